@@ -13,6 +13,7 @@
 //! holder: [`Claims::is_held`] where the resource is in the same log, [`Fence`] anywhere else.
 
 mod barrier;
+pub mod counter;
 mod fence;
 mod invariants;
 mod keeper;

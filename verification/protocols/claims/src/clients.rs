@@ -1,6 +1,7 @@
-//! A client: it acquires, writes and releases, or it enters and leaves a barrier.
+//! A client: it acquires, writes and releases, it enters and leaves a barrier, or it adds to a counter.
 
 use crate::system::{Message, NAME, Node, Record, SERVICE, System, Timer};
+use quorate_claims::counter::{Addition, Swap};
 use quorate_claims::{ClaimId, Command, LeaseId, Outcome, Place};
 use quorate_machine::{Effects, Event};
 use std::collections::BTreeMap;
@@ -12,6 +13,8 @@ pub(crate) enum Task {
     Lock(u32),
     /// A barrier for so many parties.
     Barrier(u32),
+    /// An addition of this positive amount.
+    Counter(i64),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -26,6 +29,7 @@ pub(crate) enum Phase {
     Entering(Option<u64>),
     GivingUp(u64),
     Leaving(u64),
+    Adding(Addition),
 }
 
 /// The state of a client.
@@ -38,6 +42,10 @@ pub struct Client {
     pub(crate) entered: BTreeMap<u64, Outcome>,
     /// The outcome of leaving, by round.
     pub(crate) left: BTreeMap<u64, Outcome>,
+    /// The results of its additions.
+    pub(crate) added: Vec<Addition>,
+    /// The number of its latest request to the counter.
+    request: u64,
 }
 
 impl Client {
@@ -68,7 +76,7 @@ impl Client {
                 ..
             } => return fx.disarm(Timer::Retry),
             Event::Timeout(timer) => self.timeout(task, timer),
-            Event::Receive { message, .. } => self.receive(system, &message),
+            Event::Receive { message, .. } => self.receive(system, task, &message),
             Event::Command(()) if before == Phase::Idle && !self.is_finished(system) => {
                 self.timeout(task, Timer::Proceed)
             }
@@ -77,6 +85,9 @@ impl Client {
         let phase = self.phase;
         if phase == before {
             return;
+        }
+        if let Phase::Adding(_) = phase {
+            self.request += 1;
         }
         if phase == Phase::Releasing && !system.retries {
             self.phase = Phase::Idle;
@@ -106,17 +117,21 @@ impl Client {
                 match task {
                     Task::Lock(_) => Phase::Acquiring,
                     Task::Barrier(_) => Phase::Entering(None),
+                    Task::Counter(_) => Phase::Adding(Addition::Read),
                 }
             }
             (Phase::Holding(_), Timer::Proceed) | (Phase::Acquiring, Timer::Deadline) => {
                 Phase::Releasing
             }
             (Phase::Entering(Some(round)), Timer::Deadline) => Phase::GivingUp(round),
+            (Phase::Adding(addition), Timer::Deadline) => {
+                self.adding(addition.after_swap(Swap::Unknown))
+            }
             (phase, _) => phase,
         };
     }
 
-    fn receive(&mut self, system: &System, message: &Message) {
+    fn receive(&mut self, system: &System, task: Task, message: &Message) {
         self.phase = match (self.phase, message) {
             (Phase::Acquiring, &Message::Granted { number, token }) if number == self.begun => {
                 Phase::Holding(token)
@@ -143,17 +158,39 @@ impl Client {
                 self.left.insert(round, outcome);
                 Phase::Idle
             }
+            (Phase::Adding(_), &Message::Value(request, reading)) if request == self.request => {
+                let Task::Counter(amount) = task else { return };
+                self.adding(Addition::after_read(amount, reading))
+            }
+            (Phase::Adding(addition), &Message::Swapped(request, swap))
+                if request == self.request =>
+            {
+                self.adding(addition.after_swap(swap))
+            }
             (phase, _) => phase,
         };
     }
 
+    fn adding(&mut self, addition: Addition) -> Phase {
+        if matches!(addition, Addition::Read | Addition::Swap { .. }) {
+            return Phase::Adding(addition);
+        }
+        self.added.push(addition);
+        Phase::Idle
+    }
+
     /// Sends the request that belongs to a phase.
     fn request(&self, task: Task, lease: LeaseId, phase: Phase, fx: &mut Effects<Node>) {
-        let (Task::Lock(count) | Task::Barrier(count)) = task;
+        if let Phase::Adding(addition) = phase {
+            return fx.send(SERVICE, Message::Counter(self.request, addition));
+        }
+        let (Task::Lock(count) | Task::Barrier(count)) = task else {
+            return;
+        };
         let (name, number) = (NAME.clone(), self.begun);
         let id = ClaimId { lease, number };
         let command = match phase {
-            Phase::Idle => return,
+            Phase::Idle | Phase::Adding(_) => return,
             Phase::Acquiring => Command::Claim {
                 id,
                 name,
@@ -180,7 +217,10 @@ impl Client {
 
     pub(crate) fn set_timers(&self, system: &System, lease: LeaseId, fx: &mut Effects<Node>) {
         let is_active = matches!(self.phase, Phase::Idle | Phase::Holding(_));
-        let may_give_up = matches!(self.phase, Phase::Acquiring | Phase::Entering(Some(_)));
+        let may_give_up = matches!(
+            self.phase,
+            Phase::Acquiring | Phase::Entering(Some(_)) | Phase::Adding(Addition::Swap { .. })
+        );
         let proceeds = match self.phase {
             // In a simulation a request begins the task.
             Phase::Idle => !system.retries && !self.is_finished(system),

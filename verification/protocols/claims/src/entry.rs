@@ -1,8 +1,8 @@
 //! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
 
-use crate::{leases, simulation, starvation};
+use crate::{leases, simulation};
 use quorate_check::Entry;
-use quorate_model::{boxed, lively};
+use quorate_model::boxed;
 use quorate_simulator::{Simulated, run};
 
 /// The protocol as the engines and commands know it.
@@ -15,15 +15,10 @@ pub static ENTRY: Entry = Entry {
         all.extend(boxed(vec![leases::scenario()]));
         all
     },
-    liveness: |scope| {
-        let mut all = lively(crate::lively(scope));
-        all.extend(lively(starvation::all()));
-        all.extend(lively(vec![leases::scenario()]));
-        all
-    },
+    liveness: crate::liveness,
     simulations: &[Simulated {
         name: "claims",
-        about: "clients of locks, semaphores, elections and barriers, and a protected resource",
+        about: "clients of locks, semaphores, elections, barriers and counters, and a protected resource",
         canary: false,
         run: |plan| run(plan, simulation::drawn),
     }],

@@ -1,10 +1,10 @@
 //! Looks for a mutant of leases, locks and barriers: see `quorate_model::hunt`.
 
-use quorate_verify_claims::{leases, scope};
+use quorate_verify_claims::{leases, liveness, scope};
 
 fn main() -> std::process::ExitCode {
     match std::env::args().any(|argument| argument == leases::NAME) {
         true => quorate_model::hunt(|_| vec![leases::scenario()]),
-        false => quorate_model::hunt(scope),
+        false => quorate_model::hunt_with_liveness(scope, liveness),
     }
 }

@@ -1,10 +1,11 @@
-//! Locks, semaphores, elections and barriers, checked as whole systems: clients, the service and the protected resource.
+//! Locks, semaphores, elections, barriers and counters, checked as whole systems: clients, the service and the protected resource.
 //!
 //! The service runs the production [`Claims`](quorate_claims::Claims) on a durable log. A lease can expire at any moment, whatever
 //! its client believes, so a paused client needs no special case. Two smaller models add what this one leaves out: [`leases`] has time
 //! and a change of leader, and [`starvation`] has clients that never stop.
 
 mod clients;
+mod counter;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
 pub mod leases;
@@ -19,30 +20,25 @@ pub use entry::ENTRY;
 pub use scopes::{lively, scope};
 pub use system::Node;
 
-/// These tests find the mutants that violate only liveness.
+use quorate_model::{Lively, Scope};
+
+/// The configurations for liveness, of all three models.
+pub fn liveness(scope: Scope) -> Vec<Box<dyn Lively>> {
+    let mut all = quorate_model::lively(lively(scope));
+    all.extend(quorate_model::lively(starvation::all()));
+    all.extend(quorate_model::lively(vec![leases::scenario()]));
+    all
+}
+
 #[cfg(test)]
 mod tests {
-    use quorate_model::{Options, Protocol, check_liveness};
-
-    fn is_live(model: impl Protocol) {
-        let report = check_liveness(model, Options::default()).unwrap();
-        assert!(report.passed(), "{report:?}");
-    }
+    use quorate_model::{Options, Scope};
 
     #[test]
-    fn no_client_starves() {
-        crate::starvation::all().into_iter().for_each(is_live);
-    }
-
-    #[test]
-    fn every_client_finishes() {
-        crate::lively(quorate_model::Scope::Quick)
-            .into_iter()
-            .for_each(is_live);
-    }
-
-    #[test]
-    fn the_lease_of_a_silent_client_expires() {
-        is_live(crate::leases::scenario());
+    fn no_client_starves_and_every_client_finishes() {
+        for model in crate::liveness(Scope::Quick) {
+            let report = model.check_liveness(Options::default()).unwrap();
+            assert!(report.passed(), "{report:?}");
+        }
     }
 }

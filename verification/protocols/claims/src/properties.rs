@@ -6,8 +6,8 @@ use quorate_claims::{ALONE, LeaseId, Outcome};
 use quorate_model::Scenario;
 use std::collections::BTreeMap;
 
-type Model = Scenario<Node>;
-type State = quorate_model::State<Model>;
+pub(crate) type Model = Scenario<Node>;
+pub(crate) type State = quorate_model::State<Model>;
 
 /// All nodes; a node that is down counts with its disk.
 fn nodes(state: &State) -> impl Iterator<Item = &Node> {
@@ -16,11 +16,11 @@ fn nodes(state: &State) -> impl Iterator<Item = &Node> {
         .map(|node| node.machine().unwrap_or(node.durable()))
 }
 
-fn service(state: &State) -> &Node {
+pub(crate) fn service(state: &State) -> &Node {
     nodes(state).next().expect("the service is the first node")
 }
 
-fn clients(state: &State) -> impl Iterator<Item = &Client> {
+pub(crate) fn clients(state: &State) -> impl Iterator<Item = &Client> {
     nodes(state).skip(2).map(|node| &node.client)
 }
 
@@ -49,6 +49,10 @@ pub(crate) fn of(system: &System, model: Model) -> Model {
             lock(system, model),
             "every live client gets the lock or gives up",
         ),
+        Task::Counter(_) => (
+            crate::counter::properties(system, model),
+            "every addition ends",
+        ),
         Task::Barrier(parties) => (
             barrier(system, parties as usize, model),
             "every live party passes the barrier",
@@ -60,7 +64,7 @@ pub(crate) fn of(system: &System, model: Model) -> Model {
         Task::Barrier(parties) => {
             parties as usize == clients(state).count() && service(state).expired.is_empty()
         }
-        Task::Lock(_) => true,
+        Task::Lock(_) | Task::Counter(_) => true,
     };
     model.eventually(progress, move |state| {
         live(state, &system).all(|(client, task)| {

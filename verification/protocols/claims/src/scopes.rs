@@ -1,4 +1,4 @@
-//! The configurations in which locks, elections and barriers are checked.
+//! The configurations in which locks, elections, barriers and counters are checked.
 
 use crate::clients::Task;
 use crate::properties;
@@ -31,6 +31,11 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
         ("a barrier that breaks", expiring(impatient(barrier(2, 3)))),
         ("a double barrier, and a party dies", expiring(double(2))),
         ("a double barrier with one party too many", double(3)),
+        (
+            "a counter, and a client gives up",
+            impatient(counter(&[1, 1])),
+        ),
+        ("a counter that overflows", counter(&[i64::MAX, 1])),
     ];
     let ci = [
         (
@@ -39,6 +44,8 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
         ),
         ("a barrier, and a crash", crash(impatient(barrier(2, 2)))),
         ("a double barrier, twice", twice(double(2))),
+        ("a counter, twice", twice(impatient(counter(&[1, 3])))),
+        ("a counter, and a crash", crash(impatient(counter(&[1, 2])))),
     ];
     let deep = [
         ("a lock for three", fenced(3, RESOURCE)),
@@ -67,6 +74,7 @@ pub fn lively(scope: Scope) -> Vec<Scenario<Node>> {
         ("a lock whose holder dies", expiring(lock(&[ALONE; 2])), 0),
         ("a barrier that is used again", twice(barrier(2, 2)), 0),
         ("a double barrier whose party dies", expiring(double(2)), 0),
+        ("a counter and a duplicate", counter(&[1, 1]), 1),
     ];
     if scope != Scope::Quick {
         systems.extend([
@@ -124,6 +132,14 @@ fn election() -> System {
 pub(crate) fn barrier(clients: usize, parties: u32) -> System {
     System {
         tasks: vec![Task::Barrier(parties); clients],
+        ..System::default()
+    }
+}
+
+/// One client for each amount.
+pub(crate) fn counter(amounts: &[i64]) -> System {
+    System {
+        tasks: amounts.iter().copied().map(Task::Counter).collect(),
         ..System::default()
     }
 }

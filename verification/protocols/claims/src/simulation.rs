@@ -1,6 +1,6 @@
-//! Long runs of locks, semaphores, elections and barriers, drawn from a seed.
+//! Long runs of locks, semaphores, elections, barriers and counters, drawn from a seed.
 
-use crate::scopes::{barrier, fenced, lock, scenario};
+use crate::scopes::{barrier, counter, fenced, lock, scenario};
 use crate::system::{Node, RESOURCE, SERVICE, System};
 use quorate_check::Described;
 use quorate_claims::{ALONE, TOGETHER};
@@ -11,7 +11,7 @@ use quorate_simulator::{Random, Time};
 pub fn drawn(random: &mut Random) -> Described<Scenario<Node>> {
     let count = random.within(3..=5);
     let clients = count as usize;
-    let system = match random.below(7) {
+    let system = match random.below(8) {
         0 => fenced(clients, RESOURCE),
         1 => fenced(clients, SERVICE),
         2 => lock(&[TOGETHER, ALONE, TOGETHER, ALONE, TOGETHER][..clients]),
@@ -20,6 +20,7 @@ pub fn drawn(random: &mut Random) -> Described<Scenario<Node>> {
             election: true,
             ..fenced(clients, RESOURCE)
         },
+        5 => counter(&[1, 2, 3, 4, 5][..clients]),
         _ => System {
             double: random.percent(50),
             ..barrier(clients, random.within(2..=count) as u32)

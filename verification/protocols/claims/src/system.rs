@@ -1,7 +1,9 @@
 //! The nodes: a service, a resource that also observes elections, and clients with one lease each.
 
 use crate::clients::{Client, Task};
+use crate::counter::Key;
 use bytes::Bytes;
+use quorate_claims::counter::{Addition, Reading, Swap};
 use quorate_claims::{
     Answer, Applied, ClaimId, Claims, Command, LeaseId, Notice, Place, Protected, Standing,
 };
@@ -58,6 +60,12 @@ pub enum Message {
     Write(u64),
     /// A notification for the observer. The value begins with the leader's lease.
     Leader { epoch: u64, value: Bytes },
+    /// A request to the counter, with its number.
+    Counter(u64, Addition),
+    /// The answer to a read of the counter.
+    Value(u64, Reading),
+    /// The answer to a compare-and-swap.
+    Swapped(u64, Swap),
 }
 
 /// A timer of the service or of a client.
@@ -82,6 +90,8 @@ pub enum Record {
     Accepted(u64),
     /// The new state of a client.
     Client(Client),
+    /// A compare-and-swap: client and request number, expected revision, new value.
+    Swap((NodeId, u64), Option<u64>, i64),
 }
 
 /// The state of a node. Each role uses its own fields.
@@ -98,6 +108,7 @@ pub struct Node {
     pub(crate) refused: bool,
     /// The epochs and values that the observer has received.
     pub(crate) leaders: BTreeSet<(u64, Bytes)>,
+    pub(crate) counter: Key,
     pub(crate) client: Client,
 }
 
@@ -130,6 +141,9 @@ impl Machine for Node {
             Record::Accepted(token) if node.accepted.last() == Some(token) => {}
             Record::Accepted(token) => node.accepted.push(*token),
             Record::Client(client) => node.client = client.clone(),
+            Record::Swap(request, revision, sum) => {
+                node.counter.swap(*request, *revision, *sum);
+            }
         }
     }
 
@@ -164,6 +178,14 @@ impl Machine for Node {
                 Message::Request(command) => self.serve(system, from, command, fx),
                 Message::Write(token) => self.write(*id, token, fx),
                 Message::Leader { epoch, value } => self.leaders.extend([(epoch, value)]),
+                Message::Counter(request, Addition::Read) => {
+                    fx.send(from, Message::Value(request, self.counter.reading))
+                }
+                Message::Counter(request, Addition::Swap { revision, sum }) => {
+                    let swap = self.counter.swap((from, request), revision, sum);
+                    fx.persist(Record::Swap((from, request), revision, sum));
+                    fx.send(from, Message::Swapped(request, swap));
+                }
                 _ => {}
             },
             (SERVICE | RESOURCE, _) => {}

@@ -1,5 +1,8 @@
 //! Looks for a mutant of sagas: see `quorate_model::hunt`.
 
+use quorate_model::{hunt_with_liveness, lively};
+use quorate_verify_saga::scope;
+
 fn main() -> std::process::ExitCode {
-    quorate_model::hunt(quorate_verify_saga::scope)
+    hunt_with_liveness(scope, |size| lively(scope(size)))
 }

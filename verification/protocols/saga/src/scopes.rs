@@ -120,7 +120,6 @@ mod tests {
     use super::*;
     use quorate_model::{Options, check_liveness};
 
-    /// This test finds the mutants that violate only liveness.
     #[test]
     fn every_saga_ends() {
         let model = saga("one step", 1, Some(0), bounds()).copies(1);
