@@ -216,6 +216,56 @@ async fn every_saga_is_completed_or_compensated_under_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_member_continues_the_saga_of_one_that_is_killed() {
+    let (shop, url) = Shop::serve(0).await;
+    let (unlisted, unlisted_url) = Shop::serve(0).await;
+    let mut cluster = Cluster::create(Setup::default());
+    let as_worker = |text| format!("{text}\n[sagas]\nparticipants = ['{url}']\nttl_seconds = 3\n");
+    cluster.write_config(1, as_worker);
+    for id in cluster.ids() {
+        cluster.start_member(id);
+    }
+    let store = cluster.patient_client();
+    let steps = |url| vec![json!({ "do": url, "undo": url }).to_string(); STEPS];
+    shop.lock().stall_at = 2;
+    for (name, url) in [("elsewhere", &unlisted_url), ("order", &url)] {
+        begin(&store, name, steps(url)).await.unwrap();
+    }
+    until("member 1 is at the second step", || {
+        shop.lock().is_stalled()
+    })
+    .await;
+    // A saga that no worker can lock does not stop the others.
+    let too_long = "a".repeat(1020);
+    assert!(begin(&store, &too_long, steps(&url)).await.is_err());
+    let order = store.get("saga/order").await.unwrap().unwrap();
+    store
+        .put(format!("saga/{too_long}"), order.value)
+        .await
+        .unwrap();
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.write_config(2, as_worker);
+    cluster.start_member(2);
+    shop.lock().stall_at = usize::MAX;
+
+    assert_eq!(
+        settled(&store, "order").await.progress.next(),
+        Err(End::Done)
+    );
+    assert_eq!(shop.lock().effects["order"], ["do 0", "do 1", "do 2"]);
+    begin(&store, "next", steps(&url)).await.unwrap();
+    assert_eq!(
+        settled(&store, "next").await.progress.next(),
+        Err(End::Done)
+    );
+    assert_eq!(unlisted.lock().requests, 0);
+    cluster.start_member(1);
+    cluster.caught_up(1, cluster.applied().await).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compensation_that_keeps_failing_waits_for_an_operator() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;

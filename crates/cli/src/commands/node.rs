@@ -6,6 +6,7 @@
 mod config;
 mod founding;
 mod operation;
+mod sagas;
 mod security;
 mod services;
 
@@ -124,6 +125,17 @@ async fn serve(config: NodeConfig, without: Vec<NodeId>, joins: bool) -> Result<
     network.joins = joins;
     let mut certificates: Vec<_> = tls.iter().map(|tls| ("clients", tls.clone())).collect();
     certificates.extend(network.tls.iter().map(|peers| ("peers", peers.tls.clone())));
+    let worker = match &config.sagas {
+        Some(sagas) => {
+            let endpoints = config
+                .node
+                .members
+                .values()
+                .map(|member| member.client.clone());
+            Some(sagas.worker(endpoints.collect())?)
+        }
+        None => None,
+    };
     let node = Node::open_in(config.node.clone(), network).await;
     let node = node.map_err(refusal)?;
     let clients_at = listener.local_addr().ok();
@@ -148,6 +160,14 @@ async fn serve(config: NodeConfig, without: Vec<NodeId>, joins: bool) -> Result<
         // An error means the same: whoever could say so is gone.
         let _ = stopped.await;
     }));
+    let (stop_worker, worker_stopped) = oneshot::channel::<()>();
+    let working = tokio::spawn(async move {
+        if let Some(worker) = worker
+            && let Err(failure) = worker.run(worker_stopped).await
+        {
+            tracing::error!("this member runs no more sagas: {failure}");
+        }
+    });
     let member = node.id().0;
     eprintln!(
         "quorate: member {member} of cluster {cluster} is ready: clients at {}, peers at {}, data in {}",
@@ -176,7 +196,10 @@ async fn serve(config: NodeConfig, without: Vec<NodeId>, joins: bool) -> Result<
         }
     }
     let orderly = async {
-        // The groups first: requests that wait for them are then answered, and streams end. A failure of
+        // The worker closes its session while the member still serves. A task that has panicked has said so.
+        drop(stop_worker);
+        let _ = working.await;
+        // Then the groups: requests that wait for them are then answered, and streams end. A failure of
         // the disk has been reported where it happened, and ends the process.
         let _ = node.shutdown().await;
         let _ = stop.send(());

@@ -1,25 +1,23 @@
 //! `quorate saga`: steps that are undone if one of them cannot be done.
 
-mod steps;
+pub(super) mod steps;
+pub(super) mod worker;
 
-use std::collections::BTreeSet;
-use std::convert::Infallible;
+use std::future::pending;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use quorate_coordination::Session;
-use quorate_coordination::saga::{self, Kept, Pending, Stands, carry_out, list, retry};
+use quorate_coordination::saga::{self, Kept, Stands, list, retry};
 use quorate_kv::Client;
 use quorate_saga::{End, Next};
 use serde_json::json;
-use tokio::task::JoinSet;
-use tokio::time::sleep;
 
-use self::steps::{CallArgs, Caller, is_supported};
+use self::steps::{Allowed, CallArgs, Caller, Origin};
+use self::worker::{CONCURRENCY, CONCURRENCY_MAX, Worker};
 use super::client::{ClientArgs, parse_seconds, print};
-use super::held::{Ended, close, in_session, unless_interrupted, with_store};
+use super::held::{Ended, in_session, unless_interrupted, with_store};
 use crate::outcome::Failure;
 use quorate_checker::Outcome;
 
@@ -60,6 +58,8 @@ QUORATE_SAGA_INPUT, and runs in the directory of this command or of the worker.
   refused    any other      409, 422            this step and all before it are undone, in reverse order
   retry      75, a signal   any other, or none
 
+A worker continues the saga of a client that crashes: `quorate saga work`, or any member with [sagas] in its configuration.
+
 A compensation is retried until it is done. After --attempts the saga waits for an operator: see `list`, then `retry` or `undo`.
 
 A request can arrive twice, and `undo` can arrive before `do`, during it or without it: a participant records under the key what it
@@ -74,9 +74,6 @@ Examples:
   quorate saga submit order-8 order.toml
   quorate saga work
   quorate saga retry order-7"#;
-
-/// The pause of a worker before it opens a new session.
-const RECONNECT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 enum Request {
@@ -113,15 +110,19 @@ enum Request {
     },
 }
 
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Debug, Args)]
 struct WorkArgs {
     /// Sagas that this worker runs at a time.
-    #[arg(long, default_value_t = 16, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=512))]
+    #[arg(long, default_value_t = CONCURRENCY, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(CONCURRENCY_MAX)))]
     concurrency: u16,
 
     /// Skip sagas with programs. Otherwise every client that can write to the store can run programs on this machine.
     #[arg(long)]
     http_only: bool,
+
+    /// Run only sagas whose steps all call these services, such as `http://payments:8080`.
+    #[arg(long, value_name = "ORIGINS", value_delimiter = ',')]
+    participants: Option<Vec<Origin>>,
 }
 
 impl SagaArgs {
@@ -133,7 +134,7 @@ impl SagaArgs {
             _ => Vec::new(),
         };
         with_store(&self.client, async |store| {
-            let caller = Caller::new(self.calls).await?;
+            let caller = self.calls.caller()?;
             let runner = Runner {
                 store,
                 caller,
@@ -203,7 +204,7 @@ impl Runner {
             let Some(stands) =
                 unless_interrupted(saga::run(session, name, steps, &self.caller)).await?
             else {
-                eprintln!("quorate: `quorate saga work` continues {name}");
+                eprintln!("quorate: a worker continues {name}: `quorate saga work`, or a member with [sagas]");
                 return Ok(Ended::Interrupted);
             };
             let stands = stands?.ok_or_else(|| exists(name))?;
@@ -212,54 +213,24 @@ impl Runner {
         .await
     }
 
-    async fn work(&self, args: WorkArgs) -> Result<Outcome, Failure> {
-        let mut current = None;
-        let sessions = async {
-            loop {
-                let Err(failure) = match Session::open(&self.store, self.ttl).await {
-                    Ok(session) => self.work_in(current.insert(session), args).await,
-                    Err(error) => Err(error.into()),
-                };
-                match failure {
-                    Failure::Cluster(_) | Failure::Client(_) => eprintln!("quorate: {failure}"),
-                    failure => return failure,
-                }
-                sleep(RECONNECT).await;
-            }
+    async fn work(self, args: WorkArgs) -> Result<Outcome, Failure> {
+        let worker = Worker {
+            store: self.store,
+            caller: self.caller,
+            allowed: match args.participants {
+                Some(origins) => Allowed::Origins(origins.into()),
+                None if args.http_only => Allowed::Http,
+                None => Allowed::All,
+            },
+            ttl: self.ttl,
+            concurrency: args.concurrency,
+            report: match self.json {
+                true => |name, stands| told(name, stands, true).map(drop),
+                false => |name, stands| told(name, stands, false).map(drop),
+            },
         };
-        let failure = unless_interrupted(sessions).await?;
-        if let Some(session) = current {
-            close(session, self.ttl).await;
-        }
-        failure.map_or(Ok(Outcome::Interrupted), Err)
-    }
-
-    /// Runs pending sagas until the session or the connection is lost.
-    async fn work_in(&self, session: &Session, args: WorkArgs) -> Result<Infallible, Failure> {
-        let mut pending = Pending::watch(&self.store).await?;
-        let mut tasks = JoinSet::new();
-        let mut running = BTreeSet::new();
-        loop {
-            tokio::select! {
-                next = pending.next(), if running.len() < args.concurrency.into() => {
-                    let (name, kept) = next?;
-                    let supported = kept.steps.iter().all(|step| is_supported(step, args.http_only));
-                    if supported && running.insert(name.clone()) {
-                        let (session, caller) = (session.clone(), self.caller.clone());
-                        tasks.spawn(async move { (carry_out(&session, &name, &caller).await, name) });
-                    }
-                }
-                Some(ended) = tasks.join_next() => {
-                    let (stands, name) = ended.map_err(|error| Failure::Cluster(error.to_string()))?;
-                    running.remove(&name);
-                    let stands = stands?;
-                    if stands != Stands::Taken {
-                        told(&name, &stands, self.json)?;
-                    }
-                }
-                () = session.over() => return Err(quorate_coordination::Error::SessionOver.into()),
-            }
-        }
+        worker.run(unless_interrupted(pending::<()>())).await??;
+        Ok(Outcome::Interrupted)
     }
 }
 

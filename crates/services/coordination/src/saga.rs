@@ -10,7 +10,7 @@ pub use quorate_saga::{End, Next, Part};
 
 use crate::{Ask, Error, Hold, Session};
 use bytes::Bytes;
-use quorate_kv::client::Client;
+use quorate_kv::client::{Client, ClientError};
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -20,6 +20,9 @@ use tokio::time::sleep;
 const PREFIX: &str = "saga/";
 /// The first key after all of them.
 const AFTER: &str = "saga0";
+
+/// The size of a new saga: less than half a value, so that a reason that quotes a step still fits.
+const BYTES_MAX: usize = 500 << 10;
 
 /// The time before a request is repeated for the first time; it doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
@@ -87,15 +90,28 @@ fn read(value: &[u8]) -> Result<Kept, Error> {
 ///
 /// # Errors
 ///
-/// If no leader can be reached.
+/// If no leader can be reached, or the name or the steps are too long.
 pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<bool, Error> {
+    let most = quorate_claims::NAME_BYTES_MAX - PREFIX.len();
+    if name.len() > most {
+        return Err(
+            ClientError::Invalid(format!("the name of a saga has at most {most} bytes")).into(),
+        );
+    }
     let kept = Kept {
         progress: Saga::new(u32::try_from(steps.len()).unwrap_or(u32::MAX)),
         steps,
         stuck: None,
     };
+    let value = encoded(&kept);
+    if value.len() > BYTES_MAX {
+        return Err(ClientError::Invalid(format!(
+            "the steps of a saga have at most {BYTES_MAX} bytes"
+        ))
+        .into());
+    }
     let absent = quorate_kv::Expected::Absent;
-    let begun = store.compare_and_swap(place(name), absent, encoded(&kept));
+    let begun = store.compare_and_swap(place(name), absent, value);
     Ok(begun.await?.revision.is_some())
 }
 
@@ -105,6 +121,13 @@ pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<boo
 ///
 /// If no leader can be reached.
 pub async fn list(store: &Client) -> Result<Vec<(String, Kept)>, Error> {
+    list_where(store, |_| true).await
+}
+
+async fn list_where(
+    store: &Client,
+    wanted: fn(&Kept) -> bool,
+) -> Result<Vec<(String, Kept)>, Error> {
     let mut all = Vec::new();
     let mut start = Bytes::from(PREFIX);
     loop {
@@ -112,7 +135,7 @@ pub async fn list(store: &Client) -> Result<Vec<(String, Kept)>, Error> {
         for item in &page.items {
             let name = String::from_utf8_lossy(&item.key[PREFIX.len()..]).into_owned();
             match read(&item.value) {
-                Ok(kept) => all.push((name, kept)),
+                Ok(kept) => all.extend(wanted(&kept).then_some((name, kept))),
                 Err(error) => tracing::warn!("the key {PREFIX}{name} is left out: {error}"),
             }
         }

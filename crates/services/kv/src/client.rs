@@ -224,7 +224,10 @@ impl Client {
     ///
     /// If the key is too long, or no leader can be reached.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Item>, ClientError> {
-        let key = wire::key(key.into())?;
+        self.get_bytes(wire::key(key.into())?).await
+    }
+
+    async fn get_bytes(&self, key: Bytes) -> Result<Option<Item>, ClientError> {
         let request = proto::GetRequest { key };
         let got = self
             .read(|stub| stub.get(&request, self.any_member))
@@ -260,7 +263,11 @@ impl Client {
         limit: u32,
     ) -> Result<Page, ClientError> {
         let (start, end) = (wire::key(start.into())?, wire::key(end.into())?);
-        let request = proto::RangeRequest { start, end, limit };
+        self.read_page(proto::RangeRequest { start, end, limit })
+            .await
+    }
+
+    async fn read_page(&self, request: proto::RangeRequest) -> Result<Page, ClientError> {
         let found = self
             .read(|mut stub| {
                 let request = read_request(request.clone(), self.any_member);

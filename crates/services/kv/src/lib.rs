@@ -21,6 +21,7 @@
 pub mod backup;
 pub mod client;
 mod item;
+mod member;
 mod pages;
 mod recent;
 mod service;
@@ -35,6 +36,7 @@ mod wire;
 pub use backup as snapshot;
 pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+pub use member::{routes, start};
 pub use service::KvService;
 pub use state::{
     Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, Terms,

@@ -11,6 +11,7 @@ use quorate::{Member, Network, NodeId, NodeOptions, Reads, Tuning};
 use quorate_kv::Map;
 use serde::Deserialize;
 
+use super::sagas::Sagas;
 use super::security::{FileTls, Security};
 use crate::outcome::Failure;
 
@@ -45,6 +46,7 @@ pub(in crate::commands) struct NodeConfig {
     pub(super) metrics: Option<String>,
     /// Memory that the member may use; what there is if not set.
     pub(super) memory_bytes: Option<u64>,
+    pub(super) sagas: Option<Sagas>,
 }
 
 /// The file as it is written.
@@ -69,6 +71,7 @@ struct File {
     members: BTreeMap<String, FileMember>,
     #[serde(default)]
     raft: FileRaft,
+    sagas: Option<Sagas>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -207,6 +210,9 @@ impl File {
             }
         }
         let security = self.tls.check(id, &members, names, self.plain_text)?;
+        if let Some(sagas) = &self.sagas {
+            sagas.check(security.has_client_tls())?;
+        }
         let memory_bytes = self.memory_bytes.map(|size| size.as_u64());
         if memory_bytes.is_some_and(|bytes| bytes < MEMORY_BYTES_MIN) {
             return Err(format!("memory_bytes: at least {MEMORY_BYTES_MIN}"));
@@ -231,6 +237,7 @@ impl File {
             security,
             metrics: self.metrics,
             memory_bytes,
+            sagas: self.sagas,
         })
     }
 }

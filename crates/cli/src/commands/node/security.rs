@@ -82,6 +82,10 @@ impl FileTls {
 }
 
 impl Security {
+    pub(super) fn has_client_tls(&self) -> bool {
+        self.clients.is_some()
+    }
+
     /// TLS between this member and its peers; `None` for plain text.
     pub(in crate::commands) fn peers(&self) -> Result<Option<PeerTls>, Failure> {
         let Some(FilePeers { ca, cert, key }) = &self.peers else {

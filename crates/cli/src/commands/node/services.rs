@@ -7,7 +7,7 @@ use quorate::driver::{Divergence, ReplayReport, replay};
 use quorate::raft::Raft;
 use quorate::{GroupId, Node, Replica, StartError};
 use quorate_feed::{Feed, FeedService};
-use quorate_kv::{KvService, Map};
+use quorate_kv::Map;
 use quorate_register::{RegisterService, Registers};
 use quorate_transactions::{Groups, Store, Transactions, TransactionsService};
 use tonic::service::Routes;
@@ -81,7 +81,7 @@ pub(in crate::commands) struct Services {
 impl Services {
     /// Starts this member's part of every group.
     pub(in crate::commands) fn start(node: &Node, config: &NodeConfig) -> Result<Self, Failure> {
-        let kv = Replica::start_with(node, KV, config.raft.clone(), config.reads, Map::new());
+        let kv = quorate_kv::start(node, KV, config.raft.clone(), config.reads);
         let kv = kv.map_err(refusal)?;
         let registers = Registers::start(node, REGISTERS);
         let registers = registers.map_err(|error| Failure::fault(error.to_string()))?;
@@ -106,7 +106,7 @@ impl Services {
 
     /// What clients can ask.
     pub(super) fn routes(&self) -> Routes {
-        let mut routes = Routes::new(KvService::new(self.kv.clone()).into_server());
+        let mut routes = quorate_kv::routes(self.kv.clone());
         routes = routes.add_service(RegisterService::new(self.registers.clone()).into_server());
         routes = routes.add_service(FeedService::new(self.feed.clone()).into_server());
         if let Some((transactions, store)) = self.transactions.clone() {

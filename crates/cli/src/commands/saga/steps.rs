@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Args;
@@ -12,6 +14,7 @@ use quorate_kv::{KeyPair, Tls};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 use crate::commands::client::parse_seconds;
@@ -23,8 +26,14 @@ const STEP: &str = "QUORATE_SAGA_STEP";
 /// The environment variable with a step's input, as JSON.
 const INPUT: &str = "QUORATE_SAGA_INPUT";
 
+/// The default for the attempts at one step or compensation.
+pub(in crate::commands) const ATTEMPTS: u32 = 8;
+
 /// The exit status for a temporary failure: `EX_TEMPFAIL` of sysexits.h.
 const LATER: i32 = 75;
+
+/// The time after which replaced certificates are in use.
+const TLS_RELOAD: Duration = Duration::from_secs(10);
 
 /// The part of an error response that is kept for the operator.
 const REASON_BYTES_MAX: usize = 200;
@@ -67,9 +76,7 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
     let file: File = toml::from_str(text).map_err(|error| error.to_string())?;
     for call in file.step.iter().flat_map(|step| [&step.act, &step.undo]) {
         if let Call::Url(url) = call
-            && !url
-                .parse()
-                .is_ok_and(|uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")))
+            && Origin::of(url).is_none()
         {
             return Err(format!(
                 "{url:?} is not an http:// or https:// URL; a program is written as [{url:?}]"
@@ -83,18 +90,90 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
         .collect())
 }
 
-/// Whether a stored step comes from a saga file and, if `http_only`, runs no program. Other steps belong to other workers.
-pub(super) fn is_supported(step: &str, http_only: bool) -> bool {
-    let is_program = |call: &Call| matches!(call, Call::Program(words) if !words.is_empty());
-    serde_json::from_str(step)
-        .is_ok_and(|step: Step| !http_only || ![step.act, step.undo].iter().any(is_program))
+/// The scheme, host and port of a participant.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub(in crate::commands) struct Origin {
+    https: bool,
+    host: String,
+    port: u16,
+}
+
+impl Origin {
+    fn of(url: &str) -> Option<Self> {
+        let uri: Uri = url.parse().ok()?;
+        let (https, default_port) = match uri.scheme_str()? {
+            "http" => (false, 80),
+            "https" => (true, 443),
+            _ => return None,
+        };
+        let host = uri.host().filter(|host| !host.is_empty())?;
+        // `Uri` takes a malformed port for a missing one.
+        let has_no_port = uri.authority()?.as_str().ends_with(host);
+        Some(Origin {
+            https,
+            host: host.to_ascii_lowercase(),
+            port: uri.port_u16().or(has_no_port.then_some(default_port))?,
+        })
+    }
+
+    pub(in crate::commands) fn is_https(&self) -> bool {
+        self.https
+    }
+}
+
+impl FromStr for Origin {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let is_bare = text
+            .parse()
+            .is_ok_and(|uri: Uri| uri.path() == "/" && uri.query().is_none());
+        Origin::of(text)
+            .filter(|_| is_bare)
+            .ok_or_else(|| format!("{text:?} is not like http://host:port, without a path"))
+    }
+}
+
+impl TryFrom<String> for Origin {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+/// The participants that a worker may call. Every client of the store can write sagas.
+#[derive(Clone)]
+pub(in crate::commands) enum Allowed {
+    All,
+    Http,
+    Origins(Arc<[Origin]>),
+}
+
+impl Allowed {
+    /// Whether a stored step comes from a saga file and is allowed. Other steps belong to other workers.
+    pub(super) fn includes(&self, step: &str) -> bool {
+        serde_json::from_str(step)
+            .is_ok_and(|step: Step| self.allows(&step.act) && self.allows(&step.undo))
+    }
+
+    fn allows(&self, call: &Call) -> bool {
+        match (self, call) {
+            (Allowed::All, _) | (Allowed::Http, Call::Url(_)) => true,
+            (_, Call::Program(words)) => words.is_empty(),
+            (Allowed::Origins(origins), Call::Url(url)) => {
+                Origin::of(url).is_some_and(|origin| origins.contains(&origin))
+            }
+        }
+    }
 }
 
 /// Options for calls to participants.
 #[derive(Debug, Args)]
 pub(super) struct CallArgs {
     /// Failed attempts at one step or compensation after which the saga waits for an operator.
-    #[arg(long, global = true, default_value_t = 8, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, global = true, default_value_t = ATTEMPTS, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     attempts: u32,
 
     /// Seconds after which an HTTP request to a participant counts as failed.
@@ -119,28 +198,61 @@ pub(super) struct CallArgs {
     participant_key: Option<PathBuf>,
 }
 
+impl CallArgs {
+    pub(super) fn caller(self) -> Result<Caller, Failure> {
+        let own = self.participant_cert.zip(self.participant_key);
+        let own = own.map(|(cert, key)| KeyPair { cert, key });
+        let tls = self.participant_ca.map(|ca| Tls::of_client(ca, own));
+        let tls = tls
+            .transpose()
+            .map_err(|error| Failure::usage(error.to_string()))?;
+        Ok(Caller::new(self.attempts, self.participant_timeout, tls))
+    }
+}
+
 /// The caller of programs and HTTP services. Clones share their connections.
 #[derive(Clone)]
-pub(super) struct Caller {
+pub(in crate::commands) struct Caller {
+    allowed: Allowed,
     attempts: u32,
     http: HttpClient,
-    https: Option<HttpClient>,
+    timeout: Duration,
+    tls: Option<Tls>,
+    /// With the time at which it was made.
+    https: Arc<Mutex<Option<(Instant, HttpClient)>>>,
 }
 
 impl Caller {
-    pub(super) async fn new(args: CallArgs) -> Result<Self, Failure> {
-        let own = args.participant_cert.zip(args.participant_key);
-        let own = own.map(|(cert, key)| KeyPair { cert, key });
-        let tls = match args.participant_ca.map(|ca| Tls::of_client(ca, own)) {
-            Some(Ok(tls)) => tls.of_http_client().await,
-            Some(Err(error)) => return Err(Failure::usage(error.to_string())),
-            None => None,
-        };
-        Ok(Caller {
-            attempts: args.attempts,
-            http: HttpClient::new(args.participant_timeout),
-            https: tls.map(|tls| HttpClient::secured(args.participant_timeout, tls)),
-        })
+    pub(in crate::commands) fn new(attempts: u32, timeout: Duration, tls: Option<Tls>) -> Self {
+        Caller {
+            allowed: Allowed::All,
+            attempts,
+            http: HttpClient::new(timeout),
+            timeout,
+            tls,
+            https: Arc::default(),
+        }
+    }
+
+    /// A client with the current certificates; `None` without a CA.
+    async fn https(&self) -> Option<HttpClient> {
+        let mut cached = self.https.lock().await;
+        if cached
+            .as_ref()
+            .is_none_or(|(made, _)| made.elapsed() > TLS_RELOAD)
+        {
+            let config = self.tls.as_ref()?.of_http_client().await?;
+            *cached = Some((Instant::now(), HttpClient::secured(self.timeout, config)));
+        }
+        cached.clone().map(|(_, client)| client)
+    }
+
+    /// A caller that checks each call: a saga can be overwritten after a worker has chosen it.
+    pub(super) fn limited_to(&self, allowed: &Allowed) -> Self {
+        Caller {
+            allowed: allowed.clone(),
+            ..self.clone()
+        }
     }
 
     /// An error is a failure that may be temporary.
@@ -150,14 +262,14 @@ impl Caller {
             .body(Bytes::from(body.to_string()))
             .map_err(|error| error.to_string())?;
         let client = match request.uri().scheme_str() {
-            Some("https") => self.https.as_ref().ok_or("--participant-ca is missing")?,
+            Some("https") => &self.https().await.ok_or("--participant-ca is missing")?,
             _ => &self.http,
         };
         let answer = client
-            .send(request)
+            .send_truncating(request, REASON_BYTES_MAX)
             .await
             .map_err(|error| error.to_string())?;
-        let text = String::from_utf8_lossy(&answer.body[..answer.body.len().min(REASON_BYTES_MAX)]);
+        let text = String::from_utf8_lossy(&answer.body);
         let why = format!("{} {}", answer.status, text.replace(char::is_control, " "));
         match answer.status {
             status if status.is_success() => Ok(Made::Done),
@@ -179,6 +291,9 @@ impl Participants for Caller {
             Next::Undo(_) => ("undo", step.undo),
         };
         match call {
+            _ if !self.allowed.allows(&call) => {
+                Made::Later("this worker may not call that participant".to_owned())
+            }
             Call::Program(words) => execute(&words, key, &step.input).await,
             Call::Url(url) => {
                 let body = json!({ "key": key, "action": action, "input": step.input });
@@ -255,9 +370,47 @@ mod tests {
             .unwrap()
             .remove(0)
         };
-        assert!(is_supported(&step("[]"), true));
-        assert!(is_supported(&step("['true']"), false));
-        assert!(!is_supported(&step("['true']"), true));
-        assert!(!is_supported("a step for a participant in Rust", false));
+        assert!(Allowed::Http.includes(&step("[]")));
+        assert!(Allowed::All.includes(&step("['true']")));
+        assert!(!Allowed::Http.includes(&step("['true']")));
+        assert!(!Allowed::All.includes("a step for a participant in Rust"));
+        let listed = Allowed::Origins(["http://LOCALHOST:80".parse().unwrap()].into());
+        assert!(listed.includes(&step("'http://localhost/refund?all'")));
+        for other in [
+            "['true']",
+            "'http://localhost:81/'",
+            "'https://localhost:80/'",
+            "'http://localhost.test/'",
+            "'http://localhost@a.test/'",
+        ] {
+            assert!(!listed.includes(&step(other)), "{other}");
+        }
+    }
+
+    #[test]
+    fn an_origin_has_a_scheme_a_valid_port_and_no_path() {
+        for text in [
+            "a:80",
+            "http://a/pay",
+            "http://a:99999",
+            "http://:80",
+            "ftp://a",
+        ] {
+            assert!(text.parse::<Origin>().is_err(), "{text}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_step_that_was_replaced_by_a_program_is_not_run() {
+        let step = parse("[[step]]\ndo = ['true']\nundo = []")
+            .unwrap()
+            .remove(0);
+        let caller = Caller::new(1, Duration::from_secs(1), None);
+        assert_eq!(caller.ask("k", &step, Next::Do(0)).await, Made::Done);
+        let made = caller
+            .limited_to(&Allowed::Http)
+            .ask("k", &step, Next::Do(0))
+            .await;
+        assert!(matches!(made, Made::Later(_)), "{made:?}");
     }
 }

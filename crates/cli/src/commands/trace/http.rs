@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -78,13 +78,30 @@ impl HttpClient {
     }
 
     pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Answer, HttpError> {
-        let exchange = self.exchange(request.map(Full::new));
+        let answer = self.send_truncating(request, ANSWER_MAX + 1).await?;
+        match answer.body.len() > ANSWER_MAX {
+            true => Err(HttpError::TooLong),
+            false => Ok(answer),
+        }
+    }
+
+    /// [`HttpClient::send`] that reads only the first `bytes` of the body.
+    pub(crate) async fn send_truncating(
+        &self,
+        request: Request<Bytes>,
+        bytes: usize,
+    ) -> Result<Answer, HttpError> {
+        let exchange = self.exchange(request.map(Full::new), bytes);
         tokio::time::timeout(self.timeout, exchange)
             .await
             .map_err(|_| HttpError::Slow(self.timeout))?
     }
 
-    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Answer, HttpError> {
+    async fn exchange(
+        &self,
+        request: Request<Full<Bytes>>,
+        bytes: usize,
+    ) -> Result<Answer, HttpError> {
         let answer = match &self.client {
             Connections::Plain(client) => client.request(request).await,
             Connections::Secured(client) => client.request(request).await,
@@ -93,16 +110,19 @@ impl HttpClient {
         let status = answer.status();
         let retry_after = answer.headers().get(header::RETRY_AFTER);
         let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-        let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
-        match body {
-            Ok(body) => Ok(Answer {
-                status,
-                retry_after: retry_after.map(Duration::from_secs),
-                body: body.to_bytes(),
-            }),
-            Err(error) if error.is::<LengthLimitError>() => Err(HttpError::TooLong),
-            Err(error) => Err(HttpError::Connection(innermost(&*error))),
+        let (mut frames, mut body) = (answer.into_body(), Vec::new());
+        while body.len() < bytes
+            && let Some(frame) = frames.frame().await
+        {
+            let frame = frame.map_err(|error| HttpError::Connection(innermost(&error)))?;
+            let data = frame.into_data().unwrap_or_default();
+            body.extend_from_slice(&data[..data.len().min(bytes - body.len())]);
         }
+        Ok(Answer {
+            status,
+            retry_after: retry_after.map(Duration::from_secs),
+            body: body.into(),
+        })
     }
 }
 

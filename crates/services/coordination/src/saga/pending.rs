@@ -1,15 +1,17 @@
 //! The sagas that need a worker.
 
-use super::{AFTER, Kept, PREFIX, list, read};
+use super::{AFTER, Kept, PREFIX, list_where, read};
 use crate::Error;
 use quorate_kv::client::{Client, ClientError, Event, Watch};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
-/// The interval at which an unfinished saga is offered again: its worker may have crashed.
-const OFFER_AGAIN: Duration = Duration::from_secs(1);
+/// The interval at which an unfinished saga is offered again: its worker may have crashed. It grows while the saga does not
+/// change, since each attempt to take its lock is a write.
+const OFFER_AGAIN_MIN: Duration = Duration::from_secs(1);
+const OFFER_AGAIN_MAX: Duration = Duration::from_secs(10);
 
 /// The sagas that have not ended and do not wait for an operator. A worker passes each to [`carry_out`](super::carry_out).
 ///
@@ -17,9 +19,16 @@ const OFFER_AGAIN: Duration = Duration::from_secs(1);
 pub struct Pending {
     store: Client,
     changes: mpsc::Receiver<Result<Event, ClientError>>,
-    unfinished: BTreeMap<String, Kept>,
-    offers: VecDeque<String>,
-    offer_again: Instant,
+    unfinished: BTreeMap<String, Unfinished>,
+    /// The names in `unfinished`, by the time of their next offer.
+    offers: BTreeSet<(Instant, String)>,
+}
+
+struct Unfinished {
+    kept: Kept,
+    /// The time of its latest change.
+    since: Instant,
+    due: Instant,
 }
 
 impl Pending {
@@ -34,56 +43,72 @@ impl Pending {
             // The watch begins before the read, so that no change falls between them.
             changes: forward(store.watch(PREFIX, AFTER).await?),
             unfinished: BTreeMap::new(),
-            offers: VecDeque::new(),
-            offer_again: Instant::now() + OFFER_AGAIN,
+            offers: BTreeSet::new(),
         };
-        for (name, kept) in list(store).await? {
+        for (name, kept) in list_where(store, needs_worker).await? {
             pending.update(name, Some(kept));
         }
         Ok(pending)
     }
 
-    /// The next saga with its name: a new one at once, and each unfinished one again every second. Cancel safe.
+    /// The next saga with its name: a new one at once, and each unfinished one again after some seconds. Cancel safe.
     ///
     /// # Errors
     ///
     /// If no member can be reached.
     pub async fn next(&mut self) -> Result<(String, Kept), Error> {
         loop {
-            while let Some(name) = self.offers.pop_front() {
-                if let Some(kept) = self.unfinished.get(&name) {
-                    return Ok((name, kept.clone()));
+            let due = self.offers.first().map(|(due, _)| *due);
+            // Changes come first, or a backlog would be offered again although it is finished.
+            tokio::select! {
+                biased;
+                change = self.changes.recv() => match change {
+                    Some(Ok(event)) => {
+                        let name = String::from_utf8_lossy(&event.key[PREFIX.len()..]).into_owned();
+                        self.update(name, event.value.and_then(|value| read(&value).ok()));
+                    }
+                    None | Some(Err(ClientError::Lagged(_))) => *self = Pending::watch(&self.store).await?,
+                    Some(Err(error)) => return Err(error.into()),
+                },
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
+                    if let Some(offer) = self.offer() {
+                        return Ok(offer);
+                    }
                 }
-            }
-            match timeout_at(self.offer_again, self.changes.recv()).await {
-                Ok(Some(Ok(event))) => {
-                    let name = String::from_utf8_lossy(&event.key[PREFIX.len()..]).into_owned();
-                    self.update(name, event.value.and_then(|value| read(&value).ok()));
-                }
-                Ok(None | Some(Err(ClientError::Lagged(_)))) => {
-                    *self = Pending::watch(&self.store).await?
-                }
-                Ok(Some(Err(error))) => return Err(error.into()),
-                Err(_) => {}
-            }
-            // Also if changes never pause.
-            if Instant::now() >= self.offer_again {
-                self.offers.extend(self.unfinished.keys().cloned());
-                self.offer_again = Instant::now() + OFFER_AGAIN;
             }
         }
     }
 
-    fn update(&mut self, name: String, kept: Option<Kept>) {
-        let Some(kept) = kept.filter(|kept| kept.progress.next().is_ok() && kept.stuck.is_none())
-        else {
-            self.unfinished.remove(&name);
-            return;
-        };
-        if self.unfinished.insert(name.clone(), kept).is_none() {
-            self.offers.push_back(name);
+    /// Does not offer this saga again until it changes.
+    pub fn skip(&mut self, name: &str) {
+        if let Some((name, saga)) = self.unfinished.remove_entry(name) {
+            self.offers.remove(&(saga.due, name));
         }
     }
+
+    fn offer(&mut self) -> Option<(String, Kept)> {
+        let (_, name) = self.offers.pop_first()?;
+        let saga = self.unfinished.get_mut(&name)?;
+        saga.due =
+            Instant::now() + (saga.since.elapsed() / 4).clamp(OFFER_AGAIN_MIN, OFFER_AGAIN_MAX);
+        self.offers.insert((saga.due, name.clone()));
+        Some((name, saga.kept.clone()))
+    }
+
+    fn update(&mut self, name: String, kept: Option<Kept>) {
+        let Some(kept) = kept.filter(needs_worker) else {
+            return self.skip(&name);
+        };
+        let since = Instant::now();
+        let due = self.unfinished.get(&name).map_or(since, |saga| saga.due);
+        self.offers.insert((due, name.clone()));
+        self.unfinished
+            .insert(name, Unfinished { kept, since, due });
+    }
+}
+
+fn needs_worker(kept: &Kept) -> bool {
+    kept.progress.next().is_ok() && kept.stuck.is_none()
 }
 
 /// Reads the watch in a task, up to its first error. A watch that is cancelled every second would never get past a silent member.
@@ -102,4 +127,45 @@ fn forward(mut watch: Watch) -> mpsc::Receiver<Result<Event, ClientError>> {
         }
     });
     receiver
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_kv::ClientOptions;
+    use quorate_saga::Saga;
+
+    #[tokio::test]
+    async fn a_backlog_that_others_have_finished_is_not_offered() {
+        let (sender, changes) = mpsc::channel(64);
+        let mut pending = Pending {
+            // It is never asked.
+            store: Client::new(["127.0.0.1:1"], ClientOptions::default()).unwrap(),
+            changes,
+            unfinished: BTreeMap::new(),
+            offers: BTreeSet::new(),
+        };
+        let kept = Kept {
+            steps: vec![String::new()],
+            progress: Saga::new(1),
+            stuck: None,
+        };
+        for number in 0..12 {
+            pending.update(number.to_string(), Some(kept.clone()));
+        }
+        for revision in 0..10 {
+            let key = format!("{PREFIX}{revision}").into();
+            sender
+                .send(Ok(Event {
+                    revision,
+                    key,
+                    value: None,
+                }))
+                .await
+                .unwrap();
+        }
+        pending.skip("10");
+        assert_eq!(pending.next().await.unwrap().0, "11");
+        assert_eq!(pending.offers.len(), 1, "it is offered again later");
+    }
 }

@@ -1,0 +1,24 @@
+//! The store on a member. These functions have no type parameters, so Raft and the server are compiled once, in this crate.
+
+use crate::{KvService, Map};
+use quorate::{GroupId, Node, Reads, Replica, StartError, Tuning};
+use tonic::service::Routes;
+
+/// Starts this member's replica of the store.
+///
+/// # Errors
+///
+/// As [`Replica::start_with`].
+pub fn start(
+    node: &Node,
+    group: GroupId,
+    tuning: Tuning,
+    reads: Reads,
+) -> Result<Replica<Map>, StartError> {
+    Replica::start_with(node, group, tuning, reads, Map::new())
+}
+
+/// The gRPC service of a replica, for [`quorate::serve_clients`].
+pub fn routes(replica: Replica<Map>) -> Routes {
+    Routes::new(KvService::new(replica).into_server())
+}
