@@ -235,6 +235,7 @@ trait Searched: Model {
     fn resume(&self);
     fn trace(&self, path: Vec<(Self::State, Option<Self::Action>)>) -> Trace;
     fn reason(&self, name: &str, state: &Self::State) -> Option<String>;
+    fn culprit(&self, slot: usize, state: &Self::State) -> &'static str;
 }
 
 impl<P: Protocol> Searched for System<P> {
@@ -257,6 +258,10 @@ impl<P: Protocol> Searched for System<P> {
     fn reason(&self, name: &str, state: &State<P>) -> Option<String> {
         System::reason(self, name, state)
     }
+
+    fn culprit(&self, slot: usize, state: &Self::State) -> &'static str {
+        System::culprit(self, slot, state)
+    }
 }
 
 impl Searched for Erased {
@@ -278,6 +283,10 @@ impl Searched for Erased {
 
     fn reason(&self, name: &str, state: &Self::State) -> Option<String> {
         Erased::reason(self, name, state)
+    }
+
+    fn culprit(&self, slot: usize, state: &Self::State) -> &'static str {
+        Erased::culprit(self, slot, state)
     }
 }
 
@@ -326,13 +335,14 @@ where
         model.resume();
         let mut paths = self.checker.discoveries();
         let mut examples = Examples::new();
-        for (name, expectation) in model.listed() {
+        for (slot, (name, expectation)) in model.listed().into_iter().enumerate() {
             let Some(path) = paths.remove(name).map(Path::into_vec) else {
                 continue;
             };
             let steps = path.len() - 1;
             let violated = expectation == Expectation::Always;
             let last = path.last().filter(|_| violated);
+            let name = last.map_or(name, |(state, _)| model.culprit(slot, state));
             let reason = last.and_then(|(state, _)| model.reason(name, state));
             let told = violated || path.len() <= EXAMPLE_STEPS_MAX;
             let trace = told.then(|| Trace {

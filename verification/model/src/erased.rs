@@ -61,6 +61,10 @@ impl Erased {
         self.system.reason(name, state)
     }
 
+    pub(crate) fn culprit(&self, slot: usize, state: &Part) -> &'static str {
+        self.system.culprit(slot, state)
+    }
+
     /// Actions that are possible in `state`; unless `bounded`, also those beyond the bounds.
     pub(crate) fn offers(&self, state: &Part, bounded: bool) -> Vec<Part> {
         self.system.offers(state, bounded)
@@ -98,7 +102,7 @@ impl Model for Erased {
     }
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {
-        properties::of(&self.listed)
+        properties::of(&self.listed, &self.system.watched())
     }
 
     fn format_action(&self, action: &Part) -> String {
@@ -136,6 +140,8 @@ trait AnySystem: Send + Sync {
     fn exceeds(&self, before: &Part, action: &Part, after: &Part) -> bool;
     fn is_true(&self, slot: usize, state: &Part) -> bool;
     fn set_stopped(&self, stopped: bool);
+    fn watched(&self) -> Vec<usize>;
+    fn culprit(&self, slot: usize, state: &Part) -> &'static str;
 }
 
 /// The state that `part` is. Parts never leave the system that made them.
@@ -210,6 +216,14 @@ impl<P: Protocol> AnySystem for System<P> {
 
     fn reason(&self, name: &str, of: &Part) -> Option<String> {
         System::reason(self, name, state::<P>(of))
+    }
+
+    fn watched(&self) -> Vec<usize> {
+        System::watched(self)
+    }
+
+    fn culprit(&self, slot: usize, of: &Part) -> &'static str {
+        System::culprit(self, slot, state::<P>(of))
     }
 
     fn set_stopped(&self, stopped: bool) {

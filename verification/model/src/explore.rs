@@ -83,6 +83,10 @@ pub fn explore_all(
     }
     let listener = TcpListener::bind(address)?;
     ready(listener.local_addr()?);
+    serve(name, configurations, listener)
+}
+
+fn serve(name: &str, configurations: Vec<Explorable>, listener: TcpListener) -> io::Result<()> {
     let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
     let mut explorer = Explorer {
         name,

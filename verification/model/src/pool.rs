@@ -5,7 +5,7 @@
 //! states that a search holds share it. What was once made is kept until the search ends.
 
 use crate::Protocol;
-use crate::cached::Cached;
+use crate::cached::{Cached, fixed_hash};
 use crate::state::{Envelope, Node};
 use quorate_machine::Machine;
 use std::collections::HashMap;
@@ -52,15 +52,21 @@ impl<T> Default for Pool<T> {
 impl<T: Hash + Eq> Pool<T> {
     /// The copy of `value` that all states share.
     pub(crate) fn share(&self, value: T) -> Cached<T> {
-        let new = Cached::new(value);
-        let hash = new.cached_hash();
+        let hash = fixed_hash(&value);
         // The table inside takes the high and the low bits; these are neither.
         let shard = &self.shards[(hash >> 32) as usize % SHARDS];
         // A worker that panicked while it held the lock left the map as it was.
         let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
-        let kept = shard.entry(hash).or_insert_with(|| new.clone());
+        let Some(kept) = shard.get(&hash).cloned() else {
+            return shard.entry(hash).or_insert(Cached::new(value)).clone();
+        };
+        drop(shard);
         // Of two values with one hash, only the first is shared.
-        if *kept == new { kept.clone() } else { new }
+        if *kept == value {
+            kept
+        } else {
+            Cached::new(value)
+        }
     }
 }
 

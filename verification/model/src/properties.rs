@@ -8,6 +8,9 @@
 //! `sometimes` property holds, and lets the last such state win, which makes paths long and copies a
 //! path for most states. A slot speaks up once, for the first state. That also keeps the search
 //! going: stateright gives up early when every property of a state has something to report.
+//!
+//! For each state and each of its properties, stateright looks into a map that all threads share, which costs more than most
+//! conditions. So a search that ends at a violation shows it few slots: see [`System::watched`].
 
 use crate::protocol::Expectation;
 use crate::state::{Envelope, Node};
@@ -119,7 +122,52 @@ pub(crate) trait Judge: Model {
 }
 
 impl<P: Protocol> Judge for System<P> {
-    fn is_quiet(&self, slot: usize, state: &State<P>) -> bool {
+    fn is_quiet(&self, mut slot: usize, state: &State<P>) -> bool {
+        while self.evaluate(slot, state) {
+            slot += 1;
+            if !self.is_joined(slot) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+impl<P: Protocol> System<P> {
+    /// The slots that stateright has to evaluate. If a violation ends the search, the first of several consecutive invariants stands
+    /// for all of them, and a `sometimes` property is left out once it has its example.
+    pub(crate) fn watched(&self) -> Vec<usize> {
+        let is_found = |slot: &Slot<P>| {
+            slot.property.expectation == Expectation::Sometimes
+                && slot.decided.load(Ordering::Relaxed)
+        };
+        let is_left_out =
+            |slot| self.is_joined(slot) || self.stops_at_violation && is_found(&self.slots[slot]);
+        (0..self.slots.len())
+            .filter(|slot| !is_left_out(*slot))
+            .collect()
+    }
+
+    /// Whether this slot is evaluated together with the one before it.
+    fn is_joined(&self, slot: usize) -> bool {
+        let is_invariant =
+            |slot: usize| self.slots[slot].property.expectation == Expectation::Always;
+        self.stops_at_violation
+            && 0 < slot
+            && slot < self.slots.len()
+            && is_invariant(slot - 1)
+            && is_invariant(slot)
+    }
+
+    /// The name of the invariant that `state` violates, among those that `slot` stands for.
+    pub(crate) fn culprit(&self, mut slot: usize, state: &State<P>) -> &'static str {
+        while self.is_joined(slot + 1) && self.slots[slot].property.is_true(state, &self.protocol) {
+            slot += 1;
+        }
+        self.slots[slot].property.name
+    }
+
+    fn evaluate(&self, slot: usize, state: &State<P>) -> bool {
         let Slot { property, decided } = &self.slots[slot];
         let quiet = property.expectation == Expectation::Always;
         if decided.load(Ordering::Relaxed) || self.is_stopped() {
@@ -139,9 +187,14 @@ fn check_slot<M: Judge, const I: usize>(model: &M, state: &M::State) -> bool {
     model.is_quiet(I, state)
 }
 
-/// The slots as stateright's properties.
-pub(crate) fn of<M: Judge>(listed: &[(&'static str, Expectation)]) -> Vec<stateright::Property<M>> {
-    let slots = listed.iter().zip(conditions::<M>());
+/// The `watched` slots as stateright's properties.
+pub(crate) fn of<M: Judge>(
+    listed: &[(&'static str, Expectation)],
+    watched: &[usize],
+) -> Vec<stateright::Property<M>> {
+    let slots = watched
+        .iter()
+        .map(|slot| (listed[*slot], conditions::<M>()[*slot]));
     let slots = slots.map(|((name, expectation), condition)| stateright::Property {
         expectation: match expectation {
             Expectation::Always => stateright::Expectation::Always,

@@ -363,8 +363,10 @@ impl<'a, P: Protocol, O: Observer<P::Machine>> Turn<'a, P, O> {
     /// Who has answered a node without memory, with `peer`; and whether it is all that have theirs.
     fn answered(&self, before: &[u8], peer: usize) -> (Vec<u8>, bool) {
         let mut answered = before.to_vec();
-        answered.push(peer as u8);
-        answered.sort_unstable();
+        answered.insert(
+            before.partition_point(|one| usize::from(*one) < peer),
+            peer as u8,
+        );
         let mut nodes = self.before.nodes.iter().enumerate();
         let all = nodes.all(|(at, node)| node.is_lost() || answered.contains(&(at as u8)));
         (answered, all)
@@ -502,8 +504,11 @@ impl<P: Protocol, O: Observer<P::Machine>> Outside<P::Machine> for Around<'_, '_
     fn arm(&mut self, timer: <P::Machine as Machine>::Timer, _: Ticks) {
         self.turn.observer.armed(&timer);
         if !self.timers.contains(&timer) {
-            self.timers.push(timer);
-            self.timers.sort_by_cached_key(fixed_hash);
+            let hash = fixed_hash(&timer);
+            let place = self
+                .timers
+                .partition_point(|armed| fixed_hash(armed) <= hash);
+            self.timers.insert(place, timer);
         }
     }
 

@@ -18,7 +18,7 @@ pub struct System<P: Protocol> {
     /// Set to end a search: no state has successors any more, so the search drains what it holds.
     stopped: AtomicBool,
     /// Whether a violation ends the search at once.
-    stops_at_violation: bool,
+    pub(crate) stops_at_violation: bool,
 }
 
 /// How often something may happen in a run.
@@ -282,7 +282,7 @@ impl<P: Protocol> Model for System<P> {
     }
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {
-        properties::of(&self.listed())
+        properties::of(&self.listed(), &self.watched())
     }
 
     fn format_action(&self, action: &Self::Action) -> String {
