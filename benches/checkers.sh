@@ -8,7 +8,7 @@ managers=${1:-8}
 [[ $managers =~ ^[0-9]+$ ]] || { sed -n '2,4s/^# //p' "$0" >&2; exit 2; }
 
 cd "$root"
-cargo build --release --quiet -p quorate-model --example two_phase
+cargo build --profile production --quiet -p quorate-model --example two_phase
 specs/check TwoPhase3 >&2 # fetches TLC and Java where they are missing
 
 scratch=$(mktemp -d)
@@ -26,4 +26,4 @@ awk -v distinct="$distinct" -v generated="$generated" -v began="$began" -v ended
     rate = generated / (ended - began)
     printf "TLC: %d distinct, %d generated, %d a second on 2 threads, its start included\n", distinct, generated, rate
 }'
-target/release/examples/two_phase "$managers" 2
+target/production/examples/two_phase "$managers" 2

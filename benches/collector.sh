@@ -7,7 +7,7 @@
 # The peer is started by you; further options go to `quorate bench otlp` for both. Environment: ROUNDS
 # (default 3), SECONDS_EACH (default 8), WARMUP (default 9: longer than the quiet window, so that traces are
 # sealed as fast as they come), CONFIG (of the collector), QUORATE (the binary, default
-# target/release/quorate). The collector's data goes below TMPDIR: choose a real disk.
+# target/production/quorate). The collector's data goes below TMPDIR: choose a real disk.
 #
 # Ratios are Quorate over the peer: above 1 is better in spans/s, below 1 in the others.
 set -eu
@@ -20,7 +20,7 @@ peer=$1 peer_pid=$2
 shift 2
 
 rounds=${ROUNDS:-3}
-quorate=${QUORATE:-target/release/quorate}
+quorate=${QUORATE:-target/production/quorate}
 data=$(mktemp -d "${TMPDIR:-/tmp}/quorate-bench.XXXXXX")
 pid=
 stop() {

@@ -6,7 +6,7 @@
 #
 # Endpoints and pids are lists separated by commas; further options go to `quorate bench kv` for both.
 # Environment: CLIENTS (levels, default "1 16 64 256"), ROUNDS (default 3), SECONDS_EACH (default 5),
-# QUORATE (the binary, default target/release/quorate).
+# QUORATE (the binary, default target/production/quorate).
 #
 # Ratios are A over B: above 1 is better for A in requests/s, below 1 in latency and CPU. The same cluster
 # given twice shows how far the ratios stray by chance.
@@ -22,7 +22,7 @@ shift 6
 clients=${CLIENTS:-1 16 64 256}
 rounds=${ROUNDS:-3}
 seconds=${SECONDS_EACH:-5}
-quorate=${QUORATE:-target/release/quorate}
+quorate=${QUORATE:-target/production/quorate}
 rows=$(mktemp)
 trap 'rm -f "$rows"' EXIT
 trap 'exit 130' INT

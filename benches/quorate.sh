@@ -5,10 +5,10 @@
 #   benches/quorate.sh COMMAND [ARG...]   runs the command meanwhile, with QUORATE_ENDPOINTS and QUORATE_PIDS set
 #
 # Data goes below TMPDIR: choose a real disk, since a sync on tmpfs costs nothing. QUORATE is the binary
-# (default target/release/quorate); all settings of the members are its defaults, but for RAFT, lines of the section [raft].
+# (default target/production/quorate); all settings of the members are its defaults, but for RAFT, lines of the section [raft].
 set -eu
 
-quorate=${QUORATE:-target/release/quorate}
+quorate=${QUORATE:-target/production/quorate}
 data=$(mktemp -d "${TMPDIR:-/tmp}/quorate-bench.XXXXXX")
 pids=
 stop() {

@@ -99,16 +99,23 @@ impl Drop for Stage {
     }
 }
 
-/// Builds what has changed since the last release build.
+/// Builds what has changed since the last production build.
 fn build(root: &Path) -> Result<PathBuf, String> {
     let mut cargo = Command::new("cargo");
-    cargo.args(["build", "--release", "--locked", "--package", "quorate-cli"]);
+    cargo.args([
+        "build",
+        "--profile",
+        "production",
+        "--locked",
+        "--package",
+        "quorate-cli",
+    ]);
     cargo.arg("--manifest-path").arg(root.join("Cargo.toml"));
     // For another target the program would be in another folder, and could not print its configurations.
     check(cargo.env_remove("CARGO_BUILD_TARGET"))?;
     let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
     let target = target.unwrap_or_else(|| root.join("target"));
-    Ok(target.join("release/quorate"))
+    Ok(target.join("production/quorate"))
 }
 
 struct Dist<'a> {

@@ -104,6 +104,7 @@ fn tidy(root: &Path) -> ExitCode {
     let mut complaints = Vec::new();
     rooms(root, &mut complaints);
     purity(root, &mut complaints);
+    profiles(root, &mut complaints);
     mutants::apply_to(root, &mut complaints);
     let sources = sources(root);
     named_tests(root, &sources, &mut complaints);
@@ -174,6 +175,31 @@ fn purity(root: &Path, complaints: &mut Vec<String>) {
                     manifest.display()
                 ));
             }
+        }
+    }
+}
+
+/// No package inherits a low level of optimisation from `release` in `production`.
+fn profiles(root: &Path, complaints: &mut Vec<String>) {
+    let manifest = fs::read_to_string(root.join("Cargo.toml")).unwrap_or_default();
+    let section = |name: &'static str| {
+        let lines = manifest
+            .lines()
+            .skip_while(move |line| *line != name)
+            .skip(1);
+        lines
+            .take_while(|line| !line.starts_with('['))
+            .filter(|line| line.contains("opt-level"))
+    };
+    for line in section("[profile.release.package]").filter(|line| !line.ends_with(['2', '3'])) {
+        let wanted = format!(
+            "{}.opt-level = 3",
+            line.split(['.', ' ']).next().unwrap_or_default()
+        );
+        if !section("[profile.production.package]").any(|line| line == wanted) {
+            complaints.push(format!(
+                "Cargo.toml: [profile.production.package] lacks {wanted}"
+            ));
         }
     }
 }

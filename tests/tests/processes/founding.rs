@@ -108,7 +108,7 @@ async fn clients_learn_whom_a_new_cluster_waits_for() {
     let missing = "the cluster is not founded yet: waiting for member 3 (it cannot be reached)";
     cluster.says(1, missing).await;
     cluster.says(2, missing).await;
-    for words in [
+    let commands = [
         "kv get a",
         "kv put a 1",
         "kv range",
@@ -122,13 +122,17 @@ async fn clients_learn_whom_a_new_cluster_waits_for() {
         "broadcast send a",
         "broadcast follow",
         "cluster status",
-    ] {
-        let output = Cluster::quorate()
+    ];
+    let running = commands.map(|words| {
+        let mut command = Cluster::quorate();
+        command
             .args(words.split(' '))
-            .args(["--timeout", "2"])
-            .env("QUORATE_ENDPOINTS", cluster.endpoints().join(","))
-            .output()
-            .unwrap();
+            .args(["--timeout", "4"])
+            .env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
+        (words, std::thread::spawn(move || command.output().unwrap()))
+    });
+    for (words, command) in running {
+        let output = command.join().unwrap();
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8(said).unwrap();
         assert_eq!(output.status.code(), Some(3), "{words}: {said}");

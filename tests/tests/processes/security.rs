@@ -7,6 +7,7 @@ use quorate_tests::load::{Load, all_there};
 use quorate_tests::namespaces::Namespaces;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 use tokio::io::copy_bidirectional;
@@ -225,7 +226,19 @@ async fn taken_up(cluster: &Cluster, count: usize) {
                 .matches("changed TLS files are in use")
                 .count()
         };
-        until(&what, || changes() >= count).await;
+        let is_taken_up = || {
+            // A member finds the first change by itself, within ten seconds. A handshake makes it look at once.
+            for address in [cluster.peer_address(id), cluster.client_address(id)] {
+                if count > 1 {
+                    std::net::TcpStream::connect(address)
+                        .unwrap()
+                        .write_all(&[22])
+                        .unwrap();
+                }
+            }
+            changes() >= count
+        };
+        until(&what, is_taken_up).await;
     }
 }
 

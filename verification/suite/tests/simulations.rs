@@ -48,23 +48,29 @@ fn a_log_changes_nothing() {
 
 #[test]
 fn protocols_hold_and_their_runs_are_not_idle() {
-    for protocol in simulations().filter(|p| !p.canary) {
-        let mut faults = 0;
-        let mut coverage = std::collections::BTreeMap::new();
-        for seed in 0..200 {
-            let report = (protocol.run)(&Plan::new(seed, SECONDS));
-            assert_eq!(report.failure, None, "{} seed {seed}", protocol.name);
-            faults += report.counts.total_faults();
-            for (name, count) in report.coverage {
-                *coverage.entry(name).or_insert(0) += count;
-            }
-            if faults > 100 && coverage.values().all(|count| *count > 0) {
-                break;
-            }
+    std::thread::scope(|threads| {
+        for protocol in simulations().filter(|p| !p.canary) {
+            threads.spawn(|| holds_and_is_not_idle(protocol));
         }
-        assert!(faults > 100, "{}: {faults} faults", protocol.name);
-        assert!(coverage.values().all(|count| *count > 0), "{coverage:?}");
+    });
+}
+
+fn holds_and_is_not_idle(protocol: &Simulated) {
+    let mut faults = 0;
+    let mut coverage = std::collections::BTreeMap::new();
+    for seed in 0..200 {
+        let report = (protocol.run)(&Plan::new(seed, SECONDS));
+        assert_eq!(report.failure, None, "{} seed {seed}", protocol.name);
+        faults += report.counts.total_faults();
+        for (name, count) in report.coverage {
+            *coverage.entry(name).or_insert(0) += count;
+        }
+        if faults > 100 && coverage.values().all(|count| *count > 0) {
+            break;
+        }
     }
+    assert!(faults > 100, "{}: {faults} faults", protocol.name);
+    assert!(coverage.values().all(|count| *count > 0), "{coverage:?}");
 }
 
 fn found(name: &str, seeds: u64) -> (u64, String) {

@@ -39,6 +39,8 @@ fn a_check_with_a_limit_reports_what_it_knows() {
         "raft",
         "--engine",
         "safety",
+        "--configuration",
+        "elections",
         "--timeout",
         "1",
         "--json",
@@ -47,6 +49,7 @@ fn a_check_with_a_limit_reports_what_it_knows() {
         junit_name,
     ]);
     let reports: Vec<serde_json::Value> = serde_json::from_slice(&fs::read(json).unwrap()).unwrap();
+    assert!(reports.len() > 1);
     let decided = reports.iter().all(|report| report["stopped"].is_null());
     assert_eq!(output.status.code(), Some(if decided { 0 } else { 1 }));
     let told = String::from_utf8(output.stdout).unwrap();

@@ -140,35 +140,46 @@ impl<S: Clone> Members<S> {
         loop {
             let (member, stub) = self.next();
             let until = deadline.min(Instant::now() + patience);
-            let verdict = match timeout_at(until, attempt(stub)).await {
+            let status = match timeout_at(until, attempt(stub)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
-                Ok(Err(status)) => {
-                    let verdict = Verdict::of(&status);
-                    journey.note(&member, words(&status));
-                    verdict
-                }
-                Err(_) => {
-                    // The last attempt may have had no time for an answer: what the member said before tells more.
-                    if until < deadline || !journey.has_heard(&member) {
-                        journey.note(&member, silence(patience));
-                    }
-                    Verdict::UNKNOWN
-                }
+                Ok(Err(status)) => Some(status),
+                Err(_) => None,
             };
-            journey.unknown |= verdict.unknown;
-            if verdict.stranger {
-                journey.strangers.insert(member.clone());
-                if journey.strangers.len() >= self.all().len() {
-                    return Err(journey.end(Some(Code::Unimplemented)));
-                }
+            let is_last = until >= deadline;
+            match self.judge(&mut journey, &member, status, patience, is_last) {
+                Ok(hinted) if journey.rest(hinted, deadline).await => {}
+                verdict => return Err(journey.end(verdict.err())),
             }
-            if let Some(code) = verdict.last {
-                return Err(journey.end(Some(code)));
+        }
+    }
+
+    /// Notes a failed attempt, without a status if it timed out. Returns whether the member named another one, or the code of a
+    /// final answer.
+    fn judge(
+        &self,
+        journey: &mut Journey,
+        member: &str,
+        status: Option<Status>,
+        patience: Duration,
+        is_last: bool,
+    ) -> Result<bool, Code> {
+        match &status {
+            Some(status) => journey.note(member, words(status)),
+            // The last attempt may have had no time for an answer: what the member said before tells more.
+            None if is_last && journey.has_heard(member) => {}
+            None => journey.note(member, silence(patience)),
+        }
+        let verdict = status.as_ref().map_or(Verdict::UNKNOWN, Verdict::of);
+        journey.unknown |= verdict.unknown;
+        if verdict.stranger {
+            journey.strangers.insert(member.to_owned());
+            if journey.strangers.len() >= self.all().len() {
+                return Err(Code::Unimplemented);
             }
-            let hinted = self.failed(&member, verdict.leader.as_deref());
-            if !journey.rest(hinted, deadline).await {
-                return Err(journey.end(None));
-            }
+        }
+        match verdict.last {
+            Some(code) => Err(code),
+            None => Ok(self.failed(member, verdict.leader.as_deref())),
         }
     }
 

@@ -22,6 +22,7 @@ pub fn write_journal_anew(dir: &Path) -> io::Result<()> {
     };
     let file = File::options().read(true).write(true).open(newest)?;
     let mut piece = vec![0; PIECE_BYTES];
+    let zeros = piece.clone();
     let mut at = 0;
     loop {
         let read = file.read_at(&mut piece, at)?;
@@ -29,7 +30,7 @@ pub fn write_journal_anew(dir: &Path) -> io::Result<()> {
             break;
         }
         // A journal has its full length from the start. Where nothing was written yet it takes no space on the disk.
-        if piece[..read].iter().any(|byte| *byte != 0) {
+        if piece[..read] != zeros[..read] {
             file.write_all_at(&piece[..read], at)?;
         }
         at += read as u64;

@@ -4,8 +4,10 @@ use crate::accept::{Callers, Incoming};
 use crate::config::{PeerTls, Place};
 use crate::secured::Secured;
 use quorate_tls::Tls;
+use std::pin::Pin;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 use tonic::transport::server::Router;
 use tonic::transport::{Channel, Endpoint, Error, Server};
 
@@ -58,11 +60,27 @@ pub async fn serve(
     tls: Option<Tls>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error> {
+    let (stopping, stopped) = oneshot::channel();
+    let mut served = serving(router, incoming, tls, stopped);
+    tokio::select! {
+        ended = &mut served => return ended,
+        () = stop => drop(stopping),
+    }
+    served.await
+}
+
+/// Boxed and without type parameters, so that the HTTP/2 server is compiled here and not again for each caller.
+fn serving(
+    router: Router,
+    incoming: Incoming,
+    tls: Option<Tls>,
+    stopped: oneshot::Receiver<()>,
+) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+    let stop = async { stopped.await.unwrap_or_default() };
     match tls {
-        None => router.serve_with_incoming_shutdown(incoming, stop).await,
+        None => Box::pin(router.serve_with_incoming_shutdown(incoming, stop)),
         Some(tls) => {
-            let secured = Secured::new(incoming, tls);
-            router.serve_with_incoming_shutdown(secured, stop).await
+            Box::pin(router.serve_with_incoming_shutdown(Secured::new(incoming, tls), stop))
         }
     }
 }

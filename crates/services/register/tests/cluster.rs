@@ -189,11 +189,8 @@ async fn without_a_majority_nothing_is_answered_and_nothing_is_promised() {
 async fn a_register_is_not_asked_before_the_cluster_is_founded() {
     let first = cluster(1).await.pop().unwrap();
     let client = first.client(Duration::from_secs(3));
-    let refused = [
-        client.propose("key", "value").await.map(drop),
-        client.read("key").await.map(drop),
-    ];
-    for refused in refused {
+    let (proposed, read) = tokio::join!(client.propose("key", "value"), client.read("key"));
+    for refused in [proposed.map(drop), read.map(drop)] {
         // The time may be up while a proposal is under way.
         let (Err(ClientError::Unavailable { tried }) | Err(ClientError::Unknown { tried })) =
             refused

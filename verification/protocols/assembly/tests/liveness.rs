@@ -4,10 +4,7 @@ use quorate_model::{Options, Scope, Verdict, check_liveness};
 
 #[test]
 fn every_open_trace_is_sealed_if_timers_fire() {
-    for model in quorate_verify_assembly::scope(Scope::Quick)
-        .into_iter()
-        .take(2)
-    {
+    let check = |model| {
         let report = check_liveness(model, Options::default()).expect("assembly can be checked");
         assert!(report.passed(), "{report:?}");
         assert!(
@@ -16,5 +13,13 @@ fn every_open_trace_is_sealed_if_timers_fire() {
                 .iter()
                 .any(|f| f.verdict == Verdict::Refuted)
         );
-    }
+    };
+    std::thread::scope(|threads| {
+        for model in quorate_verify_assembly::scope(Scope::Quick)
+            .into_iter()
+            .take(2)
+        {
+            threads.spawn(move || check(model));
+        }
+    });
 }

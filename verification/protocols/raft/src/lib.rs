@@ -18,7 +18,7 @@ mod limits;
 pub mod liveness;
 mod members;
 mod properties;
-#[cfg(feature = "refinement")]
+#[cfg(feature = "abstraction")]
 pub mod refinement;
 mod scopes;
 pub mod simulation;

@@ -27,6 +27,7 @@ use quorate_raft::{
     Command, Config, Entry, Flow, Index, Message, Outcome, Output, Part, Raft, Replicated, Role,
     SessionId, Snapshot, SnapshotFormat, StateMachine, Term, Timer,
 };
+#[cfg(feature = "refinement")]
 use quorate_refinement::Compared;
 use quorate_refinement::Value;
 use quorate_refinement::grain::{self, position, told, up};
@@ -36,6 +37,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// The comparison with `specs/raft`.
+#[cfg(feature = "refinement")]
 pub static COMPARED: Compared = Compared {
     folder: "raft",
     compare: |text, graph| graph.with(&RaftSubject::new(Bounds::parse(text)?)),

@@ -94,8 +94,8 @@ async fn every_member_tells_the_changes_in_the_order_of_the_log() {
         }
     }
     cluster.stop().await;
-    for watch in &mut watches {
-        assert!(matches!(watch.next().await, Err(ClientError::Ended(_))));
+    for end in futures_util::future::join_all(watches.iter_mut().map(|watch| watch.next())).await {
+        assert!(matches!(end, Err(ClientError::Ended(_))));
     }
 }
 

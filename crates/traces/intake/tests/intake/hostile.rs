@@ -66,6 +66,7 @@ async fn oversize_messages() {
     let mut body = chunked.into_bytes();
     body.extend_from_slice(format!("{:x}\r\n", large.len()).as_bytes());
     body.extend_from_slice(&large);
+    body.extend_from_slice(b"\r\n0\r\n\r\n");
     let answer = server.raw(&body).await;
     assert_eq!(answer.status, 413);
     server.assert_serves().await;
