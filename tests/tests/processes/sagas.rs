@@ -371,6 +371,20 @@ async fn the_command_line_undoes_what_was_done_before_a_step_that_fails() {
     fs::write(file, "[[step]]\ndo = ['./missing']\nundo = ['true']\n").unwrap();
     let (status, said) = quorate(&["saga", "run", "typo", file, "--attempts", "1"]);
     assert!(status == Some(3) && said.contains("./missing"), "{said}");
-    assert_eq!(quorate(&["saga", "undo", "typo"]).0, Some(0));
+    assert_eq!(
+        quorate(&["saga", "undo", "typo"]).0,
+        Some(2),
+        "stored programs need consent"
+    );
+    assert_eq!(quorate(&["saga", "retry", "typo", "--detach"]).0, Some(0));
+    assert!(
+        quorate(&["saga", "list"])
+            .1
+            .ends_with("typo  0 of 1 steps are done\n")
+    );
+    assert_eq!(
+        quorate(&["saga", "undo", "typo", "--run-programs"]).0,
+        Some(0)
+    );
     cluster.finish().await;
 }

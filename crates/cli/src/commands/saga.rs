@@ -85,7 +85,7 @@ enum Request {
         /// Its steps.
         file: PathBuf,
     },
-    /// Store a saga for a worker, and return at once.
+    /// Store a saga for a worker, and return at once. Attempts, timeouts and TLS are then those of the worker.
     Submit {
         /// The name of the saga.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -98,16 +98,24 @@ enum Request {
     /// Print all sagas, and how far they are.
     #[command(alias = "status")]
     List,
-    /// Go on with a saga once the cause is gone for which a person was asked.
-    Retry {
-        /// Its name.
-        name: String,
-    },
+    /// Continue a saga that waits for an operator.
+    Retry(RetryArgs),
     /// Undo a saga that is not done yet.
-    Undo {
-        /// Its name.
-        name: String,
-    },
+    Undo(RetryArgs),
+}
+
+#[derive(Debug, Args)]
+struct RetryArgs {
+    /// The name of the saga.
+    name: String,
+
+    /// Leave the saga to the workers and return. Otherwise this command calls the participants.
+    #[arg(long)]
+    detach: bool,
+
+    /// Run the saga's programs on this machine. Any client of the store can have named them.
+    #[arg(long, conflicts_with = "detach")]
+    run_programs: bool,
 }
 
 #[derive(Debug, Args)]
@@ -156,8 +164,8 @@ impl SagaArgs {
                     }
                     Ok(Outcome::Holds)
                 }
-                Request::Retry { name } => runner.retry(&name, false).await,
-                Request::Undo { name } => runner.retry(&name, true).await,
+                Request::Retry(args) => runner.retry(args, false).await,
+                Request::Undo(args) => runner.retry(args, true).await,
             }
         })
     }
@@ -177,25 +185,46 @@ struct Runner {
 }
 
 impl Runner {
-    async fn retry(&self, name: &str, undo: bool) -> Result<Outcome, Failure> {
-        in_session(
-            &self.store,
-            self.ttl,
-            async |session| match unless_interrupted(retry(session, name, undo, &self.caller))
-                .await?
-            {
-                Some(stands) => {
-                    let stands = stands?;
-                    let outcome = told(name, &stands, self.json)?;
-                    Ok(Ended::Said(match stands {
-                        Stands::Ended(End::Undone) if undo => Outcome::Holds,
-                        Stands::Ended(End::Done) if undo => Outcome::Refuted,
-                        _ => outcome,
-                    }))
+    async fn retry(&self, args: RetryArgs, undo: bool) -> Result<Outcome, Failure> {
+        let name = &args.name;
+        let report = |stands: Stands| {
+            let outcome = told(name, &stands, self.json)?;
+            Ok(match stands {
+                Stands::Ended(End::Undone) if undo => Outcome::Holds,
+                Stands::Ended(End::Done) if undo => Outcome::Refuted,
+                _ => outcome,
+            })
+        };
+        let Some(kept) = saga::get(&self.store, name).await? else {
+            return report(Stands::Unknown);
+        };
+        if let Err(end) = kept.progress.next() {
+            return report(Stands::Ended(end));
+        }
+        let caller = self.caller.limited_to(&if args.run_programs {
+            Allowed::All
+        } else {
+            Allowed::Http
+        });
+        if !args.detach
+            && let Some(why) = kept.steps.iter().find_map(|step| caller.obstacle(step))
+        {
+            return Err(Failure::usage(format!(
+                "saga {name}: {why}. To leave it to the workers: --detach"
+            )));
+        }
+        in_session(&self.store, self.ttl, async |session| {
+            let retried = unless_interrupted(async {
+                if !args.detach {
+                    return report(retry(session, name, undo, &caller).await?);
                 }
-                None => Ok(Ended::Interrupted),
-            },
-        )
+                saga::resubmit(session, name, undo).await?;
+                Ok(Outcome::Holds)
+            });
+            retried
+                .await?
+                .map_or(Ok(Ended::Interrupted), |outcome| outcome.map(Ended::Said))
+        })
         .await
     }
 

@@ -179,11 +179,38 @@ pub async fn retry(
     participants: &impl Participants,
 ) -> Result<Stands, Error> {
     let hold = session.lock(place(name)).await?;
+    unblock(&hold, name, undo).await?;
+    let stands = carried_out(&hold, name, participants).await?;
+    hold.release().await?;
+    Ok(stands)
+}
+
+/// [`retry`] that calls no participant and leaves the saga to the workers.
+///
+/// # Errors
+///
+/// If the session is lost.
+pub async fn resubmit(session: &Session, name: &str, undo: bool) -> Result<(), Error> {
+    let hold = session.lock(place(name)).await?;
+    unblock(&hold, name, undo).await?;
+    hold.release().await
+}
+
+/// The saga of this name.
+///
+/// # Errors
+///
+/// If no leader can be reached, or its key holds something else.
+pub async fn get(store: &Client, name: &str) -> Result<Option<Kept>, Error> {
+    let item = store.get(place(name)).await?;
+    item.map(|item| read(&item.value)).transpose()
+}
+
+async fn unblock(hold: &Hold, name: &str, undo: bool) -> Result<(), Error> {
     let store = hold.store();
-    let Some(item) = store.get(place(name)).await? else {
-        return Ok(Stands::Unknown);
+    let Some(mut kept) = get(&store, name).await? else {
+        return Ok(());
     };
-    let mut kept = read(&item.value)?;
     kept.stuck = None;
     if let Ok(Next::Do(step)) = kept.progress.next()
         && undo
@@ -191,9 +218,7 @@ pub async fn retry(
         kept.progress.refused(step);
     }
     store.put(place(name), encoded(&kept)).await?;
-    let stands = carried_out(&hold, name, participants).await?;
-    hold.release().await?;
-    Ok(stands)
+    Ok(())
 }
 
 /// Carries a saga out to its end, from wherever it is, unless somebody else does.
@@ -223,10 +248,9 @@ async fn carried_out(
     participants: &impl Participants,
 ) -> Result<Stands, Error> {
     let store = hold.store();
-    let Some(item) = store.get(place(name)).await? else {
+    let Some(mut kept) = get(&store, name).await? else {
         return Ok(Stands::Unknown);
     };
-    let mut kept = read(&item.value)?;
     let mut attempts = 0;
     loop {
         if let Some(why) = kept.stuck {

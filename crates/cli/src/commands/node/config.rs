@@ -211,7 +211,7 @@ impl File {
         }
         let security = self.tls.check(id, &members, names, self.plain_text)?;
         if let Some(sagas) = &self.sagas {
-            sagas.check(security.has_client_tls())?;
+            sagas.check(security.has_client_tls(), security.has_client_ca())?;
         }
         let memory_bytes = self.memory_bytes.map(|size| size.as_u64());
         if memory_bytes.is_some_and(|bytes| bytes < MEMORY_BYTES_MIN) {

@@ -48,7 +48,11 @@ impl Default for Sagas {
 }
 
 impl Sagas {
-    pub(super) fn check(&self, clients_use_tls: bool) -> Result<(), String> {
+    pub(super) fn check(
+        &self,
+        clients_use_tls: bool,
+        clients_need_certificates: bool,
+    ) -> Result<(), String> {
         if self.participants.is_empty() {
             return Err("sagas.participants: list the services that this member may call, such as \"http://payments:8080\"".into());
         }
@@ -57,6 +61,16 @@ impl Sagas {
         }
         if clients_use_tls != self.cluster_tls.is_some() {
             return Err("sagas.cluster_tls and [tls.clients] belong together: the worker is a client of the cluster".into());
+        }
+        if clients_need_certificates
+            && self
+                .cluster_tls
+                .as_ref()
+                .is_some_and(|files| files.cert.is_none())
+        {
+            return Err(
+                "sagas.cluster_tls: cert and key are needed, as [tls.clients] has a CA".into(),
+            );
         }
         for (key, value, most) in [
             (
@@ -89,7 +103,7 @@ impl Sagas {
             report: |name, stands| {
                 match stands {
                     Stands::Stuck(why) => {
-                        tracing::warn!("saga {name} waits for `quorate saga retry`: {why}")
+                        tracing::warn!("saga {name} waits for `quorate saga retry --detach`: {why}")
                     }
                     Stands::Ended(End::Undone) => tracing::info!("saga {name} is undone"),
                     _ => tracing::info!("saga {name} is done"),
@@ -124,9 +138,14 @@ mod tests {
 
     #[test]
     fn a_worker_that_could_not_work_is_refused_by_its_key() {
-        let check = |text: &str, tls| toml::from_str::<Sagas>(text).unwrap().check(tls);
+        let check = |text: &str, tls| toml::from_str::<Sagas>(text).unwrap().check(tls, tls);
         assert_eq!(check("participants = ['http://a']", false), Ok(()));
         for (text, tls, key) in [
+            (
+                "participants = ['http://a']\ncluster_tls.ca = 'ca'",
+                true,
+                "sagas.cluster_tls: cert",
+            ),
             ("", false, "sagas.participants"),
             (
                 "participants = ['https://a']",

@@ -82,6 +82,12 @@ impl FileTls {
 }
 
 impl Security {
+    pub(super) fn has_client_ca(&self) -> bool {
+        self.clients
+            .as_ref()
+            .is_some_and(|files| files.ca.is_some())
+    }
+
     pub(super) fn has_client_tls(&self) -> bool {
         self.clients.is_some()
     }

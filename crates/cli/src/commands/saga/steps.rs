@@ -255,6 +255,22 @@ impl Caller {
         }
     }
 
+    /// The reason why this caller cannot run a stored step, for an operator.
+    pub(super) fn obstacle(&self, step: &str) -> Option<String> {
+        let Ok(step) = serde_json::from_str::<Step>(step) else {
+            return Some("a step names neither a program nor a URL".to_owned());
+        };
+        [step.act, step.undo].iter().find_map(|call| match call {
+            Call::Program(words) if !self.allowed.allows(call) => Some(format!(
+                "its programs, such as {words:?}, need --run-programs"
+            )),
+            Call::Url(url) if self.tls.is_none() && Origin::of(url)?.https => {
+                Some(format!("{url} needs --participant-ca"))
+            }
+            _ => None,
+        })
+    }
+
     /// An error is a failure that may be temporary.
     async fn post(&self, url: &str, body: Value) -> Result<Made, String> {
         let request = Request::post(url)
@@ -398,6 +414,25 @@ mod tests {
         ] {
             assert!(text.parse::<Origin>().is_err(), "{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_status_counts_although_the_body_never_ends() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let participant = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok")
+                .await
+                .unwrap();
+            stream
+        };
+        let caller = Caller::new(1, Duration::from_secs(60), None);
+        let (made, _open) = tokio::join!(caller.post(&url, Value::Null), participant);
+        assert_eq!(made, Ok(Made::Done));
     }
 
     #[tokio::test]

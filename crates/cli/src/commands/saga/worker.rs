@@ -35,7 +35,7 @@ pub(in crate::commands) struct Worker {
 }
 
 impl Worker {
-    /// Works until `stop` is ready, then closes its session, so that another worker continues at once.
+    /// Works until `stop` is ready, then closes its session, so that other workers need not wait for its lease.
     pub(in crate::commands) async fn run<T>(
         &self,
         stop: impl Future<Output = T>,
@@ -76,13 +76,16 @@ impl Worker {
     async fn work_in(&self, session: &Session) -> Result<Infallible, Failure> {
         let mut pending = Pending::watch(&self.store).await?;
         let mut tasks = JoinSet::new();
+        let mut warned = false;
         let mut running = BTreeSet::new();
         loop {
             tokio::select! {
                 next = pending.next(), if running.len() < self.concurrency.into() => {
                     let (name, kept) = next?;
                     if !kept.steps.iter().all(|step| self.allowed.includes(step)) {
-                        tracing::info!("saga {name} is left to another worker: this one may not call all its participants");
+                        if !std::mem::replace(&mut warned, true) {
+                            tracing::warn!("sagas such as {name} wait for another worker: this one may not call all their participants");
+                        }
                         pending.skip(&name);
                         // In a member, this thread also runs the protocols.
                         yield_now().await;

@@ -6,14 +6,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use quorate_client::ClientConfig;
+use tokio::time::timeout;
 
 /// Bytes of an answer that are read at most: a trace of a million spans.
 const ANSWER_MAX: usize = 1 << 30;
+
+/// The time for a body that only explains its status.
+const BODY_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A client that keeps its connections open for the next request.
 #[derive(Clone)]
@@ -78,52 +83,68 @@ impl HttpClient {
     }
 
     pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Answer, HttpError> {
-        let answer = self.send_truncating(request, ANSWER_MAX + 1).await?;
-        match answer.body.len() > ANSWER_MAX {
-            true => Err(HttpError::TooLong),
-            false => Ok(answer),
-        }
+        let exchange = async {
+            let (answer, frames) = self.head(request).await?;
+            let mut body = Vec::new();
+            read(frames, &mut body, ANSWER_MAX + 1).await?;
+            match body.len() > ANSWER_MAX {
+                true => Err(HttpError::TooLong),
+                false => Ok(Answer {
+                    body: body.into(),
+                    ..answer
+                }),
+            }
+        };
+        timeout(self.timeout, exchange)
+            .await
+            .map_err(|_| HttpError::Slow(self.timeout))?
     }
 
-    /// [`HttpClient::send`] that reads only the first `bytes` of the body.
+    /// [`HttpClient::send`] where the status decides: the body has at most `bytes`, as far as they arrive soon.
     pub(crate) async fn send_truncating(
         &self,
         request: Request<Bytes>,
         bytes: usize,
     ) -> Result<Answer, HttpError> {
-        let exchange = self.exchange(request.map(Full::new), bytes);
-        tokio::time::timeout(self.timeout, exchange)
-            .await
-            .map_err(|_| HttpError::Slow(self.timeout))?
-    }
-
-    async fn exchange(
-        &self,
-        request: Request<Full<Bytes>>,
-        bytes: usize,
-    ) -> Result<Answer, HttpError> {
-        let answer = match &self.client {
-            Connections::Plain(client) => client.request(request).await,
-            Connections::Secured(client) => client.request(request).await,
-        };
-        let answer = answer.map_err(|error| HttpError::Connection(innermost(&error)))?;
-        let status = answer.status();
-        let retry_after = answer.headers().get(header::RETRY_AFTER);
-        let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-        let (mut frames, mut body) = (answer.into_body(), Vec::new());
-        while body.len() < bytes
-            && let Some(frame) = frames.frame().await
-        {
-            let frame = frame.map_err(|error| HttpError::Connection(innermost(&error)))?;
-            let data = frame.into_data().unwrap_or_default();
-            body.extend_from_slice(&data[..data.len().min(bytes - body.len())]);
-        }
+        let head = timeout(self.timeout, self.head(request)).await;
+        let (answer, frames) = head.map_err(|_| HttpError::Slow(self.timeout))??;
+        let mut body = Vec::new();
+        // A body that breaks off does not change the status.
+        let _ = timeout(BODY_PATIENCE, read(frames, &mut body, bytes)).await;
         Ok(Answer {
-            status,
-            retry_after: retry_after.map(Duration::from_secs),
             body: body.into(),
+            ..answer
         })
     }
+
+    /// The answer without its body, which is still to be read.
+    async fn head(&self, request: Request<Bytes>) -> Result<(Answer, Incoming), HttpError> {
+        let answer = match &self.client {
+            Connections::Plain(client) => client.request(request.map(Full::new)).await,
+            Connections::Secured(client) => client.request(request.map(Full::new)).await,
+        };
+        let answer = answer.map_err(|error| HttpError::Connection(innermost(&error)))?;
+        let retry_after = answer.headers().get(header::RETRY_AFTER);
+        let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
+        let head = Answer {
+            status: answer.status(),
+            retry_after: retry_after.map(Duration::from_secs),
+            body: Bytes::new(),
+        };
+        Ok((head, answer.into_body()))
+    }
+}
+
+/// Reads a body up to its end, or up to a length of `bytes`.
+async fn read(mut frames: Incoming, body: &mut Vec<u8>, bytes: usize) -> Result<(), HttpError> {
+    while body.len() < bytes
+        && let Some(frame) = frames.frame().await
+    {
+        let frame = frame.map_err(|error| HttpError::Connection(innermost(&error)))?;
+        let data = frame.into_data().unwrap_or_default();
+        body.extend_from_slice(&data[..data.len().min(bytes - body.len())]);
+    }
+    Ok(())
 }
 
 /// The system's own words: what wraps them says only that something failed.
