@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A node's identity within its cluster. Unique for ever: a node whose disk is lost must not come back
-/// under its id.
+/// A node's identity within its cluster. A node whose disk is lost may return under its id only through
+/// [`Machine::restore`](crate::Machine::restore).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeId(pub u32);
 

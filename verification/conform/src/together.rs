@@ -66,7 +66,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
             members,
             names: vec![TraceNames::default(); count],
             beforehand: vec![None; count],
-            history: History::new(count, all_disks),
+            history: History::new(&cluster.config().members, count, all_disks),
             base,
             awaited: order.receipts.clone(),
             on_their_way: HashMap::new(),
@@ -117,7 +117,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
                 progress(number as u64 + 1, all as u64);
             }
         }
-        report.committed = self.history.decided.len() as u64;
+        report.committed = self.history.past.commit().0;
         self.conclude(report)
     }
 
@@ -129,7 +129,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
         let raft = member.machine().map(RaftLike::raft);
         let specified = specified(names, step, before.as_ref(), raft);
         if let Specified::Read(id) = specified {
-            names.musts.insert(id, self.history.decided.len() as u64);
+            names.musts.insert(id, self.history.past.commit().0);
         }
         self.beforehand[slot] =
             raft.map(|raft| Beforehand::after(raft, &specified, before.as_ref()));

@@ -60,7 +60,7 @@ impl Base {
     /// Takes note of what was decided since.
     pub(crate) fn decided<C: Clone + Eq + std::fmt::Debug>(&mut self, history: &History<C>) {
         let names = Abstraction::new(TraceNames::default());
-        for decided in &history.decided[self.decided.len()..] {
+        for decided in &history.past.committed()[self.decided.len()..] {
             self.decided.push(names.entry(&decided.entry));
             self.by.push(Value::number(decided.by.0));
         }

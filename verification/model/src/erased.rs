@@ -119,8 +119,8 @@ impl Model for Erased {
 }
 
 impl Judge for Erased {
-    fn is_quiet(&self, slot: usize, state: &Part) -> bool {
-        self.system.is_quiet(slot, state)
+    fn condition(&self, slot: usize, state: &Part) -> bool {
+        self.system.condition(slot, state)
     }
 }
 
@@ -130,7 +130,7 @@ trait AnySystem: Send + Sync {
     fn actions(&self, state: &Part, actions: &mut Vec<Part>);
     fn next_state(&self, state: &Part, action: &Part) -> Option<Part>;
     fn within_boundary(&self, state: &Part) -> bool;
-    fn is_quiet(&self, slot: usize, state: &Part) -> bool;
+    fn condition(&self, slot: usize, state: &Part) -> bool;
     fn format_action(&self, action: &Part) -> String;
     fn format_step(&self, state: &Part, action: &Part) -> Option<String>;
     fn trace(&self, path: Parts) -> Trace;
@@ -189,8 +189,8 @@ impl<P: Protocol> AnySystem for System<P> {
         Model::within_boundary(self, state::<P>(of))
     }
 
-    fn is_quiet(&self, slot: usize, of: &Part) -> bool {
-        Judge::is_quiet(self, slot, state::<P>(of))
+    fn condition(&self, slot: usize, of: &Part) -> bool {
+        Judge::condition(self, slot, state::<P>(of))
     }
 
     fn format_action(&self, of: &Part) -> String {

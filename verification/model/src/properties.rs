@@ -117,12 +117,12 @@ fn crash_loses<P: Protocol>(state: &State<P>, protocol: &P) -> bool {
 
 /// A model whose properties are in numbered slots.
 pub(crate) trait Judge: Model {
-    /// Whether slot `slot` has nothing to report of `state`.
-    fn is_quiet(&self, slot: usize, state: &Self::State) -> bool;
+    /// The condition of a slot for stateright: false reports a violated invariant, true an example of a `sometimes` property.
+    fn condition(&self, slot: usize, state: &Self::State) -> bool;
 }
 
 impl<P: Protocol> Judge for System<P> {
-    fn is_quiet(&self, mut slot: usize, state: &State<P>) -> bool {
+    fn condition(&self, mut slot: usize, state: &State<P>) -> bool {
         while self.evaluate(slot, state) {
             slot += 1;
             if !self.is_joined(slot) {
@@ -184,7 +184,7 @@ impl<P: Protocol> System<P> {
 }
 
 fn check_slot<M: Judge, const I: usize>(model: &M, state: &M::State) -> bool {
-    model.is_quiet(I, state)
+    model.condition(I, state)
 }
 
 /// The `watched` slots as stateright's properties.

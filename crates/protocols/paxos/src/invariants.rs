@@ -5,6 +5,8 @@
 
 use crate::{Ballot, Config, Durable, Instance, Paxos, Phase, Proposal};
 use quorate_machine::{Value, majority};
+use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 /// What must hold of one node by itself.
 ///
@@ -115,9 +117,27 @@ pub fn agreement<'a, K: Value + Ord, V: Value>(
     nodes: impl Iterator<Item = &'a Paxos<K, V>> + Clone,
     key: &K,
 ) -> bool {
-    let mut known = nodes.filter_map(|node| node.decided(key));
-    let first = known.next();
-    known.all(|value| Some(value) == first)
+    one_value_a_key(nodes.filter_map(|node| Some((key, node.decided(key)?)))).is_ok()
+}
+
+/// Agreement of decisions, wherever and whenever they were seen.
+///
+/// # Errors
+///
+/// With the first key that has two values.
+pub fn one_value_a_key<K: Copy + Ord + Debug, V: Copy + Eq + Debug>(
+    decisions: impl Iterator<Item = (K, V)>,
+) -> Result<(), String> {
+    let mut known = BTreeMap::new();
+    for (key, value) in decisions {
+        let first = *known.entry(key).or_insert(value);
+        if first != value {
+            return Err(format!(
+                "key {key:?} is decided as {first:?} and as {value:?}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Chosen is durable: a majority of disks has accepted `value`, all under one ballot or later ones, or knows it

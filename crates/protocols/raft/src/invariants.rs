@@ -3,8 +3,11 @@
 //! The names are the paper's (Figure 3) and those of `specs/raft`. The model checker evaluates them in
 //! every state; debug builds evaluate [`node`] after every step.
 
-use crate::{Index, Log, Members, Position, Raft, Role, StateMachine};
-use bytes::Bytes;
+mod history;
+
+pub use history::{Committed, Contradiction, History};
+
+use crate::{Index, Log, Members, Position, Raft, Role, StateMachine, Term};
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 
@@ -109,52 +112,91 @@ pub fn committed_is_durable_among<'a, C: Clone + Eq + 'a>(
     members: &Members,
     disk: impl Fn(NodeId) -> Option<&'a Log<C>>,
 ) -> bool {
-    let after = Members::new(members.voters.iter().copied(), Bytes::new());
     committed.iter().all(|position| {
-        let members = if position.index <= at {
-            members
-        } else {
-            &after
-        };
-        members.decide(|member| disk(member).is_some_and(|log| log.contains(*position)))
+        let has = |member| disk(member).is_some_and(|log| log.contains(*position));
+        if position.index <= at {
+            return members.decide(has);
+        }
+        let holders = members.voters.iter().filter(|voter| has(**voter));
+        holders.count() >= quorate_machine::majority(members.voters.len())
     })
 }
 
 /// What a step may do to one node: terms and commit indices never go back, a vote is not changed
 /// within its term, committed entries stay, and a leader only appends to its log.
 pub fn step<S: StateMachine>(before: &Raft<S>, after: &Raft<S>) -> Result<(), &'static str> {
-    if after.term() < before.term() {
-        return Err("terms never go back");
-    }
-    if after.commit() < before.commit() {
-        return Err("commit never goes back");
-    }
-    let same_term = after.term() == before.term();
-    if same_term && before.vote().is_some() && after.vote() != before.vote() {
-        return Err("a vote stands for its term");
-    }
-    let kept = |upto: Index| {
+    Mark::of(before).step(after, |upto| {
         let from = both_have_after(before.log(), after.log());
         let upto = upto.0.saturating_sub(from.0) as usize;
         let (before, after) = (before.log().after(from), after.log().after(from));
         before.take(upto).eq(after.take(upto))
-    };
-    if !kept(before.commit()) {
-        return Err("committed entries stay");
+    })
+}
+
+/// The changes that are allowed to a term and its vote, in memory or on disk.
+pub fn vote(
+    before: (Term, Option<NodeId>),
+    after: (Term, Option<NodeId>),
+) -> Result<(), &'static str> {
+    if after.0 < before.0 {
+        return Err("terms never go back");
     }
-    if same_term && before.is_leader() && !kept(before.log().last().index) {
-        return Err("a leader only appends to its log");
-    }
-    let (at, _) = before.members_at();
-    let commit = after.commit();
-    if same_term
-        && before.is_leader()
-        && after.members_at().0 > at
-        && (commit < at || after.log().term_at(commit) != Some(after.term()))
-    {
-        return Err(
-            "a change of members waits for the last one, and for an entry of the leader's term",
-        );
+    if after.0 == before.0 && before.1.is_some() && after != before {
+        return Err("a vote stands for its term");
     }
     Ok(())
+}
+
+/// A node before a step, without its log: for [`step`] where logs are too long to compare.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    /// Its commit index.
+    pub commit: Index,
+    /// The term that it leads.
+    pub leads: Option<Term>,
+    vote: (Term, Option<NodeId>),
+    last: Index,
+    members_at: Index,
+}
+
+impl Mark {
+    /// The mark of a node as it is now.
+    pub fn of<S: StateMachine>(raft: &Raft<S>) -> Self {
+        Mark {
+            commit: raft.commit(),
+            leads: raft.is_leader().then_some(raft.term()),
+            vote: (raft.term(), raft.vote()),
+            last: raft.log().last().index,
+            members_at: raft.members_at().0,
+        }
+    }
+
+    /// See [`step`]. `kept` says whether the log is unchanged up to an index.
+    pub fn step<S: StateMachine>(
+        self,
+        after: &Raft<S>,
+        kept: impl Fn(Index) -> bool,
+    ) -> Result<(), &'static str> {
+        let commit = after.commit();
+        vote(self.vote, (after.term(), after.vote()))?;
+        if commit < self.commit {
+            return Err("commit never goes back");
+        }
+        if !kept(self.commit) {
+            return Err("committed entries stay");
+        }
+        let has_led = self.leads == Some(after.term());
+        if has_led && !kept(self.last) {
+            return Err("a leader only appends to its log");
+        }
+        if has_led
+            && after.members_at().0 > self.members_at
+            && (commit < self.members_at || after.log().term_at(commit) != Some(after.term()))
+        {
+            return Err(
+                "a change of members waits for the last one, and for an entry of the leader's term",
+            );
+        }
+        Ok(())
+    }
 }

@@ -216,7 +216,7 @@ impl Witness {
         loop {
             let part = timeout(PART_TIMEOUT, parts.message()).await;
             let part = part.map_err(silent)??;
-            let part = part.ok_or_else(|| refused("its answer has no end".to_owned()))?;
+            let part = part.ok_or_else(|| refused("its answer is truncated".to_owned()))?;
             if let Some(sender) = part.sender {
                 return Identity::try_from(sender).map_err(|error| refused(error.to_string()));
             }

@@ -14,14 +14,7 @@ type Found = State<PaxosModel>;
 pub(super) fn safety() -> Vec<Property<PaxosModel>> {
     vec![
         Property::always_because("agreement", |state: &Found, _| {
-            // Ordered by key.
-            let decided = &state.clients().decided;
-            let mut pairs = decided.iter().zip(decided.iter().skip(1));
-            pairs.try_for_each(|((key, one), (next, other))| {
-                ensure(key != next, || {
-                    format!("key {key} is decided as {one} and as {other}")
-                })
-            })
+            invariants::one_value_a_key(state.clients().decided.iter().copied())
         }),
         Property::always_because("a decided value was proposed", |state: &Found, model| {
             let (decided, proposed) = (&state.clients().decided, &model.proposals);

@@ -4,9 +4,8 @@ use super::RaftModel;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_machine::NodeId;
 use quorate_model::{Request, State};
-use quorate_raft::{
-    Command, Entry, Index, Position, Raft, SessionId, Snapshot, SnapshotFormat, StateMachine, Term,
-};
+use quorate_raft::invariants::History;
+use quorate_raft::{Command, Index, Raft, SessionId, Snapshot, SnapshotFormat, StateMachine};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
 /// The replicated object: a list of digits.
@@ -107,12 +106,7 @@ pub struct Clients {
     /// Whether every answer to the same request was the same.
     pub(super) steady: bool,
     pub(super) expired: bool,
-    /// Every entry that any node has ever known to be committed, whatever crashed since.
-    pub(super) committed: Vec<Entry<u8>>,
-    /// The term of the leader that committed each of them.
-    pub(super) committed_in: Vec<Term>,
-    /// The leader of each term so far, by term.
-    pub(super) leaders: Vec<Option<NodeId>>,
+    pub(super) past: History<u8>,
     /// Requests to leaders to hand over.
     pub(super) hand_overs: u8,
     /// The number of changes of members that were asked for.
@@ -126,17 +120,6 @@ pub struct Clients {
     pub(super) saving: Vec<Saving>,
     /// Whether a node has taken over a leader's snapshot.
     pub(super) installed: bool,
-}
-
-impl Clients {
-    pub(super) fn positions(&self) -> Vec<Position> {
-        let positions = self.committed.iter().zip(1..);
-        let positions = positions.map(|(entry, index)| Position {
-            term: entry.term,
-            index: Index(index),
-        });
-        positions.collect()
-    }
 }
 
 impl RaftModel {

@@ -243,7 +243,10 @@ impl Protocol for RaftModel {
         // The most up-to-date log has all that is committed.
         let latest = disks.max_by_key(|disk| disk.log.last());
         let entries = latest.into_iter().flat_map(|disk| disk.log.entries());
-        let committed: Vec<_> = entries.take(self.limits.committed.len()).cloned().collect();
+        let mut past = invariants::History::new(self.founders().iter().copied());
+        for (entry, by) in entries.zip(&self.limits.committed) {
+            past.push(entry.clone(), *by);
+        }
         Clients {
             clients: clients.collect(),
             retries: 0,
@@ -252,9 +255,7 @@ impl Protocol for RaftModel {
             repeated: false,
             steady: true,
             expired: false,
-            committed,
-            committed_in: self.limits.committed.clone(),
-            leaders: Vec::new(),
+            past,
             hand_overs: 0,
             changes: 0,
             silent: Vec::new(),
@@ -430,44 +431,23 @@ impl Protocol for RaftModel {
         invariants::step(before, after)?;
         invariants::node(after)?;
         self.unforced(node, before, after)?;
-        let news = after.commit().0 as usize > clients.committed.len();
-        let elected = after.is_leader() && !before.is_leader();
-        let known = clients.committed.len().min(after.commit().0 as usize);
-        let covered = after.log().base().index.0 as usize;
-        if covered > clients.committed.len() {
+        if after.log().base().index > clients.past.commit() {
             return Err("a snapshot covers what nobody has committed");
-        }
-        let unchanged = after.log().entries().take(known.saturating_sub(covered));
-        if !unchanged.eq(&clients.committed[covered.min(known)..known]) {
-            return Err("a committed entry changed");
         }
         if after.is_leader() && !after.members().has_vote(node) {
             return Err("a leader has a vote");
         }
+        clients
+            .past
+            .check(node, after, Index(0))
+            .map_err(|found| found.property)?;
         let silent = members::silent(&self.limits, clients, node, [before, after]);
-        if !news && !elected && silent == clients.silent {
+        if !clients.past.lacks(after) && silent == clients.silent {
             return Ok(None);
         }
         let mut clients = clients.clone();
         clients.silent = silent;
-        let known = clients.committed.len() as u64;
-        let committed = after.log().after(Index(known));
-        let news = after.commit().0.saturating_sub(known) as usize;
-        clients.committed.extend(committed.take(news).cloned());
-        clients
-            .committed_in
-            .resize(clients.committed.len(), after.term());
-        if elected {
-            let term = after.term().0 as usize;
-            clients
-                .leaders
-                .resize(clients.leaders.len().max(term + 1), None);
-            let leader = &mut clients.leaders[term];
-            if leader.is_some_and(|other| other != node) {
-                return Err("election safety: two leaders in one term");
-            }
-            *leader = Some(node);
-        }
+        clients.past.record(node, after);
         Ok(Some(clients))
     }
 

@@ -61,7 +61,14 @@ fn added_members_begin_empty(state: &State<RaftModel>, _: &RaftModel) -> Result<
 fn members_are_known(state: &State<RaftModel>, model: &RaftModel) -> Result<(), String> {
     running(state, model).try_for_each(|(id, up)| {
         let (known, _) = up.machine.members_at();
-        let mut committed = (1..=up.machine.commit().0).zip(&state.clients().committed);
+        let mut committed = (1..=up.machine.commit().0).zip(
+            state
+                .clients()
+                .past
+                .committed()
+                .iter()
+                .map(|first| &first.entry),
+        );
         committed.try_for_each(|(at, entry)| {
             let is_change = matches!(entry.payload, Payload::Members(_));
             ensure(!is_change || Index(at) <= known, || {

@@ -4,9 +4,8 @@ use super::{Digits, Limits, Op, RaftModel};
 use quorate_machine::{Machine, NodeId};
 use quorate_model::{Node, Property, Protocol, State, Up, ensure};
 use quorate_raft::{
-    Durable, Index, Log, Members, Message, Payload, Raft, Record, StateMachine, Term, invariants,
+    Durable, Index, Log, Message, Payload, Raft, Record, StateMachine, Term, invariants,
 };
-use std::sync::Arc;
 
 type Found = State<RaftModel>;
 
@@ -73,21 +72,10 @@ pub(super) fn safety() -> Vec<Property<RaftModel>> {
             every_pair(state, model, agree, |raft| format!("{:?}", raft.log()))
         }),
         Property::always_because("leader completeness", |state: &Found, model| {
-            let clients = state.clients();
-            let committed = clients.positions();
             running(state, model).try_for_each(|(id, up)| {
-                let raft = &up.machine;
-                // Later terms commit later.
-                let earlier = clients
-                    .committed_in
-                    .partition_point(|term| *term < raft.term());
-                let committed = &committed[..earlier];
-                ensure(invariants::leader_completeness(raft, committed), || {
-                    let (term, log) = (raft.term(), raft.log());
-                    format!(
-                        "{id} leads {term} with {log:?}, and {committed:?} were committed before"
-                    )
-                })
+                let checked = state.clients().past.check_leader(id, &up.machine, Index(0));
+                checked
+                    .map_err(|found| format!("{}; its log is {:?}", found.detail, up.machine.log()))
             })
         }),
         Property::always_because("state-machine safety", |state: &Found, model| {
@@ -96,18 +84,12 @@ pub(super) fn safety() -> Vec<Property<RaftModel>> {
                 format!("committed up to {commit} of {log:?}, which makes {digits}")
             })
         }),
-        Property::always_because("committed is durable", |state: &Found, model| {
-            let (committed, disks) = (state.clients().positions(), logs(state));
-            let is_durable = match members(state, model) {
-                None => invariants::committed_is_durable(&committed, &disks),
-                Some((at, members)) => {
-                    let disk = |node: NodeId| disks.get(node.0 as usize - 1).copied();
-                    invariants::committed_is_durable_among(&committed, at, &members, disk)
-                }
-            };
-            ensure(is_durable, || {
-                format!("{committed:?} are committed, and the logs on the disks are {disks:?}")
-            })
+        Property::always_because("committed is durable", |state: &Found, _| {
+            let disks = logs(state);
+            let disk = |node: NodeId| disks.get(node.0 as usize - 1).copied();
+            let checked = state.clients().past.check_disks(disk, Index(0));
+            checked
+                .map_err(|found| format!("{}; the logs on the disks are {disks:?}", found.detail))
         }),
         Property::always_because(MEMORY, |state: &Found, model| {
             running(state, model).try_for_each(|(id, up)| {
@@ -146,25 +128,6 @@ pub(super) fn safety() -> Vec<Property<RaftModel>> {
             })
         }),
     ]
-}
-
-/// The last committed configuration and its entry, if members may change.
-fn members(state: &Found, model: &RaftModel) -> Option<(Index, Arc<Members>)> {
-    if model.limits.changes.is_empty() {
-        return None;
-    }
-    let committed = (1..).map(Index).zip(&state.clients().committed);
-    let changes = committed.filter_map(|(at, entry)| match &entry.payload {
-        Payload::Members(members) => Some((at, members.clone())),
-        _ => None,
-    });
-    Some(changes.last().unwrap_or_else(|| {
-        let founders = model.founders().iter().copied();
-        (
-            Index(0),
-            Arc::new(Members::new(founders, Default::default())),
-        )
-    }))
 }
 
 /// What each client has asked, with the answers.
@@ -282,7 +245,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
         all.push(Property::sometimes(
             "a later term commits",
             |s: &Found, _| {
-                let last = s.clients().committed.last();
+                let last = s.clients().past.committed().last().map(|last| &last.entry);
                 last.is_some_and(|entry| entry.term > Term(1))
             },
         ));

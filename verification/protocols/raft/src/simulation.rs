@@ -20,13 +20,12 @@ use clients::Client;
 use history::History;
 use quorate_machine::{NodeId, majority};
 use quorate_raft::{
-    Command, Config, Durable, Index, Members, Output, Payload, Position, Raft, Refusal, Replicated,
-    StateMachine, Term, invariants,
+    Command, Config, Durable, Index, Output, Payload, Raft, Refusal, Replicated, StateMachine,
+    Term, invariants,
 };
 use quorate_simulator::{Happened, Subject, View, Violation, Wake};
 use quorate_simulator::{Random, Time};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The replicated object: every write is chained to all before it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -85,10 +84,13 @@ pub enum Mutant {
 const ELECTION: &str = "election safety";
 const MATCHING: &str = "log matching";
 const STATE_MACHINE: &str = "state-machine safety";
-const COMPLETENESS: &str = "leader completeness";
-const DURABLE: &str = "committed is durable";
 const VOTE: &str = "a vote stands for its term, across crashes";
 const MEMORY: &str = "memory and disk agree once synced";
+
+fn violation(found: invariants::Contradiction) -> Violation {
+    let name = found.property.split(':').next().unwrap_or_default();
+    Violation::new(name, found.detail)
+}
 
 /// A group in one run.
 pub struct RaftGroup {
@@ -99,21 +101,16 @@ pub struct RaftGroup {
     history: History,
     /// Each node as it was when it last changed.
     before: Vec<Option<Raft<Ledger>>>,
-    leaders: BTreeMap<Term, NodeId>,
+    past: invariants::History<u64>,
     votes: BTreeMap<(usize, Term), NodeId>,
-    /// Everything that was ever known to be committed, and the term in which it was.
-    committed: Vec<Position>,
-    committed_in: Vec<Term>,
     /// Requests to nodes to hand over.
     hand_overs: u64,
     /// Whether an operator changes the members.
     changes_members: bool,
-    /// The last committed members, and the entry that they are from.
-    members: (Index, Arc<Members>),
     /// The entry that each node has last named as that of the members.
     members_at: Vec<Index>,
-    /// Changes that an operator has asked for, and those that have ended.
-    changes: [u64; 2],
+    /// Changes that an operator has asked for.
+    changes: u64,
 }
 
 impl RaftGroup {
@@ -167,18 +164,12 @@ impl RaftGroup {
                 .collect(),
             history: History::default(),
             changes_members,
-            members: (
-                Index(0),
-                Arc::new(Members::new(founders, Default::default())),
-            ),
+            past: invariants::History::new(founders),
             members_at: vec![Index(0); ids.len()],
-            changes: [0; 2],
+            changes: 0,
             ids,
             mutant,
-            leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
-            committed: Vec::new(),
-            committed_in: Vec::new(),
             hand_overs: 0,
         }
     }
@@ -193,14 +184,8 @@ impl RaftGroup {
         if let Some(before) = &self.before[node] {
             invariants::step(before, raft).map_err(name)?;
         }
-        let newly = raft.is_leader() && !self.before[node].as_ref().is_some_and(Raft::is_leader);
-        if newly {
-            let term = raft.term();
-            let first = *self.leaders.entry(term).or_insert(who);
-            Violation::unless(first == who, ELECTION, || {
-                format!("{first} and {who} in {term}")
-            })?;
-        }
+        let known = self.before[node].as_ref().map_or(Index(0), Raft::commit);
+        self.past.check(who, raft, known).map_err(violation)?;
         for (other, peer) in view.machines().filter(|(other, _)| *other != node) {
             let other = self.ids[other];
             let both = || format!("{who} and {other}");
@@ -209,24 +194,20 @@ impl RaftGroup {
             let same = invariants::state_machine_safety(raft, peer);
             Violation::unless(same, STATE_MACHINE, both)?;
         }
-        let grows = self.learn(raft);
-        if grows {
+        if self.past.lacks(raft) {
+            self.past.record(who, raft);
             self.durable(view)?;
         }
-        let earlier = self
-            .committed_in
-            .partition_point(|term| *term < raft.term());
-        let complete = invariants::leader_completeness(raft, &self.committed[..earlier]);
-        Violation::unless(complete, COMPLETENESS, || {
-            format!("{who} in {}", raft.term())
-        })?;
+        self.past
+            .check_leader(who, raft, Index(0))
+            .map_err(violation)?;
         self.before[node] = Some(raft.clone());
         Ok(())
     }
 
     /// What an operator asks of `node`: that any of the nodes be the members, and more than one, since a disk may be lost.
     fn change(&mut self, node: usize, random: &mut Random) -> Command<Ledger> {
-        self.changes[0] += 1;
+        self.changes += 1;
         let mut voters = self.ids.clone();
         random.shuffle(&mut voters);
         voters.truncate(random.within(2..=self.ids.len() as u64) as usize);
@@ -237,32 +218,13 @@ impl RaftGroup {
         }
     }
 
-    /// Remembers what has become committed; whether anything has.
-    fn learn(&mut self, raft: &Raft<Ledger>) -> bool {
-        let known = self.committed.len() as u64;
-        for index in known + 1..=raft.commit().0 {
-            self.committed.push(raft.log().position(Index(index)));
-            self.committed_in.push(raft.term());
-            let entry = raft.log().after(Index(index - 1)).next();
-            if let Some(Payload::Members(members)) = entry.map(|entry| &entry.payload) {
-                self.members = (Index(index), members.clone());
-                self.changes[1] += u64::from(members.is_settled());
-            }
-        }
-        raft.commit().0 > known
-    }
-
     fn durable(&self, view: View<'_, Raft<Ledger>>) -> Result<(), Violation> {
         if view.is_disk_lost() {
             return Ok(()); // its node returns with what the others have
         }
         let disks: Vec<_> = view.disks().map(|disk| &disk.log).collect();
         let disk = |node: NodeId| disks.get(node.0 as usize - 1).copied();
-        let (at, members) = &self.members;
-        let there = invariants::committed_is_durable_among(&self.committed, *at, members, disk);
-        Violation::unless(there, DURABLE, || {
-            format!("up to {:?}", self.committed.last())
-        })
+        self.past.check_disks(disk, Index(0)).map_err(violation)
     }
 
     /// What a disk says of a vote stands for its term, whatever crashed since.
@@ -272,7 +234,8 @@ impl RaftGroup {
             return Ok(());
         };
         let first = *self.votes.entry((node, disk.term)).or_insert(vote);
-        Violation::unless(first == vote, VOTE, || {
+        let stands = invariants::vote((disk.term, Some(first)), (disk.term, disk.vote));
+        Violation::unless(stands.is_ok(), VOTE, || {
             let who = self.ids[node];
             format!("{who} for {first} and {vote} in {}", disk.term)
         })
@@ -423,7 +386,7 @@ impl Subject for RaftGroup {
         if let Some(client) = self.clients.iter().find(|client| !client.is_done()) {
             return Err(format!("not done: {client:?}"));
         }
-        let (_, members) = &self.members;
+        let members = self.past.members();
         if !members.is_settled() {
             return Err(format!("a change has not ended: {members:?}"));
         }
@@ -450,16 +413,17 @@ impl Subject for RaftGroup {
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
         let sum = |of: fn(&Client) -> u64| self.clients.iter().map(of).sum();
+        let changed = self.past.committed().iter().filter(|first| matches!(&first.entry.payload, Payload::Members(members) if members.is_settled()));
         vec![
-            ("terms with a leader", self.leaders.len() as u64),
-            ("committed entries", self.committed.len() as u64),
+            ("terms with a leader", self.past.leaders().len() as u64),
+            ("committed entries", self.past.commit().0),
             ("writes answered", sum(|client| client.writes)),
             ("reads answered", sum(|client| client.reads)),
             ("requests repeated", sum(|client| client.repeats)),
             ("sessions expired", sum(|client| client.expired)),
             ("nodes that were to hand over", self.hand_overs),
-            ("changes of the members", self.changes[0]),
-            ("changes that were committed", self.changes[1]),
+            ("changes of the members", self.changes),
+            ("changes that were committed", changed.count() as u64),
         ]
     }
 

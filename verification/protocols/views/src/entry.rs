@@ -8,7 +8,7 @@ use quorate_simulator::{Simulated, run};
 /// The protocol as the engines and commands know it.
 pub static ENTRY: Entry = Entry {
     name: "views",
-    promise: "members change, and what a majority knew is known to all who go on",
+    promise: "members change, and no record of a majority is lost",
     tour: "a member leaves",
     configurations: |scope| boxed(crate::scope(scope)),
     liveness: |_| lively(crate::scope(Scope::Quick)),

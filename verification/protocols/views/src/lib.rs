@@ -84,7 +84,10 @@ pub(crate) fn notes(
         scenario.client([Command::Part(*note)])
     });
     scenario
-        .always_because("what a majority had is known to all who go on", known)
+        .always_because(
+            "a new view has the records of a majority of the old one",
+            known,
+        )
         .sometimes("a note is held before a change", |state| {
             held(state).any(|held| held.view == 0)
         })

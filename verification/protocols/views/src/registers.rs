@@ -53,13 +53,7 @@ pub(crate) fn registers(name: &str, plan: Plan, bounds: Bounds) -> Scenario<Regi
     }
     scenario
         .always_because("a register has one value", |state| {
-            for (key, value) in decided(state) {
-                if let Some((_, other)) = decided(state).find(|one| one.0 == key && one.1 != value)
-                {
-                    return Err(format!("register {key}: {value} was decided, and {other}"));
-                }
-            }
-            Ok(())
+            quorate_paxos::invariants::one_value_a_key(decided(state))
         })
         .sometimes("a value is decided after a change", |state| {
             let changed = state.machines().any(|node| node.view().number > 0);

@@ -65,12 +65,13 @@ fn transactions(name: &str, plan: Plan) -> Scenario<Member> {
     }
     scenario
         .forget(crate::repeated)
-        .always_because("members carry out the same", |state| {
+        .always_because("members apply the same decision", |state| {
             agree(state, |_| Vec::new())
         })
-        .always_because("what was reported is carried out", |state| {
-            agree(state, reported)
-        })
+        .always_because(
+            "members apply the decision that the caller received",
+            |state| agree(state, reported),
+        )
         .sometimes("a transaction is committed", |state| {
             told(state).any(|(_, _, decision)| decision == Decision::Commit)
         })

@@ -1,51 +1,31 @@
 //! What an observer outside knows: everything that was ever true, which no node may contradict.
 
-use super::{Member, Node, Register, Result};
+use super::{Member, Node, Op, Register, Result};
 use quorate_machine::NodeId;
-use quorate_raft::{
-    Entry, Index, Log, Members, Payload, Position, Replicated, StateMachine, Term, invariants,
-};
+use quorate_raft::invariants::{self, History};
+use quorate_raft::{Index, Log, Payload, Replicated};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-
-/// An entry that some node once took for committed.
-struct Committed {
-    entry: Entry<<Register as StateMachine>::Command>,
-    position: Position,
-    /// The term of the node that said so first; the entry itself may be of an earlier one.
-    during: Term,
-}
 
 /// The history of a group.
 pub(crate) struct Ghost {
-    leaders: BTreeMap<Term, NodeId>,
-    committed: Vec<Committed>,
+    past: History<Op>,
     /// The replicated state after each committed entry; first the one before any.
     states: Vec<Replicated<Register>>,
     /// How much was committed anywhere when a read was asked for.
     reads: BTreeMap<u64, Index>,
-    /// The last committed configuration, with its entry.
-    members: (Index, Arc<Members>),
 }
 
 impl Ghost {
-    pub(crate) fn new(members: Members) -> Self {
+    pub(crate) fn new(founders: &[NodeId]) -> Self {
         Ghost {
-            leaders: BTreeMap::new(),
-            committed: Vec::new(),
+            past: History::new(founders.iter().copied()),
             states: vec![Replicated::new(Register::default())],
             reads: BTreeMap::new(),
-            members: (Index(0), Arc::new(members)),
         }
     }
 
-    /// How many entries are committed.
-    pub(crate) fn committed(&self) -> Index {
-        Index(self.committed.len() as u64)
-    }
-
     pub(crate) fn asked(&mut self, read: u64) {
-        self.reads.insert(read, self.committed());
+        self.reads.insert(read, self.past.commit());
     }
 
     /// A read is linearizable if the state that answers it has all that was committed anywhere when
@@ -63,48 +43,27 @@ impl Ghost {
 
     /// Notes what `id` has done and compares it with what was known.
     pub(crate) fn observe(&mut self, id: NodeId, raft: &Member) -> Result {
-        if raft.is_leader() {
-            let first = *self.leaders.entry(raft.term()).or_insert(id);
-            if first != id {
-                return Err(format!("{first} and {id} both led {}", raft.term()));
-            }
+        self.past
+            .check(id, raft, Index(0))
+            .map_err(|found| found.to_string())?;
+        self.past.record(id, raft);
+        while self.states.len() <= self.past.committed().len() {
+            self.apply_next();
         }
         let commit = raft.commit();
-        let covered = raft.log().base().index.0 as usize;
-        let entries = raft.log().entries().take(commit.0 as usize - covered);
-        for (offset, entry) in (covered..).zip(entries) {
-            match self.committed.get(offset) {
-                Some(known) if known.entry == *entry => {}
-                Some(known) => {
-                    let (was, at) = (&known.entry, known.position);
-                    return Err(format!(
-                        "{id} commits {entry:?} at {at:?}, where {was:?} was"
-                    ));
-                }
-                None => self.commit(entry, raft.term()),
-            }
-        }
         if self.states.get(commit.0 as usize) != Some(raft.replicated()) {
             return Err(format!("{id} has applied {commit} to another state"));
         }
         Ok(())
     }
 
-    fn commit(&mut self, entry: &Entry<<Register as StateMachine>::Command>, during: Term) {
-        let index = self.committed().next();
-        self.committed.push(Committed {
-            entry: entry.clone(),
-            position: Position {
-                term: entry.term,
-                index,
-            },
-            during,
-        });
+    fn apply_next(&mut self) {
+        let index = Index(self.states.len() as u64);
+        let entry = &self.past.committed()[self.states.len() - 1].entry;
         let mut state = self.states[self.states.len() - 1].clone();
         match &entry.payload {
             Payload::Noop => {}
             Payload::Members(members) => {
-                self.members = (index, members.clone());
                 state.change_members(index, members.clone());
             }
             Payload::Open { limit, .. } => drop(state.open(index, *limit)),
@@ -140,21 +99,14 @@ impl Ghost {
                 return Err("state machine safety: different entries committed".into());
             }
         }
-        for leader in up {
-            // Committed in an earlier term is not the same as of an earlier term: an old entry that a
-            // later leader commits is nothing that a leader in between must have.
-            let earlier = self.committed.iter().filter(|c| c.during < leader.term());
-            let earlier: Vec<Position> = earlier.map(|c| c.position).collect();
-            if !invariants::leader_completeness(leader, &earlier) {
-                return Err("leader completeness: a leader lacks a committed entry".into());
-            }
-        }
-        let committed: Vec<Position> = self.committed.iter().map(|c| c.position).collect();
+        let mut running = nodes
+            .iter()
+            .filter_map(|(id, node)| Some((*id, node.raft()?)));
+        let complete =
+            running.try_for_each(|(id, raft)| self.past.check_leader(id, raft, Index(0)));
         let disk = |id| nodes.get(&id).map(|node| &node.durable().log);
-        let (at, members) = &self.members;
-        if !invariants::committed_is_durable_among(&committed, *at, members, disk) {
-            return Err("a committed entry is not on a majority of disks".into());
-        }
-        Ok(())
+        complete
+            .and(self.past.check_disks(disk, Index(0)))
+            .map_err(|found| found.to_string())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Nothing happens by itself: a message arrives when [`Cluster::deliver`] says so, a write becomes
 //! durable with [`Cluster::sync`], a timer fires with [`Cluster::fire`]. Effects take the same way as in
-//! production, through the gate. After every step all properties are evaluated, those of
+//! production, through a `Host`. After every step all properties are evaluated, those of
 //! [`quorate_raft::invariants`] and those of the [`ghost`]: the history as an observer outside saw it.
 
 mod ghost;
@@ -14,10 +14,8 @@ pub(crate) use node::Node;
 pub(crate) use register::{Op, Register};
 
 use ghost::Ghost;
-use quorate_machine::{Effects, Event, Machine, NodeId, Promise};
-use quorate_raft::{
-    Command, Config, Durable, Members, Message, Output, Raft, Snapshot, Timer, invariants,
-};
+use quorate_machine::{Event, Machine, NodeId, Promise};
+use quorate_raft::{Command, Config, Durable, Message, Output, Raft, Snapshot, Timer, invariants};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The machine under test.
@@ -47,7 +45,6 @@ pub(crate) struct Cluster {
     /// Who can talk to whom: nodes of one side; empty if all can.
     sides: Vec<BTreeSet<NodeId>>,
     ghost: Ghost,
-    fx: Effects<Member>,
     journal: Vec<String>,
     /// Copies of states, on their way to the disk of their node, each with the part that goes there next.
     copies: BTreeMap<NodeId, (Snapshot, u64)>,
@@ -61,8 +58,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             wires: BTreeMap::new(),
             sides: Vec::new(),
-            ghost: Ghost::new(Members::new(members.iter().copied(), Default::default())),
-            fx: Effects::new(),
+            ghost: Ghost::new(&members),
             journal: Vec::new(),
             copies: BTreeMap::new(),
         };
@@ -190,7 +186,7 @@ impl Cluster {
             let records: Vec<String> = records.iter().map(render::record).collect();
             self.journal
                 .push(format!("{id} has on disk {}", records.join(", ")));
-            self.release(id, 0)?;
+            self.end_turn(id)?;
             self.answer_self(id)?;
             self.check()?;
         }
@@ -210,7 +206,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Err(format!("no node {id}"));
         };
-        node.start(&mut self.fx);
+        node.start();
         let durable = node.durable();
         let (term, terms) = (durable.term, render::terms(durable.log.entries()));
         let vote = durable
@@ -218,7 +214,7 @@ impl Cluster {
             .map_or(String::new(), |vote| format!(", voted {vote}"));
         self.journal
             .push(format!("{id} starts in {term}{vote}, log {terms}"));
-        self.absorb(id)?;
+        self.end_turn(id)?;
         self.check()
     }
 
@@ -293,58 +289,42 @@ impl Cluster {
 
     fn step_once(&mut self, id: NodeId, event: Event<Member>) -> Result {
         let before = self.raft(id)?.clone();
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return Err(format!("no node {id}"));
-        };
-        let after = node.step(event, &mut self.fx)?;
+        let after = self.node(id)?.step(event)?;
         invariants::step(&before, after).and_then(|()| invariants::node(after))?;
-        for promise in self.fx.promises() {
-            if let Promise::Output(Output::Answered { id, .. }) = promise {
-                self.ghost.answered(*id, after)?;
-            }
-        }
-        self.absorb(id)
+        self.end_turn(id)
     }
 
     /// Messages of a node to itself are its next events.
     fn answer_self(&mut self, id: NodeId) -> Result {
-        while let Some(message) = self.node(id)?.next_for_self() {
-            self.step_once(id, Event::Receive { from: id, message })?;
+        while let Some(event) = self.node(id)?.next_own() {
+            self.step_once(id, event)?;
         }
         Ok(())
     }
 
-    /// Takes the effects of a step the way that the production driver does.
-    fn absorb(&mut self, id: NodeId) -> Result {
-        let promised = self.fx.promises().count();
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return Err(format!("no node {id}"));
-        };
-        for record in node.absorb(&mut self.fx) {
+    /// Writes a node's latest effects to the journal, and its messages to the wires.
+    fn end_turn(&mut self, id: NodeId) -> Result {
+        let turn = self.node(id)?.take_turn();
+        for promise in &turn.promised {
+            if let Promise::Output(Output::Answered { id: read, .. }) = promise {
+                self.ghost.answered(*read, self.raft(id)?)?;
+            }
+        }
+        for record in &turn.written {
             self.journal
                 .push(format!("{id} writes {}", render::record(record)));
         }
-        let immediate: Vec<_> = self.fx.drain_immediate().collect();
-        for immediate in immediate {
-            self.let_go(id, immediate)?;
+        for promise in turn.released {
+            self.release(id, promise);
         }
-        self.release(id, promised)
-    }
-
-    /// Lets go what is due; of the `promised` latest, tells which are held.
-    fn release(&mut self, id: NodeId, promised: usize) -> Result {
-        while let Some(promise) = self.node(id)?.release() {
-            self.let_go(id, promise)?;
-        }
-        let held: Vec<String> = self.node(id)?.held(promised);
+        let held: Vec<String> = self.node(id)?.held(turn.promised.len());
         let held = held.iter().map(|promise| format!("{id} holds {promise}"));
         self.journal.extend(held);
         Ok(())
     }
 
-    fn let_go(&mut self, id: NodeId, promise: Promise<Member>) -> Result {
+    fn release(&mut self, id: NodeId, promise: Promise<Member>) {
         match promise {
-            Promise::Send { to, message } if to == id => self.node(id)?.keep_for_self(message),
             Promise::Send { to, message } => self.send(id, to, message),
             Promise::Output(ref output) => {
                 if let Output::Copied { at, state } = output {
@@ -355,7 +335,6 @@ impl Cluster {
                 self.journal.push(line);
             }
         }
-        Ok(())
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, message: Message<Op>) {

@@ -1,8 +1,8 @@
 //! One node: the machine while it runs, and the disk that outlives it.
 
 use super::{Member, Op, Register, Result, render};
-use quorate_machine::{Checkpoint, Effects, Event, Gate, Machine, NodeId, Promise, TimerEffect};
-use quorate_raft::{Config, Durable, Message, Record, Timer};
+use quorate_machine::{Checkpoint, Effects, Event, Host, Machine, NodeId, Outside, Promise, Ticks};
+use quorate_raft::{Config, Durable, Message, Output, Record, Timer};
 use std::collections::{BTreeSet, VecDeque};
 
 /// A node of the group.
@@ -11,13 +11,9 @@ pub(crate) struct Node {
     durable: Durable<Op>,
     /// All that was written to it.
     records: Vec<Record<Op>>,
-    /// The machine; `None` while the node is down.
-    raft: Option<Member>,
-    gate: Gate<Member>,
-    /// Written and not durable, by step: a step's records become durable together.
-    unsynced: VecDeque<Vec<Record<Op>>>,
-    for_self: VecDeque<Message<Op>>,
-    timers: BTreeSet<Timer>,
+    /// `None` while the node is down.
+    host: Option<Host<Member>>,
+    around: Around,
     /// Whether there was another node of this name, whose messages may still arrive.
     pub(super) is_another: bool,
 }
@@ -29,11 +25,8 @@ impl Node {
             config,
             durable: Durable::default(),
             records: Vec::new(),
-            raft: None,
-            gate: Gate::new(),
-            unsynced: VecDeque::new(),
-            for_self: VecDeque::new(),
-            timers: BTreeSet::new(),
+            host: None,
+            around: Around::default(),
             is_another: false,
         }
     }
@@ -47,7 +40,7 @@ impl Node {
     }
 
     pub(crate) fn raft(&self) -> Option<&Member> {
-        self.raft.as_ref()
+        self.host.as_ref().map(|host| &host.machine)
     }
 
     pub(crate) fn durable(&self) -> &Durable<Op> {
@@ -55,28 +48,31 @@ impl Node {
     }
 
     pub(crate) fn unsynced(&self) -> usize {
-        self.unsynced.len()
+        self.around.unsynced.len()
     }
 
     pub(super) fn disarm(&mut self, timer: Timer) -> bool {
-        self.timers.remove(&timer)
+        self.around.timers.remove(&timer)
     }
 
-    pub(super) fn start(&mut self, fx: &mut Effects<Member>) {
+    pub(super) fn start(&mut self) {
         self.crash(0);
         self.check_released();
-        self.raft = Some(Member::start(&self.config, &self.durable, fx));
+        self.host = Some(Host::start(
+            self.id(),
+            &self.config,
+            &self.durable,
+            &mut self.around,
+        ));
     }
 
     pub(super) fn crash(&mut self, survive: usize) -> usize {
         for _ in 0..survive {
             self.write_one();
         }
-        self.raft = None;
-        self.gate = Gate::new();
-        self.for_self.clear();
-        self.timers.clear();
-        self.unsynced.drain(..).count()
+        self.host = None;
+        self.around.timers.clear();
+        self.around.unsynced.drain(..).count()
     }
 
     pub(super) fn replace_disk(&mut self, durable: Durable<Op>) {
@@ -108,12 +104,12 @@ impl Node {
 
     /// The records that the node would write anew come to what it has, with those before them and without.
     fn check_restated(&self) {
-        let Some(raft) = &self.raft else {
+        let Some(raft) = self.raft() else {
             return;
         };
         let records = raft.restate(&self.config, None);
         let mut all = self.durable.clone();
-        for record in self.unsynced.iter().flatten() {
+        for record in self.around.unsynced.iter().flatten() {
             Member::apply(&mut all, record);
         }
         let mut alone = Durable::default();
@@ -129,43 +125,32 @@ impl Node {
         assert!(records.is_empty() || known(&alone) == known(&all));
     }
 
-    pub(super) fn step(
-        &mut self,
-        event: Event<Member>,
-        fx: &mut Effects<Member>,
-    ) -> Result<&Member> {
+    pub(super) fn step(&mut self, event: Event<Member>) -> Result<&Member> {
         let id = self.config.id;
-        let raft = self.raft.as_mut().ok_or_else(|| format!("{id} is down"))?;
-        raft.step(&self.config, event, fx);
-        Ok(raft)
+        let host = self.host.as_mut().ok_or_else(|| format!("{id} is down"))?;
+        host.step(&self.config, event, &mut Effects::new(), &mut self.around);
+        Ok(&host.machine)
     }
 
-    /// Takes timers, records and promises; returns the records.
-    pub(super) fn absorb(&mut self, fx: &mut Effects<Member>) -> &[Record<Op>] {
-        for timer in fx.drain_timers() {
-            match timer {
-                TimerEffect::Arm(timer, _) => drop(self.timers.insert(timer)),
-                TimerEffect::Disarm(timer) => drop(self.timers.remove(&timer)),
-            }
+    /// Takes the effects of the latest start, step or sync.
+    pub(super) fn take_turn(&mut self) -> Turn {
+        if !self.around.turn.written.is_empty() {
+            self.check_restated();
         }
-        let records: Vec<Record<Op>> = self.gate.absorb(fx).collect();
-        if records.is_empty() {
-            return &[];
-        }
-        self.unsynced.push_back(records);
-        self.check_restated();
-        &self.unsynced[self.unsynced.len() - 1]
+        std::mem::take(&mut self.around.turn)
     }
 
     /// Makes the oldest unsynced write durable and says so.
     pub(super) fn sync_one(&mut self) -> Option<Vec<Record<Op>>> {
         let records = self.write_one()?;
-        self.gate.synced(records.len() as u64);
+        self.host
+            .as_mut()?
+            .synced(records.len() as u64, &mut self.around);
         Some(records)
     }
 
     fn write_one(&mut self) -> Option<Vec<Record<Op>>> {
-        let records = self.unsynced.pop_front()?;
+        let records = self.around.unsynced.pop_front()?;
         for record in &records {
             Member::apply(&mut self.durable, record);
         }
@@ -173,28 +158,68 @@ impl Node {
         Some(records)
     }
 
-    pub(super) fn release(&mut self) -> Option<Promise<Member>> {
-        self.gate.release()
-    }
-
     /// The latest `promised` promises, as far as they are held back.
     pub(super) fn held(&self, promised: usize) -> Vec<String> {
-        let waiting = self.gate.waiting();
+        let Some(host) = &self.host else {
+            return Vec::new();
+        };
+        let waiting = host.gate().waiting();
         let earlier = waiting.len().saturating_sub(promised);
         let held = waiting.skip(earlier);
         held.map(|promise| render::promise(self.id(), promise))
             .collect()
     }
 
-    pub(super) fn keep_for_self(&mut self, message: Message<Op>) {
-        self.for_self.push_back(message);
-    }
-
-    pub(super) fn next_for_self(&mut self) -> Option<Message<Op>> {
-        self.for_self.pop_front()
+    pub(super) fn next_own(&mut self) -> Option<Event<Member>> {
+        self.host.as_mut()?.next_own()
     }
 
     fn id(&self) -> NodeId {
         self.config.id
+    }
+}
+
+/// The effects of one start, step or sync.
+#[derive(Default)]
+pub(super) struct Turn {
+    pub(super) written: Vec<Record<Op>>,
+    /// Promises that were made, whether they have left or not.
+    pub(super) promised: Vec<Promise<Member>>,
+    /// Messages and outputs that have left.
+    pub(super) released: Vec<Promise<Member>>,
+}
+
+#[derive(Default)]
+struct Around {
+    /// Written and not durable, by step: a step's records become durable together.
+    unsynced: VecDeque<Vec<Record<Op>>>,
+    timers: BTreeSet<Timer>,
+    turn: Turn,
+}
+
+impl Outside<Member> for Around {
+    fn effects(&mut self, effects: &Effects<Member>) {
+        self.turn.promised.extend(effects.promises().cloned());
+    }
+
+    fn arm(&mut self, timer: Timer, _: Ticks) {
+        self.timers.insert(timer);
+    }
+
+    fn disarm(&mut self, timer: Timer) {
+        self.timers.remove(&timer);
+    }
+
+    fn write(&mut self, records: impl ExactSizeIterator<Item = Record<Op>>) {
+        self.turn.written = records.collect();
+        self.unsynced.push_back(self.turn.written.clone());
+    }
+
+    fn send(&mut self, to: NodeId, message: Message<Op>) {
+        self.turn.released.push(Promise::Send { to, message });
+    }
+
+    fn output(&mut self, output: Output<Register>) {
+        self.turn.released.push(Promise::Output(output));
     }
 }
