@@ -11,7 +11,7 @@ fn assert_quoted(document: &str, files: &[(&str, String)]) {
 
 #[test]
 fn the_readme_has_the_service_as_it_is() {
-    let here = r#"path = "../../crates/runtime/quorate""#;
+    let here = r#"path = "../../crates/runtime/quorate", version = "0.2.0""#;
     let elsewhere = r#"git = "https://github.com/quorate/quorate""#;
     let manifest = include_str!("../../../../../examples/inventory/Cargo.toml");
     let files = [
