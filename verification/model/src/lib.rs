@@ -69,6 +69,7 @@ pub mod liveness;
 mod pool;
 mod properties;
 mod protocol;
+mod recent;
 mod replay;
 mod report;
 mod scenario;

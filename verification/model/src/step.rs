@@ -2,6 +2,7 @@
 
 use crate::cached::fixed_hash;
 use crate::pool::Parts;
+use crate::recent::{Played, Recent};
 use crate::state::{Envelope, Node, State, Up};
 use crate::{Cached, Protocol, Request};
 use quorate_machine::{Effects, Event, Host, Machine, NodeId, Outside, Ticks};
@@ -89,29 +90,21 @@ pub(crate) fn initial<P: Protocol>(protocol: &P, parts: &Parts<P>) -> State<P> {
         let mut unobserved = ();
         let mut turn = Turn::new(protocol, parts, &state, node, &mut unobserved);
         let started = turn.start(disk);
-        let (network, clients) = (turn.sent, turn.clients);
-        state.nodes[node] = parts.nodes.share(started);
-        send(
-            protocol,
-            parts,
-            &mut state,
-            node_id(protocol, node),
-            network,
-        );
-        if let Some(clients) = clients {
-            state.clients = parts.clients.share(clients);
-        }
+        let played = turn.end(node, &Action::Recover(node), started);
+        (state.nodes[node], state.clients) = played.after;
+        send(protocol, &mut state, &played.sent);
     }
     state
 }
 
-/// The state after `action`; `None` if nothing worth exploring changes.
+/// The state after `action`; `None` if nothing worth exploring changes. The observer sees nothing of a turn that `recent` has.
 pub(crate) fn successor<P: Protocol>(
     protocol: &P,
     parts: &Parts<P>,
     before: &State<P>,
     action: &Action<P::Machine>,
-    observer: &mut impl Observer<P::Machine>,
+    recent: Option<&Recent<P>>,
+    observer: &mut dyn Observer<P::Machine>,
 ) -> Option<State<P>> {
     let mut spent = before.spent;
     let mut removed = None;
@@ -144,24 +137,27 @@ pub(crate) fn successor<P: Protocol>(
         | Action::Readmit { node, .. }
         | Action::Restore { node, .. } => *node,
     };
-    let mut turn = Turn::new(protocol, parts, before, node, observer);
-    let after = turn.play(&before.nodes[node], action)?;
-    let after = turn.judge(&before.nodes[node], after);
-    let (sent, clients) = (turn.sent, turn.clients);
-    let after = parts.nodes.share(after);
-    let clients = clients.map_or_else(
-        || before.clients.clone(),
-        |clients| parts.clients.share(clients),
-    );
+    let mut play = || {
+        let mut turn = Turn::new(protocol, parts, before, node, observer);
+        let after = turn.play(&before.nodes[node], action)?;
+        let after = turn.judge(&before.nodes[node], after);
+        Some(Arc::new(turn.end(node, action, after)))
+    };
+    let played = match recent {
+        Some(recent) => recent.get_or_play(&before.nodes[node], &before.clients, action, play)?,
+        None => play()?,
+    };
+    let sent = &played.sent;
 
     // A message whose delivery changes nothing stays in the network, instead of making a state that
     // differs only by its absence. Whatever that state can do, this one can do too: its network is
     // larger by one message, which may stay undelivered for ever, and which the network may lose
     // when it is full. Only `backed` reads the network, and wants every message there.
-    if sent.is_empty() && after == before.nodes[node] && clients == before.clients {
+    if sent.is_empty() && played.after == played.before {
         return None;
     }
 
+    let (after, clients) = played.after.clone();
     let mut nodes = before.nodes.clone();
     nodes[node] = after;
     let mut network = Vec::with_capacity(before.network.len() + sent.len());
@@ -190,7 +186,7 @@ pub(crate) fn successor<P: Protocol>(
         clients,
         spent,
     };
-    send(protocol, parts, &mut state, node_id(protocol, node), sent);
+    send(protocol, &mut state, sent);
     Some(state)
 }
 
@@ -208,45 +204,38 @@ fn take<M: Machine>(network: &mut Vec<Cached<Envelope<M>>>, envelope: &Cached<En
     }
 }
 
-fn send<P: Protocol>(
-    protocol: &P,
-    parts: &Parts<P>,
-    state: &mut State<P>,
-    from: NodeId,
-    sent: Vec<(NodeId, <P::Machine as Machine>::Message)>,
-) {
-    for (to, message) in sent {
-        let envelope = parts.envelopes.share(Envelope { from, to, message });
+fn send<P: Protocol>(protocol: &P, state: &mut State<P>, sent: &[Cached<Envelope<P::Machine>>]) {
+    for envelope in sent {
         let order = envelope.order();
         let position = state.network.partition_point(|other| other.order() < order);
         // Beyond the bound, a message that is sent again while it is still in flight is not one more: that it
         // arrives again is what a duplication is for, and that it is lost is always possible.
         let equal = state.network[position..].iter();
-        if equal.take_while(|other| **other == envelope).count() < protocol.copies() {
-            state.network.insert(position, envelope);
+        if equal.take_while(|other| *other == envelope).count() < protocol.copies() {
+            state.network.insert(position, envelope.clone());
         }
     }
 }
 
 /// What one node does in one transition.
-struct Turn<'a, P: Protocol, O> {
+struct Turn<'a, P: Protocol> {
     protocol: &'a P,
     parts: &'a Parts<P>,
     before: &'a State<P>,
     id: NodeId,
-    observer: &'a mut O,
+    observer: &'a mut dyn Observer<P::Machine>,
     sent: Vec<(NodeId, <P::Machine as Machine>::Message)>,
     /// The clients, copied only if they change.
     clients: Option<P::Clients>,
 }
 
-impl<'a, P: Protocol, O: Observer<P::Machine>> Turn<'a, P, O> {
+impl<'a, P: Protocol> Turn<'a, P> {
     fn new(
         protocol: &'a P,
         parts: &'a Parts<P>,
         before: &'a State<P>,
         node: usize,
-        observer: &'a mut O,
+        observer: &'a mut dyn Observer<P::Machine>,
     ) -> Self {
         Turn {
             protocol,
@@ -256,6 +245,26 @@ impl<'a, P: Protocol, O: Observer<P::Machine>> Turn<'a, P, O> {
             observer,
             sent: Vec::new(),
             clients: None,
+        }
+    }
+
+    /// The result of the turn, in shared parts.
+    fn end(self, node: usize, action: &Action<P::Machine>, after: Node<P::Machine>) -> Played<P> {
+        let (parts, before, from) = (self.parts, self.before, self.id);
+        let clients = self.clients.map_or_else(
+            || before.clients.clone(),
+            |clients| parts.clients.share(clients),
+        );
+        // Not collected, which would keep the larger allocation of the messages.
+        let mut sent = Vec::with_capacity(self.sent.len());
+        for (to, message) in self.sent {
+            sent.push(parts.envelopes.share(Envelope { from, to, message }));
+        }
+        Played {
+            action: action.clone(),
+            before: (before.nodes[node].clone(), before.clients.clone()),
+            after: (parts.nodes.share(after), clients),
+            sent,
         }
     }
 
@@ -484,7 +493,7 @@ impl<'a, P: Protocol, O: Observer<P::Machine>> Turn<'a, P, O> {
         &'b mut self,
         timers: &'b mut Vec<<P::Machine as Machine>::Timer>,
         unsynced: &'b mut VecDeque<Vec<<P::Machine as Machine>::Record>>,
-    ) -> Around<'a, 'b, P, O> {
+    ) -> Around<'a, 'b, P> {
         Around {
             turn: self,
             timers,
@@ -494,13 +503,13 @@ impl<'a, P: Protocol, O: Observer<P::Machine>> Turn<'a, P, O> {
 }
 
 /// What is around a node during a step.
-struct Around<'a, 'b, P: Protocol, O> {
-    turn: &'b mut Turn<'a, P, O>,
+struct Around<'a, 'b, P: Protocol> {
+    turn: &'b mut Turn<'a, P>,
     timers: &'b mut Vec<<P::Machine as Machine>::Timer>,
     unsynced: &'b mut VecDeque<Vec<<P::Machine as Machine>::Record>>,
 }
 
-impl<P: Protocol, O: Observer<P::Machine>> Outside<P::Machine> for Around<'_, '_, P, O> {
+impl<P: Protocol> Outside<P::Machine> for Around<'_, '_, P> {
     fn arm(&mut self, timer: <P::Machine as Machine>::Timer, _: Ticks) {
         self.turn.observer.armed(&timer);
         if !self.timers.contains(&timer) {

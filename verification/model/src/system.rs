@@ -2,6 +2,7 @@
 
 use crate::pool::Parts;
 use crate::properties::{self, Slot};
+use crate::recent::Recent;
 use crate::state::{Node, State};
 use crate::step::{self, Action, node_index};
 use crate::{Expectation, Protocol, Request, Trace};
@@ -15,6 +16,7 @@ pub struct System<P: Protocol> {
     pub(crate) protocol: Arc<P>,
     pub(crate) slots: Vec<Slot<P>>,
     parts: Parts<P>,
+    recent: Recent<P>,
     /// Set to end a search: no state has successors any more, so the search drains what it holds.
     stopped: AtomicBool,
     /// Whether a violation ends the search at once.
@@ -52,6 +54,7 @@ impl<P: Protocol> System<P> {
             protocol,
             slots,
             parts: Parts::default(),
+            recent: Recent::new(),
             stopped: AtomicBool::new(false),
             stops_at_violation: false,
         }
@@ -271,7 +274,14 @@ impl<P: Protocol> Model for System<P> {
     }
 
     fn next_state(&self, last_state: &State<P>, action: Self::Action) -> Option<State<P>> {
-        step::successor(&*self.protocol, &self.parts, last_state, &action, &mut ())
+        step::successor(
+            &*self.protocol,
+            &self.parts,
+            last_state,
+            &action,
+            Some(&self.recent),
+            &mut (),
+        )
     }
 
     fn within_boundary(&self, state: &State<P>) -> bool {
