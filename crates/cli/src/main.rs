@@ -7,6 +7,7 @@
 mod arguments;
 mod commands;
 mod outcome;
+mod runtime;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;

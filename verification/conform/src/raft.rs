@@ -7,7 +7,7 @@ use quorate_raft::{
     Command, Config, Durable, Flow, Message, Output, Raft, Record, Role, StateMachine, Timer,
 };
 use quorate_refinement::Value;
-use quorate_verify_raft::refinement::abstraction::{Names, nil};
+use quorate_verify_raft::abstraction::{Names, nil};
 use std::collections::BTreeMap;
 
 /// A machine that is Raft, or wraps it.

@@ -15,7 +15,7 @@ use crate::{ConformError, Fault};
 use quorate_driver::{Divergence, DrivenMachine, around_difference, shortened};
 use quorate_machine::{Event, NodeId};
 use quorate_raft::{Config, Message, Saved, StateMachine};
-use quorate_verify_raft::refinement::abstraction::Abstraction;
+use quorate_verify_raft::abstraction::Abstraction;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 

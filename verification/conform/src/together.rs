@@ -15,7 +15,7 @@ use crate::windows::{Base, Parameters};
 use quorate_machine::NodeId;
 use quorate_raft::{Config, StateMachine};
 use quorate_refinement::Value;
-use quorate_verify_raft::refinement::abstraction::Abstraction;
+use quorate_verify_raft::abstraction::Abstraction;
 use std::collections::HashMap;
 
 /// All members, at the same step of the order.

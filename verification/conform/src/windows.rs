@@ -14,7 +14,7 @@ use crate::raft::{RaftLike, Specified, TraceNames, seen};
 use quorate_machine::{NodeId, Promise};
 use quorate_raft::{Message, StateMachine};
 use quorate_refinement::Value;
-use quorate_verify_raft::refinement::abstraction::{Abstraction, AbstractionError, Names, down};
+use quorate_verify_raft::abstraction::{Abstraction, AbstractionError, Names, down};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 

@@ -29,7 +29,6 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use tokio::runtime::{Builder, Runtime};
 
 use self::cpu::CpuMeter;
 use self::endpoint::parse_endpoint;
@@ -37,6 +36,7 @@ use self::load::{KvClient, KvTarget, Limit, Workload};
 use self::report::{Level, Report};
 use super::client::TlsArgs;
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// Keys are written with twelve digits.
@@ -209,7 +209,10 @@ Examples:
 impl LoadArgs {
     fn run(self, target: Target, requests: Requests) -> Result<Outcome, Failure> {
         let endpoints = endpoint::open(&self.endpoints, &self.tls)?;
-        let (runtime, mut report) = (self.runtime()?, Report::new(target, &endpoints, &self));
+        let (runtime, mut report) = (
+            Runtime::with_threads(self.threads)?,
+            Report::new(target, &endpoints, &self),
+        );
         report.requests = requests;
         let report = match target {
             Target::Quorate => {
@@ -239,18 +242,6 @@ impl LoadArgs {
 
     /// One thread by default: on a machine shared with the members, a work-stealing pool spends CPU on
     /// waking threads that the members then lack.
-    fn runtime(&self) -> Result<Runtime, Failure> {
-        let mut builder = match self.threads {
-            1 => Builder::new_current_thread(),
-            _ => Builder::new_multi_thread(),
-        };
-        builder
-            .worker_threads(usize::from(self.threads))
-            .enable_all()
-            .build()
-            .map_err(Failure::local("starting the client's runtime"))
-    }
-
     /// Measures every level and prints its row as soon as it is known.
     async fn measure<T: KvTarget>(
         &self,

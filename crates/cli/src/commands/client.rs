@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use serde_json::{Map, Value};
-use tokio::runtime::{Builder, Runtime};
 
 use super::cluster::survey::{PATIENCE, Survey};
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_client::{ClientError, KeyPair, Tls};
 
 /// Whom to ask, and how.
@@ -180,10 +180,7 @@ pub(super) async fn explanation(error: &ClientError, members: &Reached, needs: N
 
 /// What a client runs on.
 pub(super) fn runtime() -> Result<Runtime, Failure> {
-    Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(Failure::local("starting the client's runtime"))
+    Runtime::with_threads(1)
 }
 
 /// The value that is meant: standard input if it is `-`. Of a value that is longer than `most` just so much is

@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_sntp::{InvalidSurvey, Options, Said, Server, Survey, survey};
 use serde_json::{Value, json};
-use tokio::runtime::Builder;
 
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// What can be asked of this machine's clock.
@@ -74,8 +74,7 @@ Examples:
 
 impl OffsetArgs {
     fn run(self) -> Result<Outcome, Failure> {
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(Failure::local("starting the runtime"))?;
+        let runtime = Runtime::with_threads(1)?;
         let options = Options {
             timeout: Duration::from_millis(self.timeout),
             distance_max: Duration::from_millis(self.max_distance),

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use quorate_collector::{Collector, Config, ConfigError, DOCUMENTED, StartError};
-use tokio::runtime::Builder;
 
 use super::node::Signals;
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// Options of `quorate collector`.
@@ -81,10 +81,7 @@ impl CollectorArgs {
             return action.run();
         }
         let config = self.configuration().map_err(usage)?;
-        let runtime = Builder::new_multi_thread()
-            .enable_all()
-            .build()
-            .map_err(Failure::local("starting the runtime"))?;
+        let runtime = Runtime::on_all_cores()?;
         runtime.block_on(serve(config))
     }
 

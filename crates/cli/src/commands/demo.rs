@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use quorate::GroupId;
-use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::members::Members;
 use super::replay::Recording;
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// Options of `quorate demo`.
@@ -81,11 +81,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 impl DemoArgs {
     /// Tells the story; whatever happens, no process and no directory is left unless it was asked for.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .map_err(Failure::local("starting the demo's runtime"))?;
+        let runtime = Runtime::with_threads(2)?;
         runtime.block_on(async {
             let interrupted = interrupted().map_err(Failure::local("listening to signals"))?;
             tokio::select! {

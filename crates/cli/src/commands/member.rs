@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use quorate::node::NodeError;
 use quorate::{Node, RestoreError};
-use tokio::runtime::Runtime;
 
 use self::change::{AddArgs, RemoveArgs, ReplaceArgs};
 use super::node::{GROUPS, NodeConfig, Services};
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// What can be done about a member.
@@ -60,7 +60,7 @@ impl Member {
             Member::Restore(restore) => restore,
         };
         let member = NodeConfig::read(&config)?;
-        let runtime = Runtime::new().map_err(Failure::local("starting the runtime"))?;
+        let runtime = Runtime::on_all_cores()?;
         runtime.block_on(restore(&member))?;
         let restored = writeln!(
             io::stdout(),

@@ -19,7 +19,6 @@ use clap::Args;
 use quorate::storage::OpenError;
 use quorate::{FoundingError, Node, NodeError, NodeId, serve_clients_by};
 use tokio::net::TcpListener;
-use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -28,6 +27,7 @@ pub(super) use self::config::NodeConfig;
 pub(super) use self::services::Services;
 pub(super) use self::services::{FEED, GROUPS, Group, KV, REGISTERS, TRANSACTIONS};
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// The time for which a removed member sends its clients on to others.
@@ -86,22 +86,10 @@ impl NodeArgs {
         };
         let config = NodeConfig::read(&path)?;
         let without = self.found_without.into_iter().map(NodeId).collect();
-        runtime(config.threads)?.block_on(serve(config, without, self.join))
+        // One thread for network and protocol by default: handing work between threads costs more CPU than it saves
+        // time. The record log has a thread of its own in any case.
+        Runtime::with_threads(config.threads)?.block_on(serve(config, without, self.join))
     }
-}
-
-/// One thread for network and protocol by default: handing work between threads costs more CPU than it
-/// saves time. The record log has a thread of its own in any case.
-fn runtime(threads: u16) -> Result<Runtime, Failure> {
-    let mut builder = match threads {
-        1 => Builder::new_current_thread(),
-        _ => Builder::new_multi_thread(),
-    };
-    builder
-        .worker_threads(usize::from(threads))
-        .enable_all()
-        .build()
-        .map_err(Failure::local("starting the runtime"))
 }
 
 async fn serve(config: NodeConfig, without: Vec<NodeId>, joins: bool) -> Result<Outcome, Failure> {
@@ -152,7 +140,7 @@ async fn serve(config: NodeConfig, without: Vec<NodeId>, joins: bool) -> Result<
     if let Some(listener) = operation {
         let routes = operation::router(services.clone(), certificates);
         // Health and metrics are served until the process ends, also while the member stops.
-        tokio::spawn(async move { axum::serve(listener, routes).await });
+        tokio::spawn(quorate_collector::serve_http(listener, None, routes));
     }
 
     let (stop, stopped) = oneshot::channel::<()>();

@@ -19,7 +19,6 @@ mod tree;
 mod unpack;
 
 use clap::Subcommand;
-use tokio::runtime::Builder;
 
 use self::check::CheckArgs;
 use self::context_service::ContextServiceArgs;
@@ -29,6 +28,7 @@ use self::import::ImportArgs;
 use self::root_cause::RootCauseArgs;
 use self::search::SearchArgs;
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// What can be done with traces.
@@ -53,10 +53,7 @@ pub(crate) enum Trace {
 impl Trace {
     /// Does it.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
-        let runtime = Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(Failure::local("starting the runtime"))?;
+        let runtime = Runtime::with_threads(1)?;
         runtime.block_on(async {
             match self {
                 Trace::Get(arguments) => arguments.run().await,

@@ -1,11 +1,14 @@
-//! The port for queries by TLS.
+//! A port for HTTP, in plain text or by TLS.
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::time::Duration;
 
+use axum::Router;
 use axum::serve::Listener;
-use quorate_tls::{Tls, TlsStream};
+use quorate_tls::Tls;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
@@ -15,24 +18,40 @@ const HANDSHAKES_MAX: usize = 256;
 /// Pause after a failed accept. Out of file descriptors, it fails again at once until a connection ends.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-type Secured = (TlsStream<TcpStream>, SocketAddr);
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-/// A listener whose connections are those of TLS. A slow handshake holds up no other one.
-pub(crate) struct SecuredListener {
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+type Connection = (Box<dyn Stream>, SocketAddr);
+
+/// Serves `routes`, by TLS if there is any. Future and connections are boxed, so that the server is compiled once.
+pub fn serve_http(
     listener: TcpListener,
-    tls: Tls,
-    handshakes: JoinSet<Option<Secured>>,
+    tls: Option<Tls>,
+    routes: Router,
+) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send>> {
+    let handshakes = JoinSet::new();
+    Box::pin(
+        axum::serve(
+            Port {
+                listener,
+                tls,
+                handshakes,
+            },
+            routes,
+        )
+        .into_future(),
+    )
 }
 
-impl SecuredListener {
-    pub(crate) fn new(listener: TcpListener, tls: Tls) -> Self {
-        SecuredListener {
-            listener,
-            tls,
-            handshakes: JoinSet::new(),
-        }
-    }
+/// A listener on which a slow handshake holds up no other one.
+struct Port {
+    listener: TcpListener,
+    tls: Option<Tls>,
+    handshakes: JoinSet<Option<Connection>>,
+}
 
+impl Port {
     async fn begin(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>) {
         match accepted {
             Ok((stream, address)) => {
@@ -40,7 +59,10 @@ impl SecuredListener {
                 let _ = stream.set_nodelay(true);
                 let tls = self.tls.clone();
                 self.handshakes.spawn(async move {
-                    let stream = tls.accept_http(stream).await?;
+                    let stream: Box<dyn Stream> = match tls {
+                        Some(tls) => Box::new(tls.accept_http(stream).await?),
+                        None => Box::new(stream),
+                    };
                     Some((stream, address))
                 });
             }
@@ -52,17 +74,17 @@ impl SecuredListener {
     }
 }
 
-impl Listener for SecuredListener {
-    type Io = TlsStream<TcpStream>;
+impl Listener for Port {
+    type Io = Box<dyn Stream>;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> Secured {
+    async fn accept(&mut self) -> Connection {
         loop {
             let has_room = self.handshakes.len() < HANDSHAKES_MAX;
             tokio::select! {
                 Some(done) = self.handshakes.join_next() => {
-                    if let Ok(Some(secured)) = done {
-                        return secured;
+                    if let Ok(Some(connection)) = done {
+                        return connection;
                     }
                 }
                 accepted = self.listener.accept(), if has_room => self.begin(accepted).await,

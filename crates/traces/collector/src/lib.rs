@@ -36,6 +36,7 @@ mod config;
 mod disk;
 mod export;
 mod held;
+mod http_port;
 mod listen;
 mod memory;
 mod metrics;
@@ -48,7 +49,6 @@ mod recover;
 mod requests;
 mod retention;
 mod seal;
-mod secured;
 mod server;
 mod source;
 mod summary;
@@ -59,5 +59,6 @@ pub use config::{
     Acknowledge, Archive, Assembly, Config, ConfigError, DOCUMENTED, Data, Forward,
     ForwardProtocol, Intake, Listen, Sampling, ServerTls, Store, Telemetry, Tls,
 };
+pub use http_port::serve_http;
 pub use server::{Addresses, Collector, StartError, Starting};
 pub use text::decode as decode_text;

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use axum::serve::ListenerExt;
 use quorate_analysis::History;
 use quorate_export::forward::{self, Forwarder};
 use quorate_intake::{Cors, Intake, Limits, Options};
@@ -30,7 +29,7 @@ use crate::export::Exports;
 use crate::listen::{Listeners, Port};
 use crate::pipeline::{Door, Parts, Pipeline, REQUESTS, Stage};
 use crate::prepare::{PortTls, Prepared};
-use crate::secured::SecuredListener;
+use crate::serve_http;
 use crate::source::Answers;
 use crate::{calls, disk, memory, operation, recover, retention, seal};
 
@@ -368,17 +367,7 @@ async fn serve_queries(listener: TcpListener, tls: Option<Tls>, pipeline: Arc<Pi
         ..usual
     };
     let app = operation::router(pipeline).merge(quorate_query::router(answers, limits));
-    let served = match tls {
-        Some(tls) => axum::serve(SecuredListener::new(listener, tls), app).await,
-        None => {
-            let listener = listener.tap_io(|stream| {
-                // Without it small answers wait for the acknowledgement of earlier ones.
-                let _ = stream.set_nodelay(true);
-            });
-            axum::serve(listener, app).await
-        }
-    };
-    if let Err(error) = served {
+    if let Err(error) = serve_http(listener, tls, app).await {
         tracing::error!(%error, "queries can no longer be answered");
     }
 }

@@ -14,7 +14,7 @@
 //! | `net` | messages | [`Abstraction::message`] |
 //!
 //! What the specification says in ghost variables (`decided`, `acked`, `answers`) is history, and no function
-//! of a state: [`super`] gathers it beside the run, from what machines commit and say.
+//! of a state: `refinement.rs` gathers it beside the run, from what machines commit and say.
 //!
 //! The specification keeps whole logs, and says how much of one is a snapshot. A machine has forgotten those entries:
 //! they are the ones that were committed up to there ([`Names::committed`]).

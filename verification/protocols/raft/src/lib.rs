@@ -9,6 +9,8 @@
 //! leader, before or after its answer: within `retries`. Invocations and answers take no time, which
 //! asks most of linearizability: a slower network only allows more orders.
 
+#[cfg(feature = "abstraction")]
+pub mod abstraction;
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
@@ -18,7 +20,7 @@ mod limits;
 pub mod liveness;
 mod members;
 mod properties;
-#[cfg(feature = "abstraction")]
+#[cfg(feature = "refinement")]
 pub mod refinement;
 mod scopes;
 pub mod simulation;

@@ -14,9 +14,9 @@
 //! The history is what the specification's ghosts say, taken from what Rust does: `decided` from the machines'
 //! commit, `acked` and `answers` from what they tell the application, as it is promised.
 
-pub mod abstraction;
 mod bounds;
 
+pub use crate::abstraction;
 pub use bounds::{Bounds, MayReceive};
 
 use super::leases::{is_counted, may_ask};
@@ -27,7 +27,6 @@ use quorate_raft::{
     Command, Config, Entry, Flow, Index, Message, Outcome, Output, Part, Raft, Replicated, Role,
     SessionId, Snapshot, SnapshotFormat, StateMachine, Term, Timer,
 };
-#[cfg(feature = "refinement")]
 use quorate_refinement::Compared;
 use quorate_refinement::Value;
 use quorate_refinement::grain::{self, position, told, up};
@@ -37,7 +36,6 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// The comparison with `specs/raft`.
-#[cfg(feature = "refinement")]
 pub static COMPARED: Compared = Compared {
     folder: "raft",
     compare: |text, graph| graph.with(&RaftSubject::new(Bounds::parse(text)?)),

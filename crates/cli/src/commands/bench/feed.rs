@@ -18,7 +18,6 @@ use quorate_feed::proto::{FollowRequest, FollowResponse, Now, follow_request};
 use quorate_feed::{BODIES_MAX, BODY_BYTES_MAX, Client, ClientOptions, REQUEST_BYTES_MAX};
 use rand::RngCore;
 use serde::Serialize;
-use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
@@ -27,6 +26,7 @@ use super::endpoint::{self, Endpoint, parse_endpoint, words};
 use super::print;
 use crate::commands::client::TlsArgs;
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// A reader may be sent as much at once as a member reads at once.
@@ -129,10 +129,7 @@ impl FeedArgs {
                 "a batch of {bytes} bytes is more than {REQUEST_BYTES_MAX}"
             )));
         }
-        let runtime = Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(Failure::local("starting the client's runtime"))?;
+        let runtime = Runtime::with_threads(1)?;
         let report = runtime.block_on(self.measure())?;
         print(&report.table())?;
         if let Some(path) = &self.json {

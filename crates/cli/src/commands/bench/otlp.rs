@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tonic::transport::Uri;
 
@@ -30,6 +29,7 @@ use super::cpu::{CpuMeter, peak_memory};
 use super::endpoint::parse_uri;
 use super::print;
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// What is spoken.
@@ -168,7 +168,7 @@ impl OtlpArgs {
             missing: self.missing,
             seed: self.seed,
         });
-        let figures = self.runtime()?.block_on(self.measure(corpus))?;
+        let figures = Runtime::with_threads(self.threads)?.block_on(self.measure(corpus))?;
         print(&figures.figures.text())?;
         if let Some(path) = &self.json {
             let write = || -> std::io::Result<()> {
@@ -186,18 +186,6 @@ impl OtlpArgs {
         } else {
             Ok(Outcome::Refuted)
         }
-    }
-
-    fn runtime(&self) -> Result<Runtime, Failure> {
-        let mut builder = match self.threads {
-            1 => Builder::new_current_thread(),
-            _ => Builder::new_multi_thread(),
-        };
-        builder
-            .worker_threads(usize::from(self.threads))
-            .enable_all()
-            .build()
-            .map_err(Failure::local("starting the client's runtime"))
     }
 
     fn authority(&self) -> String {

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate::NodeId;
 use quorate_transactions::{Client, ClientOptions, Mode, Operation, Outcome as Ended, Share};
-use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
 use crate::commands::client::TlsArgs;
 use crate::outcome::Failure;
+use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
 /// Accounts of a client at each member.
@@ -69,10 +69,7 @@ Examples:
 
 impl TxnArgs {
     pub(super) fn run(self) -> Result<Outcome, Failure> {
-        let runtime = Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(Failure::local("starting the client's runtime"))?;
+        let runtime = Runtime::with_threads(1)?;
         runtime.block_on(self.measure())
     }
 

@@ -71,7 +71,8 @@ impl ContextServiceArgs {
 async fn serve(listener: TcpListener) -> std::io::Result<()> {
     let client = HttpClient::new(CALL_TIMEOUT);
     let service: MethodRouter<HttpClient> = post(answer).layer(DefaultBodyLimit::max(REQUEST_MAX));
-    axum::serve(listener, service.with_state(client)).await
+    let routes = axum::Router::new().fallback_service(service.with_state(client));
+    quorate_collector::serve_http(listener, None, routes).await
 }
 
 /// One of the calls that a request asks for.

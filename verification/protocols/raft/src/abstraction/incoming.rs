@@ -9,18 +9,19 @@ use quorate_refinement::Value;
 
 /// A snapshot that is not complete yet; the default stands for none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::refinement) struct Incoming {
+pub(crate) struct Incoming {
     /// The term of the leader that sends it; 0 if it is the machine's own.
     leader: Term,
     /// The last entry that it covers.
-    pub(in crate::refinement) at: Position,
+    pub(crate) at: Position,
     /// The number of parts that are there.
-    pub(in crate::refinement) parts: u64,
+    pub(crate) parts: u64,
 }
 
 impl Incoming {
     /// Whether a snapshot of the machine's own state is being written.
-    pub(in crate::refinement) fn is_own(&self) -> bool {
+    #[cfg(feature = "refinement")]
+    pub(crate) fn is_own(&self) -> bool {
         self.leader == Term(0) && self.at != Position::default()
     }
 
@@ -34,9 +35,7 @@ impl Incoming {
 }
 
 /// The snapshot that this machine is writing.
-pub(in crate::refinement) fn of<S: StateMachine>(
-    raft: &Raft<S>,
-) -> Result<Incoming, AbstractionError> {
+pub(crate) fn of<S: StateMachine>(raft: &Raft<S>) -> Result<Incoming, AbstractionError> {
     let text = format!("{raft:?}");
     read(&text).ok_or(AbstractionError::Incoming(text))
 }
