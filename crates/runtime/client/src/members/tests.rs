@@ -205,8 +205,11 @@ async fn what_could_not_even_connect_had_no_effect() {
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
     let members = members(&[&address]);
-    let deadline = Instant::now() + SOON;
-    let failed = members.call(deadline, SOON, nothing).await.unwrap_err();
+    // The refusal is fetched without a deadline: an attempt that times out may have had an effect.
+    let refusal = nothing(members.next().1).await.unwrap_err();
+    tokio::time::pause();
+    let (result, _) = call(&members, SOON, vec![Err(refusal)]).await;
+    let failed = result.unwrap_err();
     assert!(!failed.unknown);
     assert!(failed.tried[0].answer.contains("refused"), "{failed:?}");
 }

@@ -42,11 +42,12 @@ async fn the_store_carries_on_while_a_backend_takes_nothing_and_the_backend_gets
         collector
             .send(some.map(|id| trace(id, 1000)).collect())
             .await;
+        // An empty queue takes a round of sealing of any size, so there must be several rounds.
+        until("they are in the store", || {
+            (first..first + 50).all(|id| collector.has(id))
+        })
+        .await;
     }
-    until("all traces are in the store", || {
-        (1..=TRACES).all(|id| collector.has(id))
-    })
-    .await;
     let (status, text) = collector.get("/readyz");
     assert_eq!(status, 200, "spans are taken");
     assert!(text.contains("[forward] is behind"), "{text}");

@@ -61,7 +61,7 @@ async fn oversize_messages() {
     assert_eq!((answer.status, answer.header("retry-after")), (413, ""));
     // Without a length that announces it.
     let chunked = format!(
-        "POST /v1/traces HTTP/1.1\r\nHost: x\r\n{PROTOBUF}Transfer-Encoding: chunked\r\n\r\n"
+        "POST /v1/traces HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{PROTOBUF}Transfer-Encoding: chunked\r\n\r\n"
     );
     let mut body = chunked.into_bytes();
     body.extend_from_slice(format!("{:x}\r\n", large.len()).as_bytes());
