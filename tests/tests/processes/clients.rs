@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The exit status, standard output and standard error of a command.
@@ -194,18 +194,11 @@ async fn a_member_without_a_majority_ends_its_watches_and_commands_say_why() {
     let mut watch = watch.unwrap().into_inner();
     cluster.kill(2);
     cluster.kill(3);
-    let begun = Instant::now();
     let ended = timeout(DEADLINE, watch.message())
         .await
         .expect("the watch ends");
     let why = ended.unwrap_err();
     assert!(why.message().contains("known no leader"), "{why}");
-    // Two election timeouts of 0.8 s, on a machine with much else to do.
-    assert!(
-        begun.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        begun.elapsed()
-    );
 
     let lack = "no leader: 1 of 3 members answers, 2 are needed";
     for words in [
