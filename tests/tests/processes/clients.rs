@@ -198,7 +198,8 @@ async fn a_member_without_a_majority_ends_its_watches_and_commands_say_why() {
         .await
         .expect("the watch ends");
     let why = ended.unwrap_err();
-    assert!(why.message().contains("known no leader"), "{why}");
+    // The member says how long it has waited: one election timeout.
+    assert!(why.message().contains("known no leader for 800ms"), "{why}");
 
     let lack = "no leader: 1 of 3 members answers, 2 are needed";
     for words in [
