@@ -1,14 +1,13 @@
-//! What a transaction waited for: the chain of messages and syncs that ended in its outcome.
+//! The critical path of a transaction: the chain of messages and syncs that led to its outcome.
 //!
-//! The event logs of all members say what happened, and the machine says what of it waited for what. So no
-//! host's time is needed to tell the critical path of a transaction: from what was told, back to the sync that
-//! it waited for, the step that promised it, the message that made the step, the sync that this waited for,
-//! and so on, until a caller's command. Of several votes the last one made the step that decided, and it is
-//! the last one's chain that is found.
+//! The event logs of all members say what happened, and the machine says which step waited for which. So no host's
+//! clock is needed. The path leads from the reported outcome back to the sync that it waited for, the step that
+//! promised it, the message that caused the step, the sync that this waited for, and so on, until a caller's command.
+//! Of several votes the last one causes the decision, so the path follows that vote.
 //!
-//! What one member says to itself, and what it says to its resource and is answered, is on the path without
-//! being a message. A promise that waits only because earlier records of other steps are not durable yet is told
-//! apart: the protocol does not ask for that wait, but the order of a member's records does.
+//! A member's messages to itself and its exchanges with its resource are on the path, but do not count as messages. A
+//! promise that waits only because earlier records of other steps are not durable yet is counted separately: the
+//! protocol does not require that wait, but the order of a member's records does.
 
 use crate::ConformError;
 use crate::run::Life;
@@ -26,38 +25,38 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// A recorded transaction.
 #[derive(Clone, Debug, Serialize)]
 pub struct TransactionPath {
-    /// The coordinator's name for it, such as `n1.2.35`: member, life, number.
+    /// The coordinator's identifier of the transaction, such as `n1.2.35`: member, incarnation, number.
     pub transaction: String,
-    /// The caller's name for it.
+    /// The caller's request identifier.
     pub request: u64,
-    /// Whether consensus decides it.
+    /// Whether the transaction is decided by consensus.
     pub non_blocking: bool,
-    /// What the caller was told; nothing if the recording ends before, or the coordinator crashed.
+    /// The outcome reported to the caller; `None` if the recording ends earlier, or the coordinator crashed.
     pub committed: Option<bool>,
-    /// From the caller's command until it was told the outcome.
+    /// The path from the caller's command to the report of the outcome.
     pub told: Option<Path>,
-    /// Of a committed one: until the last resource was told to commit. Last is the longest path.
+    /// The longest path to a resource's instruction to commit, if the transaction committed.
     pub carried_out: Option<Path>,
-    /// All messages about it between members, whether anybody waited for them or not.
+    /// The number of the transaction's messages between members, on a critical path or not.
     pub messages: u64,
 }
 
-/// What happened one after the other, each because of the one before.
+/// A causal chain: each hop is caused by the previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Path {
-    /// From the first.
+    /// The hops, earliest first.
     pub hops: Vec<Hop>,
 }
 
-/// One thing on a path.
+/// One element of a path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Hop {
-    /// A member was handed something, or told something to its application.
+    /// A member handled an input, or gave an output to its application.
     Step {
         /// The member.
         member: u32,
-        /// What it was.
+        /// A description of the step.
         what: String,
     },
     /// A message arrived.
@@ -66,45 +65,45 @@ pub enum Hop {
         from: u32,
         /// The receiver.
         to: u32,
-        /// What it says.
+        /// A description of the message.
         what: String,
     },
-    /// What followed waited until records were durable.
+    /// A wait for records to become durable.
     Sync {
-        /// Whose.
+        /// The member that synced.
         member: u32,
-        /// Whether the step before wrote any of them, and not only others did.
+        /// Whether the preceding step wrote any of the records. If not, it waited only for those of other steps.
         own: bool,
     },
     /// A timer fired.
     Timer {
-        /// Whose.
+        /// The member whose timer fired.
         member: u32,
-        /// Which.
+        /// A description of the timer.
         what: String,
     },
 }
 
 impl Path {
-    /// Messages between members, one after the other.
+    /// The number of messages between members on the path.
     pub fn messages(&self) -> usize {
         let is_message = |hop: &&Hop| matches!(hop, Hop::Message { .. });
         self.hops.iter().filter(is_message).count()
     }
 
-    /// Syncs of its own records, one after the other.
+    /// The number of syncs on the path in which a step waited for its own records.
     pub fn syncs(&self) -> usize {
         let is_sync = |hop: &&Hop| matches!(hop, Hop::Sync { own: true, .. });
         self.hops.iter().filter(is_sync).count()
     }
 
-    /// Syncs of the records of others, one after the other.
+    /// The number of syncs on the path in which a step waited only for the records of other steps.
     pub fn waits(&self) -> usize {
         let is_wait = |hop: &&Hop| matches!(hop, Hop::Sync { own: false, .. });
         self.hops.iter().filter(is_wait).count()
     }
 
-    /// Whether something was lost, or somebody was slow: a timer had to fire.
+    /// Whether the path contains a timeout, caused by a loss or a delay.
     pub fn has_timers(&self) -> bool {
         let is_timer = |hop: &Hop| matches!(hop, Hop::Timer { .. });
         self.hops.iter().any(is_timer)
@@ -114,11 +113,11 @@ impl Path {
 /// The machine of a member.
 type Member<W> = Views<Commit<W>>;
 
-/// The transactions that the members of `lives` have recorded, in the order of their names.
+/// The transactions that the members of `lives` have recorded, ordered by identifier.
 ///
 /// # Errors
 ///
-/// If a log cannot be read, or is not what the machine does.
+/// If a log cannot be read, or its replay diverges.
 pub fn transactions<W: Work + Wire>(
     lives: &[Life<Member<W>>],
 ) -> Result<Vec<TransactionPath>, ConformError> {
@@ -147,9 +146,9 @@ enum Cause {
     /// A caller, or the start of the process.
     Outside,
     Message(Key, String),
-    /// What the member has told its own resource.
+    /// An output of the member to its own resource.
     Resource(Release),
-    /// What armed the timer.
+    /// A timer, with the step that armed it.
     Timer(At, String),
 }
 

@@ -1,4 +1,4 @@
-//! What must hold of a group's whole history, looked at step by step.
+//! The invariants of a group's whole history, checked step by step.
 //!
 //! The properties are those of [`quorate_raft::invariants`]. Logs are long here, so each step checks only what it has changed.
 //! Log matching has a form of its own for that: an index and a term determine the entry there and the term before it, so every

@@ -1,17 +1,17 @@
-//! The recorded life of one member, told in steps of the specification's grain.
+//! The recorded run of one member, converted to the specification's step size.
 //!
-//! An event log says which events were stepped, and how many records were known to be durable when. A
-//! specification wants to know more: when which batch became durable, when the process crashed, what was
-//! released by which step. All of it follows from the log, the machine and its [`Exit`]:
+//! An event log says which events were stepped, and how many records were known to be durable when. A specification
+//! needs more: when which batch became durable, when the process crashed, what was released by which step. All of it
+//! follows from the log, the machine and its [`Exit`]:
 //!
 //! - Each batch of records that a step persisted becomes durable in a step of its own, [`Action::Sync`].
-//! - A message to itself that a sync makes due is handled in that step, as in the specification. The driver
-//!   steps what else its turn holds before; so here the sync comes later, when the log has the message. No
-//!   one else can tell: what the sync released left at the end of the turn in any case.
-//! - Where a log ends and another begins there was a crash (an orderly end is one, to the others). What the
-//!   next start found durable, and the log did not know of yet, became durable before. What that would have
-//!   made due was never sent, since what is known to be durable is logged before anything leaves; for the
-//!   specification it was sent and lost.
+//! - A message to itself that a sync makes due is handled in that step, as in the specification. The driver first
+//!   handles the other events of its turn; so here the sync comes later, when the log has the message. No other member
+//!   can observe this: the messages that the sync released were sent at the end of the turn in any case.
+//! - Where a log ends and another begins there was a crash (to the other members, a clean shutdown is a crash too).
+//!   Records that the next start found durable, but the log did not yet list as durable, became durable before the
+//!   crash. Messages that waited for them were never sent, since durability is logged before anything is released; for
+//!   the specification they were sent and lost.
 
 use crate::Fault;
 use quorate_driver::{DrivenMachine, Moment, ReplayReport, Replayer};
@@ -27,7 +27,7 @@ pub(crate) enum Action<M: DrivenMachine> {
     Start,
     /// Started again.
     Recover,
-    /// The machine said anew what the disk holds.
+    /// The machine rewrote the contents of its disk.
     Restate,
     /// The machine was handed an event.
     Event(Event<M>),

@@ -33,10 +33,10 @@ pub(crate) type At = (usize, usize);
 /// What is wrong with the messages of some logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Disorder {
-    /// What this step received was never sent, or received more often than sent.
+    /// The message that this step received was never sent, or was received more often than sent.
     Unsent(At),
-    /// Each of these steps received what the one after it sent, later than it received; the last what
-    /// the first sent.
+    /// A causal cycle: each step received a message that was sent only after the next step in the list; the first step
+    /// follows the last.
     Cycle(Vec<At>),
 }
 

@@ -22,10 +22,10 @@ pub trait RaftLike:
         Output = Output<Self::State>,
     >
 {
-    /// What is replicated.
+    /// The replicated state machine.
     type State: StateMachine;
 
-    /// The Raft that it is.
+    /// The underlying Raft machine.
     fn raft(&self) -> &Raft<Self::State>;
 }
 

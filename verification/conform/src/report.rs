@@ -1,21 +1,21 @@
-//! What a validation found.
+//! The result of a validation.
 
 use quorate_machine::NodeId;
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
 
-/// One of the questions.
+/// One of the four checks of a validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Part {
-    /// Whether the machine wants the same again.
+    /// Whether the replayed machine produces the recorded effects.
     Replay,
-    /// Whether messages and causality make sense.
+    /// Whether every received message was sent, and the steps have a causal order.
     Order,
     /// Whether the protocol's properties hold of the history.
     Invariants,
-    /// Whether each step is one of the specification.
+    /// Whether the specification allows each step.
     Specification,
 }
 
@@ -30,22 +30,22 @@ impl fmt::Display for Part {
     }
 }
 
-/// Something that is not as it should be.
+/// A violation found by one of the checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Which question it answers.
+    /// The check that found the violation.
     pub part: Part,
-    /// Whose step it is.
+    /// The member that took the step.
     pub member: u32,
-    /// Where the step is recorded.
+    /// The log file that records the step.
     pub file: PathBuf,
-    /// The line there, from one.
+    /// The line in that file, counted from 1.
     pub line: usize,
     /// The step.
     pub event: String,
-    /// Its vector clock, in the order of the members; empty if there is none yet.
+    /// The step's vector clock, in the order of the members; empty if there is none yet.
     pub clock: Vec<u32>,
-    /// What is wrong.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -64,53 +64,53 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What is known of one member.
+/// The results for one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MemberReport {
     /// The member.
     pub member: u32,
-    /// Whether its logs were given.
+    /// Whether the member's logs were given.
     pub recorded: bool,
-    /// Starts of its process.
+    /// Starts of the member's process.
     pub incarnations: u64,
-    /// Steps of its machine that are recorded.
+    /// Recorded steps of the member's machine.
     pub events: u64,
-    /// Steps in the specification's grain: with syncs and crashes.
+    /// Steps at the specification's step size, which includes syncs and crashes.
     pub steps: u64,
-    /// Records that it wrote and kept.
+    /// Records that the member wrote and kept.
     pub records: u64,
-    /// Records that crashes took before they were durable.
+    /// Records lost in crashes before they were durable.
     pub lost_records: u64,
-    /// Whether all of it was replayed with identical effects.
+    /// Whether all events were replayed with identical effects.
     pub identical: bool,
-    /// Remarks on its logs, such as an older format; mostly none.
+    /// Remarks on the member's logs, such as an older format; usually empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub remarks: String,
 }
 
-/// How far the specification was asked.
+/// The extent of the check against the specification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Specification {
-    /// It was.
+    /// The check ran.
     Checked {
         /// Steps of all members.
         steps: u64,
-        /// How many of them are steps of the specification, from the first on.
+        /// The number of steps, counted from the first, that the specification allows.
         validated: u64,
-        /// In so many windows.
+        /// The number of windows.
         windows: u64,
     },
-    /// It was not, for this reason.
+    /// The check was skipped, for this reason.
     Skipped(String),
 }
 
-/// What a validation found.
+/// The result of a validation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// Member by member.
+    /// The results for each member.
     pub members: Vec<MemberReport>,
-    /// Receipts with their sends. None if the order was not asked for want of identical replays.
+    /// Receipts matched with their sends. `None` if the order was not checked because a replay diverged.
     pub matched: Option<u64>,
     /// Messages that were sent and never received.
     pub lost: Option<u64>,
@@ -118,14 +118,14 @@ pub struct Report {
     pub states: u64,
     /// Entries that were committed.
     pub committed: u64,
-    /// How far the specification was asked.
+    /// The extent of the check against the specification.
     pub specification: Specification,
-    /// What is not as it should be, in the order of the questions.
+    /// The violations, in the order of the checks.
     pub findings: Vec<Finding>,
 }
 
 impl Report {
-    /// Whether every question was asked to its end, and nothing was found.
+    /// Whether all four checks ran to completion and found nothing.
     pub fn conforms(&self) -> bool {
         let asked = match &self.specification {
             Specification::Checked {
@@ -136,13 +136,13 @@ impl Report {
         asked && self.holds()
     }
 
-    /// Whether nothing was found by what was asked.
+    /// Whether the checks that ran found nothing.
     pub fn holds(&self) -> bool {
         self.findings.is_empty()
     }
 }
 
-/// A table of the members, what all of them come to, and the findings.
+/// A table of the members, a summary of each check, and the findings.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(

@@ -1,8 +1,8 @@
-//! The validation: one question after the other.
+//! The validation: one check after the other.
 //!
-//! The logs are read twice. The first pass replays each by itself and keeps what has to do with other members;
-//! from that comes the order. The second pass replays all of them together in that order, so that at each
-//! step the state of the whole cluster is at hand.
+//! The logs are read twice. The first pass replays each by itself and keeps the steps that involve other members; from
+//! that comes the order. The second pass replays all of them together in that order, so that at each step the state of
+//! the whole cluster is at hand.
 
 use crate::member::{Action, Member, Step};
 use crate::order::{Disorder, Key, Order, Seen, order};
@@ -25,36 +25,36 @@ const SHOWN: usize = 300;
 /// One member's part of a run.
 #[derive(Clone, Debug)]
 pub struct Life<M: DrivenMachine> {
-    /// Its configuration, as it was then.
+    /// The member's configuration at the time of the run.
     pub config: M::Config,
-    /// Its event logs, from its first start on.
+    /// The member's event logs, from its first start on.
     pub logs: Vec<PathBuf>,
 }
 
-/// How a validation is to be made.
+/// The options of a validation.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// What to ask the specification with, or why not to.
+    /// The tools for the check against the specification, or the reason to skip that check.
     pub tools: Result<Tools, String>,
     /// Steps in a window.
     pub window: usize,
 }
 
 impl Options {
-    /// With windows of five hundred steps.
+    /// Options with windows of 500 steps.
     pub fn new(tools: Result<Tools, String>) -> Self {
         Options { tools, window: 500 }
     }
 }
 
-/// Validates the lives of members of one group. Not all members need have one, but the invariants that need
-/// all disks, and the specification, are then not asked.
+/// Validates the recorded runs of the members of one group. If a member's logs are missing, the specification and the
+/// invariants that need all disks are not checked.
 ///
-/// `progress` is told how many of all steps are done.
+/// `progress` is called with the number of finished steps and the total.
 ///
 /// # Errors
 ///
-/// If the lives do not belong together, a file cannot be read, or TLC fails.
+/// If the members do not form one group, a file cannot be read, or TLC fails.
 pub fn conform<M: RaftLike>(
     lives: &[Life<M>],
     options: &Options,

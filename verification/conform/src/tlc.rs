@@ -1,4 +1,4 @@
-//! TLC: where it is, running it on a trace, and what it said.
+//! Finds TLC, runs it on a trace, and parses its output.
 
 use crate::ConformError;
 use std::fs::{self, File};
@@ -28,11 +28,11 @@ pub struct Tools {
     jar: PathBuf,
     /// The most memory that TLC may use, in MiB.
     pub heap_mib: u32,
-    /// The longest that it may take for one module.
+    /// The time limit of TLC for one module.
     pub timeout: Duration,
 }
 
-/// What is missing.
+/// A missing tool.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ToolsError {
     /// No Java.
@@ -47,18 +47,18 @@ pub enum ToolsError {
          https://github.com/tlaplus/tlaplus/releases; then name it with --tla-tools or TLC_JAR"
     )]
     Jar,
-    /// The file that was named is not there.
+    /// The named jar file does not exist.
     #[error("no such file: {}", .0.display())]
     Named(PathBuf),
 }
 
 impl Tools {
-    /// Finds them: the jar at `named`, or where `TLC_JAR` says, or in the checkout around the current
+    /// Finds Java and TLC. The jar is at `named`, or where `TLC_JAR` says, or in the checkout around the current
     /// directory.
     ///
     /// # Errors
     ///
-    /// If one of them is missing.
+    /// If Java or the jar is missing.
     pub fn find(named: Option<&Path>) -> Result<Self, ToolsError> {
         let named = named.map(Path::to_path_buf);
         let named = named.or_else(|| std::env::var_os("TLC_JAR").map(PathBuf::from));

@@ -1,7 +1,7 @@
-//! The second pass: all lives at once, in the order of causality.
+//! The second pass: replays all members together, in causal order.
 //!
-//! At each step the state of the whole cluster is at hand, for the invariants, and for the specification, which
-//! is told each step and now and then the whole state.
+//! At each step the state of the whole cluster is at hand, for the invariants, and for the specification, which is
+//! given each step and now and then the whole state.
 
 use crate::ConformError;
 use crate::history::History;

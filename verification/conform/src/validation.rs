@@ -1,4 +1,4 @@
-//! Asking the specification: modules of windows for TLC, and what its words mean.
+//! The check against the specification: passes modules of windows to TLC, and interprets its output.
 
 use crate::ConformError;
 use crate::member::{Member, Step};

@@ -1,12 +1,10 @@
 //! A run as a module that extends `TraceRaft.tla`.
 //!
-//! A long run is cut into windows of some hundred steps. Each starts from a state of the machines and ends in
-//! the one that the next starts from, so that together they are one behaviour; apart, they keep the set of
-//! messages small, which in the specification only grows, and TLC checks them in parallel. Some windows make a
-//! module.
+//! A long run is cut into windows of some hundred steps. Each starts from a state of the machines and ends in the one
+//! that the next starts from, so that together they are one behaviour; apart, they keep the set of messages small,
+//! which in the specification only grows, and TLC checks them in parallel. Several windows make a module.
 //!
-//! What repeats is written once: a message has a number, and a log is a beginning of `Base`, with the rest
-//! after it.
+//! Repeated data is written once: a message has a number, and a log is a prefix of `Base`, with the rest after it.
 
 use crate::history::History;
 use crate::member::Member;

@@ -1,15 +1,15 @@
 //! A comparison of vector clocks that says *equal* of concurrent ones.
 //!
-//! Neither is less than the other, so they are the same: true of numbers, false of clocks. A replica that is
-//! sent an update which is concurrent with its own takes it for what it has already, and drops it. The
-//! comparison has four answers, and concurrent updates are both to be kept until somebody has seen both.
-//! [`quorate_clocks::VectorClock`] has the four.
+//! Neither is less than the other, so they are the same: true of numbers, false of clocks. A replica that is sent an
+//! update which is concurrent with its own treats it as a duplicate, and drops it. A correct comparison has four
+//! results, and concurrent updates are both to be kept until somebody has seen both. [`quorate_clocks::VectorClock`]
+//! has all four.
 
 use quorate_clocks::{Causality, VectorClock};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Explained, KnownBadDesign, Scenario};
 
-/// The property that it breaks.
+/// The property that the design violates.
 pub const NOTHING_LOST: &str = "a replica keeps every update until a later one replaces it";
 
 const DESCRIPTION: &str = "Two replicas stamp updates with vector clocks. The mistake: of two concurrent clocks neither is less than \
@@ -27,7 +27,7 @@ pub struct Place {
     compare: fn(&Version, &Version) -> Causality,
 }
 
-/// A replica of one value. What the value is does not matter here, only the update it is of.
+/// A replica of one value. Only the version of the value is modelled, not its content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Replica {
     /// Updates that stand side by side.
@@ -36,7 +36,7 @@ pub struct Replica {
     known: Vec<Version>,
 }
 
-/// Somebody who has seen what the replica has updates the value.
+/// An update of the value by a client that has seen the replica's current state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Update;
 
@@ -147,7 +147,7 @@ pub fn scenario(sighted: bool) -> Scenario<Replica> {
         )
 }
 
-/// With the wrong comparison.
+/// The design with the wrong comparison.
 pub fn design() -> Explained<KnownBadDesign<Scenario<Replica>>> {
     Explained {
         configuration: KnownBadDesign {

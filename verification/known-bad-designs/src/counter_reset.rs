@@ -1,15 +1,15 @@
-//! A hybrid logical clock that resets its counter when its own past was the maximum.
+//! A hybrid logical clock that resets its counter when its own last timestamp was the maximum.
 //!
-//! The counter is there for events that physical time does not tell apart. It begins anew when physical time
-//! has moved on, and it is tempting to say: whenever no *message* was ahead. But then nothing was ahead of
-//! the own past either, except itself, and the next timestamp is before the last one. The rule of Kulkarni et
-//! al. 2014 (figure 5) counts on; [`quorate_clocks::HybridClock`] has it.
+//! The counter is there for events that physical time does not tell apart. It is reset when physical time has moved on,
+//! and it is tempting to reset it whenever no *message* was ahead. But if the clock's own last timestamp is the
+//! maximum, the next timestamp is then not after it. The rule of Kulkarni et al. 2014 (figure 5) increments the counter
+//! instead; [`quorate_clocks::HybridClock`] follows that rule.
 
 use quorate_clocks::{HybridClock, HybridTime};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Explained, KnownBadDesign, Scenario};
 
-/// The property that it breaks.
+/// The property that the design violates.
 pub const ONLY_GROWS: &str = "the timestamps of a process only grow";
 
 const DESCRIPTION: &str = "A hybrid logical clock: the physical time, and a counter for events in the same millisecond. The mistake: \
@@ -19,7 +19,7 @@ const DESCRIPTION: &str = "A hybrid logical clock: the physical time, and a coun
 /// Ahead of the readings below by more than they differ.
 const AHEAD_MAX_MS: u64 = 10;
 
-/// Who else there is, and which of the two rules holds.
+/// The setup of a process: its peers, and which of the two counter rules it follows.
 #[derive(Clone, Debug)]
 pub struct Rule {
     others: Vec<NodeId>,
@@ -35,13 +35,13 @@ pub struct Process {
     timestamps: Vec<HybridTime>,
 }
 
-/// Something happens while the physical clock has this reading.
+/// A local event at this reading of the physical clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct EventAt {
     clock_ms: u64,
 }
 
-/// Something has happened elsewhere.
+/// A message with the timestamp of an event at another process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Happened {
     at: HybridTime,
@@ -146,7 +146,7 @@ pub fn scenario(counts_on: bool) -> Scenario<Process> {
         })
 }
 
-/// With the counter reset.
+/// The design that resets the counter.
 pub fn design() -> Explained<KnownBadDesign<Scenario<Process>>> {
     Explained {
         configuration: KnownBadDesign {

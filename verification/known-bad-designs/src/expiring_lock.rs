@@ -1,14 +1,14 @@
 //! Two writers, and a lock that expires so that a dead one does not block the other.
 //!
-//! A writer that was granted the lock may be slow instead of dead. Its lock expires, another is
-//! granted it, and both write: the trace is stored twice. No expiry is long enough, since nothing
-//! bounds a pause. What helps is a token: every grant has a higher number, which the writer sends with the
-//! write, and the store takes only the last. (Kleppmann, "How to do distributed locking", 2016.)
+//! A writer that was granted the lock may be slow instead of dead. Its lock expires, another is granted it, and both
+//! write: the trace is stored twice. No expiry is long enough, since nothing bounds a pause. The remedy is a fencing
+//! token: every grant has a higher number, which the writer sends with the write, and the store accepts only the
+//! latest. (Kleppmann, "How to do distributed locking", 2016.)
 
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Explained, KnownBadDesign, Scenario};
 
-/// The property that it breaks.
+/// The property that the design violates.
 pub const STORED_ONCE: &str = "the trace is stored at most once";
 
 const DESCRIPTION: &str = "n1 grants a lock and stores a trace; n2 and n3 write it if they have the lock, which expires in case its \
@@ -17,14 +17,14 @@ const DESCRIPTION: &str = "n1 grants a lock and stores a trace; n2 and n3 write 
 
 const STORE: NodeId = NodeId(1);
 
-/// A node's part, and whether grants have tokens.
+/// A node's role, and whether grants have tokens.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     role: Role,
     fenced: bool,
 }
 
-/// A node's part.
+/// A node's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
     /// Keeps the lock and the store.
@@ -169,7 +169,7 @@ pub fn scenario(fenced: bool) -> Scenario<Node> {
         })
 }
 
-/// Without the token.
+/// The design without fencing tokens.
 pub fn design() -> Explained<KnownBadDesign<Scenario<Node>>> {
     Explained {
         configuration: KnownBadDesign {

@@ -1,18 +1,18 @@
-//! Two-phase commit as it is often sketched: the coordinator keeps its decision in memory, and takes a commit round
-//! that not everybody answers for a failure of the transaction.
+//! Two-phase commit as it is often sketched: the coordinator keeps its decision in memory, and treats a commit round
+//! with a missing acknowledgement as a failure of the transaction.
 //!
-//! The first mistake is found in a crash. A restarted coordinator knows of nothing, tells the participant that asks
-//! to abort, and the other has long committed. The second needs no crash at all: a lost acknowledgement, and the
-//! caller is told that nothing has happened. What helps is one durable record before anybody is told to commit, and
-//! to repeat the commit round, since it cannot fail any more. (Bernstein, Hadzilacos and Goodman, 1987, chapter 7.)
+//! The first mistake is found in a crash. A restarted coordinator knows of nothing, tells the participant that asks to
+//! abort, and the other has long committed. The second needs no crash at all: a lost acknowledgement, and the caller is
+//! told that nothing has happened. The remedy is one durable record before anybody is told to commit, and to repeat the
+//! commit round, since it cannot fail any more. (Bernstein, Hadzilacos and Goodman, 1987, chapter 7.)
 
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Explained, KnownBadDesign, Scenario, State};
 use std::collections::BTreeSet;
 
-/// The property that a decision in memory breaks.
+/// The property violated by keeping the decision only in memory.
 pub const AGREE: &str = "both participants come to the same decision";
-/// The property that a commit round taken for a failure breaks.
+/// The property violated by treating an unacknowledged commit as a failure.
 pub const TRUTH: &str = "a transaction that is reported as failed is committed nowhere";
 
 const IN_MEMORY: &str = "Two-phase commit: n1 coordinates, n2 and n3 take part. The mistake: the coordinator does not write its \
@@ -26,7 +26,7 @@ const TAKEN_FOR_FAILURE: &str = "Two-phase commit: n1 coordinates, n2 and n3 tak
 const COORDINATOR: NodeId = NodeId(1);
 const PARTICIPANTS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
-/// How the coordinator goes about it.
+/// The setup of a node: its identifier, and which mistakes the coordinator makes.
 #[derive(Clone, Copy, Debug)]
 pub struct Manner {
     id: NodeId,
@@ -36,7 +36,7 @@ pub struct Manner {
     patient: bool,
 }
 
-/// Where a node is in the only transaction: the coordinator, or a participant.
+/// The state of the coordinator or of a participant in the only transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Node {
     stage: Stage,
@@ -44,7 +44,7 @@ pub struct Node {
     answered: BTreeSet<NodeId>,
 }
 
-/// How far it is.
+/// The stage of the transaction at a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Stage {
     /// Nothing has begun, or, at a restarted coordinator, nothing is known.
@@ -52,9 +52,9 @@ pub enum Stage {
     Idle,
     /// Votes are awaited, or a participant has voted yes.
     Voting,
-    /// It is committed.
+    /// The transaction is committed.
     Committed,
-    /// It is aborted.
+    /// The transaction is aborted.
     Aborted,
 }
 
@@ -86,7 +86,7 @@ pub struct AnswerOverdue;
 pub enum Report {
     /// The transaction is committed.
     Succeeded,
-    /// Nothing has happened.
+    /// The transaction has had no effect.
     Failed,
 }
 
@@ -244,8 +244,8 @@ fn at(state: &State<Scenario<Node>>, stage: Stage) -> bool {
     disks.any(|disk| disk == stage)
 }
 
-/// A transaction of two participants. The coordinator makes its decision durable, or not; it knows that a commit
-/// round cannot fail, or not.
+/// A transaction of two participants. With `durable`, the coordinator persists its decision; with `patient`, it never
+/// reports a commit round as failed.
 pub fn scenario(durable: bool, patient: bool) -> Scenario<Node> {
     let name = match (durable, patient) {
         (true, true) => "a decision that is written down, and told as it is",
@@ -281,7 +281,7 @@ pub fn scenario(durable: bool, patient: bool) -> Scenario<Node> {
         })
 }
 
-/// The decision is in memory only.
+/// The design that keeps the decision only in memory.
 pub fn in_memory() -> Explained<KnownBadDesign<Scenario<Node>>> {
     Explained {
         configuration: KnownBadDesign {
@@ -292,7 +292,7 @@ pub fn in_memory() -> Explained<KnownBadDesign<Scenario<Node>>> {
     }
 }
 
-/// Whoever does not answer to a commit is taken for a failure.
+/// The design that reports a failure if a participant does not acknowledge the commit.
 pub fn taken_for_failure() -> Explained<KnownBadDesign<Scenario<Node>>> {
     Explained {
         configuration: KnownBadDesign {

@@ -1,14 +1,14 @@
 //! A trace that is complete as soon as every parent that its spans name has arrived.
 //!
-//! It sounds like a definition and is a race: a lone root names no parent, so the trace closes with it,
-//! and the children that are still on their way are refused. No span says how many children it has; only
-//! quiet hints that all have come, and even then a late one must be let in.
+//! This rule has a race: a lone root names no parent, so the trace closes with it, and the children that are still in
+//! flight are refused. No span says how many children it has; only a quiet period suggests that all have arrived, and
+//! even then a late span must be accepted.
 
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Explained, KnownBadDesign, Scenario};
 use std::collections::BTreeMap;
 
-/// The property that it breaks.
+/// The property that the design violates.
 pub const ALL_ACCEPTED: &str = "every span of the trace is accepted";
 
 const DESCRIPTION: &str = "A trace is taken for complete as soon as every parent that its spans name has arrived. The mistake: a \
@@ -22,7 +22,7 @@ pub struct Span {
     parent: Option<u8>,
 }
 
-/// One trace, that closes in haste.
+/// One trace, which is declared complete too early.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hasty {
     spans: BTreeMap<u8, Option<u8>>,
@@ -34,11 +34,11 @@ pub struct Hasty {
 pub enum Answer {
     /// The span is in the trace.
     Accepted(Span),
-    /// The trace is complete without it.
+    /// The span is refused because the trace is already complete.
     Refused(Span),
 }
 
-/// What is on the disk: the spans, and whether the trace is sealed.
+/// The durable state: the spans, and whether the trace is sealed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {
     spans: BTreeMap<u8, Option<u8>>,

@@ -1,6 +1,6 @@
-//! Designs that are known to be wrong, kept alive so that it is seen why: each is a small machine of its
-//! own, checked like any protocol, and must break the one property it is kept for. A check that refutes
-//! it has passed; one that does not has lost its sight.
+//! Known-bad designs, kept to show why they are wrong. Each is a small machine of its own, is checked like any
+//! protocol, and must violate one named property. The check passes if it finds that violation; if it does not, the
+//! checker can no longer detect the mistake.
 
 pub mod arrival_set;
 pub mod blind_comparison;
@@ -39,7 +39,7 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
     ]
 }
 
-/// The designs as the engines and commands know them.
+/// The entry through which engines and commands find the known-bad designs.
 pub static ENTRY: Entry = Entry {
     name: "known-bad-designs",
     promise: "designs that are known to be wrong: each must be refuted, by the property it is kept for",

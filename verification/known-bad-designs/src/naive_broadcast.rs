@@ -1,24 +1,24 @@
 //! Causal broadcast as it is often written down, with three mistakes, one at a time.
 //!
-//! The delivery of Birman, Schiper and Stephenson compares a message's vector clock with the receiver's: the entry
-//! of the sender must be the next, and no other may be ahead. What is easily got wrong is around it:
+//! The delivery of Birman, Schiper and Stephenson compares a message's vector clock with the receiver's: the entry of
+//! the sender must be the next, and no other may be ahead. The common mistakes are in the code around this rule:
 //!
 //! - **The own entry counts broadcasts, and nothing else.** "Increment the own entry at every event" is the rule of
-//!   vector clocks in general. Who follows it here at a delivery leaves a gap in its numbers, and nobody ever
+//!   vector clocks in general. A member that follows it here at a delivery leaves a gap in its numbers, and nobody ever
 //!   delivers its next message: they all wait for one that does not exist.
 //! - **A message that comes twice must be recognised.** "No entry is ahead of mine" is true of a message that was
 //!   delivered before as well.
-//! - **What is delivered must leave the buffer**, or it grows for ever, and is searched ever longer.
+//! - **A delivered message must leave the buffer**, or the buffer grows for ever, and is searched ever longer.
 
 use quorate_clocks::VectorClock;
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Explained, KnownBadDesign, Scenario, Seen, State};
 
-/// The property that counting deliveries breaks.
+/// The property violated by counting deliveries.
 pub const DELIVERED: &str = "a message is delivered once all messages before it have arrived";
-/// The property that taking messages again breaks.
+/// The property violated by accepting duplicates.
 pub const ONCE: &str = "a message is delivered at most once";
-/// The property that keeping messages breaks.
+/// The property violated by keeping delivered messages in the buffer.
 pub const PRUNED: &str = "a delivered message leaves the buffer";
 
 const COUNTING: &str = "Causal broadcast with vector clocks (Birman, Schiper and Stephenson, 1991). The mistake: a member counts \
@@ -33,20 +33,20 @@ const KEEPING: &str = "Causal broadcast with vector clocks (Birman, Schiper and 
      buffer when it is delivered, as in sketches that only say when to deliver, so the buffer grows for ever. Look at the buffer after \
      a message has arrived.";
 
-/// What is wrong.
+/// The mistake of a design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
-    /// Nothing.
+    /// The correct design.
     None,
     /// A delivery is counted in the own entry of the clock.
     CountsDeliveries,
-    /// A message that was delivered before is taken for one that is due.
+    /// A duplicate of a delivered message is delivered again.
     TakesAgain,
     /// Messages stay in the buffer.
     Keeps,
 }
 
-/// Who a node is, and what is wrong with it.
+/// The setup of a node: its identifier, the members, and its flaw.
 #[derive(Clone, Debug)]
 pub struct Role {
     me: NodeId,
@@ -54,13 +54,13 @@ pub struct Role {
     flaw: Flaw,
 }
 
-/// Broadcast a word.
+/// A request to broadcast a payload.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Broadcast {
     word: u8,
 }
 
-/// A word and its vector time.
+/// A payload and its vector clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Said {
     word: u8,
@@ -176,7 +176,7 @@ fn nothing_waits(state: &State<Scenario<Member>>) -> bool {
     })
 }
 
-/// Two members, each with something to say.
+/// Two members and two broadcasts.
 pub fn scenario(name: &str, flaw: Flaw) -> Scenario<Member> {
     let role = move |me, members: &[NodeId]| Role {
         me,
@@ -217,7 +217,7 @@ fn is_pruned(state: &State<Scenario<Member>>) -> bool {
     })
 }
 
-/// Deliveries are counted in the own entry.
+/// The design that counts deliveries in the member's own clock entry.
 pub fn counting() -> Explained<KnownBadDesign<Scenario<Member>>> {
     Explained {
         configuration: KnownBadDesign {
@@ -231,7 +231,7 @@ pub fn counting() -> Explained<KnownBadDesign<Scenario<Member>>> {
     }
 }
 
-/// No message is recognised.
+/// The design without deduplication.
 pub fn repeating() -> Explained<KnownBadDesign<Scenario<Member>>> {
     Explained {
         configuration: KnownBadDesign {
@@ -242,7 +242,7 @@ pub fn repeating() -> Explained<KnownBadDesign<Scenario<Member>>> {
     }
 }
 
-/// Nothing leaves the buffer.
+/// The design that never prunes its buffer.
 pub fn keeping() -> Explained<KnownBadDesign<Scenario<Member>>> {
     Explained {
         configuration: KnownBadDesign {

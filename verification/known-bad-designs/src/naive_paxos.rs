@@ -4,16 +4,16 @@
 //!   it hears of is the latest, and only the latest may have been decided.
 //! - **Ballots from a counter of each node's own.** Two nodes count to the same number, and an acceptor
 //!   takes the proposals of both for one.
-//! - **Accepting without promising.** An acceptor that a proposal reached without a question before still
-//!   takes an older one afterwards, and what it had accepted, perhaps decided, is gone.
+//! - **Accepting without promising.** An acceptor that a proposal reached without a prepare request still accepts an
+//!   older one afterwards, and loses the accepted value, which may be decided.
 //!
-//! With the rules there (Lamport, "Paxos Made Simple", 2001) nothing is wrong with it. Nobody crashes here,
-//! so nothing is written to a disk either.
+//! With all rules (Lamport, "Paxos Made Simple", 2001) the protocol is correct. No node crashes here, so nothing is
+//! written to a disk either.
 
 use quorate_machine::{Effects, Event, Machine, NodeId, majority};
 use quorate_model::{Bounds, Explained, KnownBadDesign, Scenario, Seen};
 
-/// The property that each breaks.
+/// The property that each design violates.
 pub const AGREEMENT: &str = "all nodes that decide choose the same value";
 
 const NO_BALLOTS: &str = "Paxos for one value. The mistake: a promise has the value that was accepted before, but not its ballot, so a \
@@ -28,20 +28,20 @@ const NO_PROMISE: &str = "Paxos for one value. The mistake: an acceptor that acc
      older proposal can still replace it (Lamport, “Paxos Made Simple”, 2001). Look at the acceptor that receives two messages Accept, \
      the newer one first.";
 
-/// Which rule is left out.
+/// The rule that a design leaves out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// None.
+    /// The correct design.
     AllKept,
     /// A promise says under which ballot its value was accepted.
     PromisesTellBallots,
     /// A ballot belongs to one node.
     BallotsAreOwned,
-    /// To accept is to promise.
+    /// Accepting a proposal also promises its ballot.
     AcceptingPromises,
 }
 
-/// Who a node is.
+/// The setup of a node: its identifier, all nodes, and the rule that is left out.
 #[derive(Clone, Debug)]
 pub struct Member {
     id: NodeId,
@@ -184,7 +184,7 @@ impl Node {
     }
 }
 
-/// Three nodes, each of which proposes its own number, the first first.
+/// Three nodes, each of which proposes its own number, in ascending order.
 pub fn scenario(without: Rule) -> Scenario<Node> {
     let name = match without {
         Rule::AllKept => "Paxos with all its rules",
@@ -221,7 +221,7 @@ pub fn scenario(without: Rule) -> Scenario<Node> {
         })
 }
 
-/// Without one of its rules.
+/// The design that leaves out one rule.
 pub fn design(without: Rule) -> Explained<KnownBadDesign<Scenario<Node>>> {
     Explained {
         configuration: KnownBadDesign {

@@ -14,7 +14,7 @@ pub enum BoundsError {
     /// A definition is replaced by one that the Rust side does not know.
     #[error("{0} <- {1} has no counterpart in Rust")]
     Replaced(String, String),
-    /// The whole graph is compared, not one that is reduced.
+    /// The configuration reduces the graph, but the comparison needs the whole graph.
     #[error("{0} changes the graph that is compared")]
     Reduced(&'static str),
 }
@@ -22,7 +22,7 @@ pub enum BoundsError {
 /// Constants by name, and definitions that are replaced, each with what replaces it.
 pub type Definitions = (BTreeMap<String, String>, Vec<(String, String)>);
 
-/// `name = value` and `name <- definition`, wherever they stand.
+/// Parses all `name = value` and `name <- definition` lines of a `.cfg`.
 ///
 /// # Errors
 ///
@@ -50,11 +50,11 @@ pub fn constants(text: &str) -> Result<Definitions, BoundsError> {
 pub struct Constants(pub BTreeMap<String, String>);
 
 impl Constants {
-    /// The value as it stands there.
+    /// The constant's value, unparsed.
     ///
     /// # Errors
     ///
-    /// If there is none.
+    /// If the constant is missing.
     pub fn text(&self, name: &'static str) -> Result<&str, BoundsError> {
         let text = self.0.get(name).ok_or(BoundsError::Missing(name))?;
         Ok(text)
@@ -64,7 +64,7 @@ impl Constants {
     ///
     /// # Errors
     ///
-    /// If there is none that fits.
+    /// If the constant is missing, or is not a number that fits `N`.
     pub fn number<N: std::str::FromStr>(&self, name: &'static str) -> Result<N, BoundsError> {
         let text = self.text(name)?;
         text.parse()
@@ -75,7 +75,7 @@ impl Constants {
     ///
     /// # Errors
     ///
-    /// If it is neither.
+    /// If the constant is missing, or is not a Boolean.
     pub fn flag(&self, name: &'static str) -> Result<bool, BoundsError> {
         match self.text(name)? {
             "TRUE" => Ok(true),
@@ -88,7 +88,7 @@ impl Constants {
     ///
     /// # Errors
     ///
-    /// If it is no set.
+    /// If the constant is missing, or is not a set.
     pub fn names(&self, name: &'static str) -> Result<Vec<String>, BoundsError> {
         let text = self.text(name)?;
         let inner = text.strip_prefix('{').and_then(|t| t.strip_suffix('}'));

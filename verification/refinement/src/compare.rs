@@ -25,8 +25,8 @@ pub enum CompareError {
     TooDeep,
 }
 
-/// Explores the whole Rust model breadth first, and holds every step of it against `graph`. Ends at the first
-/// disagreement, which is one of fewest steps.
+/// Explores the whole Rust model breadth first, and checks every step of it against `graph`. Ends at the first
+/// disagreement, which has a shortest path.
 ///
 /// # Errors
 ///

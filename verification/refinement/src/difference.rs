@@ -1,4 +1,4 @@
-//! Where two values differ.
+//! The differences between two values.
 
 use crate::Value;
 use std::collections::BTreeSet;
@@ -7,11 +7,11 @@ use std::fmt;
 /// A part of two values in which they differ; `None` where one has nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Which part: `node[a].log[2].term`.
+    /// The path of the part, such as `node[a].log[2].term`.
     pub path: String,
-    /// What it is in the first.
+    /// The part in the first value.
     pub before: Option<Value>,
-    /// What it is in the second.
+    /// The part in the second value.
     pub after: Option<Value>,
 }
 

@@ -1,9 +1,9 @@
-//! What the comparisons of all protocols have in common.
+//! Code shared by the comparisons of all protocols.
 //!
-//! Every specification has the grain of the machines: what a node is in memory, what its disk has, the batches on
-//! their way there, what is promised until they are, and the network. A protocol says how its own types are
-//! called ([`Terms`]); [`variables`] makes the five variables of it. [`Members`] are the nodes, with clients
-//! that only listen.
+//! Every specification has the step size of the machines, and five variables: a node's memory, its disk, its unsynced
+//! batches, the promises that wait for them, and the network. A protocol maps its own types to TLA+ values ([`Terms`]);
+//! [`variables`] builds the five variables from that mapping. [`Members`] are the nodes, with clients that only record
+//! outputs.
 
 use crate::Value;
 use quorate_machine::{Gate, Machine, NodeId, Promise};
@@ -11,8 +11,8 @@ use quorate_model::{Action, Bounds, Node, Property, Protocol, Request, State, Up
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
-/// Nodes that run a machine within the bounds of a specification: a network in which every message stays, and
-/// clients that note what they are told.
+/// Nodes that run a machine within the bounds of a specification: a network in which every message stays, and clients
+/// that record outputs.
 pub struct Members<M: Machine> {
     name: &'static str,
     nodes: Vec<NodeId>,
@@ -49,13 +49,13 @@ impl<M: Machine> Members<M> {
         }
     }
 
-    /// The number of disks that are lost, instead of none.
+    /// Sets the number of disks that may be lost; the default is 0.
     #[must_use]
     pub fn losing_disks(self, lost_disks: u8) -> Self {
         Members { lost_disks, ..self }
     }
 
-    /// Steps to other states are not taken.
+    /// Restricts the exploration to states that satisfy `within`.
     #[must_use]
     pub fn within(self, within: impl Fn(&State<Self>) -> bool + Send + Sync + 'static) -> Self {
         Members {
@@ -67,7 +67,7 @@ impl<M: Machine> Members<M> {
 
 impl<M: Machine> Protocol for Members<M> {
     type Machine = M;
-    /// What was released to the application, oldest first.
+    /// The outputs released to the application, oldest first.
     type Clients = Vec<M::Output>;
 
     fn name(&self) -> &str {
@@ -111,7 +111,7 @@ impl<M: Machine> Protocol for Members<M> {
     }
 }
 
-/// How a protocol's types are called in its specification.
+/// The mapping from a protocol's types to the values of its specification.
 pub trait Terms {
     /// The machine.
     type Machine: Machine;
@@ -125,7 +125,7 @@ pub trait Terms {
     ///
     /// # Errors
     ///
-    /// If there is none.
+    /// If the machine has no counterpart in the specification.
     fn machine(&self, node: NodeId, machine: &Self::Machine) -> Result<Value, Self::Error>;
 
     /// `node[s]` of a server that is down.
@@ -145,7 +145,7 @@ pub trait Terms {
         message: &<Self::Machine as Machine>::Message,
     ) -> Value;
 
-    /// What is promised to the application, if the specification has it: then it waits among the messages.
+    /// An output to the application, if the specification models it: then it waits among the promised messages.
     fn output(&self, _output: &<Self::Machine as Machine>::Output) -> Option<Value> {
         None
     }
@@ -239,8 +239,8 @@ pub fn identify_down<M: Machine>(node: &Node<M>, hasher: &mut impl Hasher) {
     (false, lost).hash(hasher);
 }
 
-/// `promised[s]`, from the gate and the number of records in each step that is not durable yet, oldest first.
-/// What is promised to the application is left out.
+/// `promised[s]`, from the gate and the number of records in each step that is not durable yet, oldest first. Outputs
+/// to the application are left out.
 pub fn promised<M: Machine>(
     gate: &Gate<M>,
     batches: impl IntoIterator<Item = usize>,
@@ -252,7 +252,7 @@ pub fn promised<M: Machine>(
     })
 }
 
-/// The same, with what is promised to the application as far as the specification has it.
+/// `promised[s]`, including the outputs to the application that the specification models.
 pub fn waiting<T: Terms>(
     terms: &T,
     node: NodeId,
@@ -293,8 +293,8 @@ fn grouped<M: Machine>(
     }))
 }
 
-/// What a node has newly promised to the application in a step: promises are kept in their order, so it is
-/// what comes after those that waited before.
+/// The outputs that a node newly promised to the application in a step. Promises keep their order, so these follow the
+/// ones that were already waiting.
 pub fn told<M: Machine>(
     before: &State<Members<M>>,
     after: &State<Members<M>>,
@@ -321,7 +321,7 @@ pub fn up<M: Machine>(state: &State<Members<M>>, node: usize) -> Option<&Up<M>> 
     state.nodes().nth(node).and_then(Node::up)
 }
 
-/// The position of the node to which something happens.
+/// The index of the node that `action` affects.
 pub fn position<M: Machine>(action: &Action<M>) -> usize {
     let position = |id: NodeId| id.0 as usize - 1;
     match action {

@@ -48,19 +48,19 @@ pub enum GraphError {
     /// A state's values have another form than expected.
     #[error("line {line}: {source}: {text}")]
     Value {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// What of it.
+        /// The parse error.
         source: ParseError,
-        /// What was found there.
+        /// The text that could not be parsed.
         text: String,
     },
     /// A line is neither a state nor a step nor what TLC writes around them.
     #[error("line {line} is not understood: {text}")]
     Line {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// How it begins.
+        /// The beginning of the line.
         text: String,
     },
     /// A step leads to a state that is not there.

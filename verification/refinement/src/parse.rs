@@ -6,13 +6,13 @@ use std::str::FromStr;
 /// Values within values, at most: no text may exhaust the stack.
 const DEPTH_MAX: usize = 128;
 
-/// What is not a value, and where.
+/// A syntax error in a value, with its position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("at byte {at}: expected {expected}")]
 pub struct ParseError {
-    /// How many bytes were read before.
+    /// The byte offset of the error.
     pub at: usize,
-    /// What should have come there.
+    /// The syntax expected at that offset.
     pub expected: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! Every value once: the states of a graph share nearly all of their parts.
+//! Interned values, each stored once: the states of a graph share nearly all of their parts.
 
 use crate::Value;
 use ahash::RandomState;
@@ -8,7 +8,7 @@ use hashbrown::HashTable;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ValueId(u32);
 
-/// Values by number. A state of a thousand parts costs as much as the part that no state before it had.
+/// Interned values, by number. A new state takes memory only for the parts that no earlier state had.
 pub struct Pool {
     shapes: Vec<Shape>,
     ids: HashTable<u32>,
@@ -101,7 +101,7 @@ impl Pool {
         self.shapes.len()
     }
 
-    /// Whether there is none.
+    /// Whether the pool has no values.
     pub fn is_empty(&self) -> bool {
         self.shapes.is_empty()
     }

@@ -1,4 +1,4 @@
-//! What came of a comparison.
+//! The result of a comparison.
 
 use crate::{Difference, Value};
 use std::fmt;
@@ -22,26 +22,26 @@ pub struct Report {
     pub values: usize,
     /// Each action of the specification.
     pub actions: Vec<ActionCount>,
-    /// The first Rust step that is none of the specification.
+    /// The first Rust step that the specification does not allow.
     pub disagreement: Option<Disagreement>,
     /// How long the comparison took.
     pub seconds: f64,
 }
 
-/// What was seen of an action.
+/// The step counts of one action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActionCount {
-    /// Its name.
+    /// The action's name.
     pub name: String,
-    /// Its steps in the specification that change something.
+    /// The action's steps in the specification that change something.
     pub spec_steps: u64,
-    /// Steps of Rust that are one of them.
+    /// Rust steps that match one of those steps.
     pub rust_steps: u64,
     /// Steps of Rust that change nothing.
     pub rust_stutters: u64,
-    /// Of the specification's steps, those from a state that Rust reaches, and which it never takes.
+    /// Steps of the specification that Rust never takes, from states that it reaches.
     pub not_taken: u64,
-    /// Those from a state that Rust never reaches.
+    /// Steps of the specification from states that Rust never reaches.
     pub not_reached: u64,
 }
 
@@ -58,48 +58,48 @@ impl ActionCount {
     }
 }
 
-/// A step of Rust that is none of the specification.
+/// A Rust step that the specification does not allow.
 #[derive(Clone, Debug)]
 pub struct Disagreement {
-    /// How Rust comes there, each step with what the node does about it; this step last.
+    /// The Rust steps from the initial state, each with the node's effects; the disagreeing step is last.
     pub path: Vec<String>,
     /// The action of the specification that the step should be.
     pub name: &'static str,
-    /// What is wrong.
+    /// The kind of disagreement.
     pub wrong: Wrong,
     /// The specification's state before.
     pub before: Option<Value>,
-    /// What Rust's state after the step should be in the specification.
+    /// The abstraction of Rust's state after the step.
     pub after: Option<Value>,
-    /// What Rust changes.
+    /// The changes made by the Rust step.
     pub changes: Vec<Difference>,
-    /// Where the specification's action of that name leads instead; the most similar first.
+    /// The steps that the specification's action of that name allows instead, the most similar first.
     pub choices: Vec<Choice>,
     /// The actions that the specification may take there.
     pub enabled: Vec<String>,
 }
 
-/// What is wrong with a step.
+/// The kind of disagreement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wrong {
     /// Rust begins in another state.
     Initial,
     /// The machine has no counterpart at all, or has failed.
     NoCounterpart(String),
-    /// It leads to a state that the specification never reaches.
+    /// The step leads to a state that the specification never reaches.
     NoSuchState,
-    /// It leads to a state that the specification reaches, but not from there in one step.
+    /// The step leads to a state that the specification reaches, but not from there in one step.
     NoSuchStep,
-    /// It is a step of another action.
+    /// The step belongs to another action.
     OtherAction(String),
 }
 
 /// Another step of the specification.
 #[derive(Clone, Debug)]
 pub struct Choice {
-    /// What it changes.
+    /// The changes made by this step.
     pub changes: Vec<Difference>,
-    /// How Rust's state differs from where it leads.
+    /// The differences between the state after this step and Rust's state.
     pub from_rust: Vec<Difference>,
 }
 
@@ -129,7 +129,7 @@ impl fmt::Display for Wrong {
     }
 }
 
-/// The counts, a row an action; or the disagreement, before which they mean nothing.
+/// The counts, one row per action; or only the disagreement, since the counts are then incomplete.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report {

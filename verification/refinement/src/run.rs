@@ -14,7 +14,7 @@ pub struct Compared {
     pub compare: fn(&str, Specified<'_>) -> Result<Report, Failed>,
 }
 
-/// The specification's graph, yet to be had.
+/// The specification's graph, not yet generated or read.
 pub struct Specified<'a> {
     module: PathBuf,
     file: &'a Path,
@@ -27,7 +27,7 @@ pub struct Specified<'a> {
 pub enum Failed {
     /// The configuration has no counterpart in Rust.
     Bounds(BoundsError),
-    /// One of the graphs cannot be had.
+    /// One of the graphs cannot be built.
     Run(RunError),
 }
 
@@ -44,11 +44,11 @@ impl From<RunError> for Failed {
 }
 
 impl Specified<'_> {
-    /// Compares the graph of `subject` with it.
+    /// Compares the graph of `subject` with the specification's.
     ///
     /// # Errors
     ///
-    /// If either graph cannot be had whole.
+    /// If either graph cannot be built completely.
     pub fn with(self, subject: &impl Subject) -> Result<Report, Failed> {
         let mut pool = Pool::default();
         let graph = self.graph(&mut pool)?;
@@ -102,11 +102,11 @@ pub enum Source {
 }
 
 /// Compares one of `protocols` in Rust with its specification, in a folder of `specifications`, within the bounds of a
-/// configuration there, named without `.cfg`: which protocol it is, the configuration's folder says.
+/// configuration there, named without `.cfg`: the configuration's folder determines the protocol.
 ///
 /// # Errors
 ///
-/// If either graph cannot be had whole. That they differ is no error: see [`Report::refines`].
+/// If either graph cannot be built completely. A difference is not an error: see [`Report::refines`].
 pub fn run(
     protocols: &[&Compared],
     specifications: &Path,

@@ -13,10 +13,10 @@ use std::hash::{Hash, Hasher};
 /// history may be read by nobody but the abstraction and the bounds (Abadi and Lamport, *The existence of
 /// refinement mappings*, 1991, call it a history variable).
 pub trait Subject {
-    /// Who runs the machine. Its clients' value may note what was said for [`Subject::follow`]; it is no part
-    /// of the state.
+    /// The protocol that runs the machine. Its clients' value may record outputs for [`Subject::follow`]; that value is
+    /// not part of the state.
     type Protocol: Protocol;
-    /// What the specification remembers beside.
+    /// The history variables: state that the specification has and the system does not.
     type History: Clone + Eq + Hash;
     /// Why a state has no counterpart.
     type Error: Display;
@@ -27,8 +27,8 @@ pub trait Subject {
     /// The history of the initial state.
     fn history(&self) -> Self::History;
 
-    /// Adds to `out` what may happen within the bounds, each with the name of the specification's action that
-    /// it should be. The order must be the same for equal states.
+    /// Adds to `out` the actions enabled within the bounds, each with the name of the specification's action that it
+    /// should be. The order must be the same for equal states.
     fn actions(
         &self,
         state: &State<Self::Protocol>,
@@ -36,8 +36,8 @@ pub trait Subject {
         out: &mut Vec<Move<Self::Protocol>>,
     );
 
-    /// Hashes what tells a state from others. Two states that it does not tell apart are explored as one: what
-    /// it leaves out must make no difference to what may happen, now or later, nor to the abstraction.
+    /// Hashes the identity of a state. Two states with the same hash are explored as one, so data that is left out must
+    /// affect neither the possible steps, now or later, nor the abstraction.
     fn identify(
         &self,
         state: &State<Self::Protocol>,
@@ -54,11 +54,11 @@ pub trait Subject {
         after: &State<Self::Protocol>,
     ) -> Self::History;
 
-    /// The state of the specification that this is: a record of its variables.
+    /// The corresponding state of the specification: a record of its variables.
     ///
     /// # Errors
     ///
-    /// If there is none.
+    /// If the state has no counterpart.
     fn abstraction(
         &self,
         state: &State<Self::Protocol>,
@@ -66,9 +66,9 @@ pub trait Subject {
     ) -> Result<Value, Self::Error>;
 }
 
-/// Something that may happen, and what the specification calls it.
+/// An enabled action, and its name in the specification.
 pub struct Move<P: Protocol> {
-    /// What happens.
+    /// The action of the Rust model.
     pub action: Action<P::Machine>,
     /// The name of the specification's action.
     pub name: &'static str,

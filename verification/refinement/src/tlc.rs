@@ -19,7 +19,7 @@ pub struct Tlc {
     pub heap: String,
     /// Threads.
     pub workers: usize,
-    /// TLC is stopped after so long.
+    /// The time after which TLC is stopped.
     pub timeout: Duration,
 }
 
@@ -29,19 +29,19 @@ pub enum TlcError {
     /// Java cannot be started.
     #[error("java cannot be started")]
     Java(#[source] io::Error),
-    /// There is no such file, and without it no TLC.
+    /// TLC's jar file does not exist.
     #[error("no TLC at {0}: `specs/check --quick` fetches it, and TLC_JAR names another")]
     NoJar(PathBuf),
     /// Files cannot be read or written.
     #[error("{0}")]
     Io(PathBuf, #[source] io::Error),
-    /// TLC needs more than the time that it has.
+    /// TLC exceeded its time limit.
     #[error("TLC was stopped after {0:?}")]
     Timeout(Duration),
-    /// TLC found something to complain about.
+    /// TLC reported an error, or did not finish.
     #[error("TLC did not finish:\n{0}")]
     Failed(String),
-    /// The graph is not what TLC wrote.
+    /// The graph that TLC wrote cannot be read.
     #[error(transparent)]
     Graph(#[from] GraphError),
     /// Part of the graph is missing.

@@ -45,7 +45,7 @@ impl Value {
         Value::Model(name.into())
     }
 
-    /// A natural number; what does not fit becomes the greatest that does.
+    /// A natural number, saturating at `i64::MAX`.
     pub fn number(number: u64) -> Self {
         Value::Int(i64::try_from(number).unwrap_or(i64::MAX))
     }

@@ -1,9 +1,9 @@
-//! What senders offer to assembly in the model, and what they were told.
+//! The model's senders: the spans that they offer to assembly, and the answers.
 
 use super::AssemblyModel;
 use quorate_assembly::machine::Offered;
 
-/// The senders: what they offered, and what they were told.
+/// The state of the senders: offered spans and received answers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Senders {
     /// Times that each span was offered.

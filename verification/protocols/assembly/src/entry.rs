@@ -5,7 +5,7 @@ use quorate_check::Entry;
 use quorate_model::{Scope, boxed, lively};
 use quorate_simulator::{Simulated, run};
 
-/// The protocol as the engines and commands know it.
+/// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "assembly",
     promise: "no accepted span is lost or stored twice; a trace is called complete only if it is",

@@ -1,12 +1,11 @@
 //! Trace assembly, checked.
 //!
-//! One node runs [`quorate_assembly::machine::Assembler`], around the same lifecycle and judgement as
-//! production. Senders offer spans in any order, some of them twice, at any moment of a trace's life;
-//! quiet windows and deadlines end whenever they like, traces are evicted, and the node crashes with
-//! part of its writes not yet on disk.
+//! One node runs [`quorate_assembly::machine::Assembler`], around the same lifecycle and judgement as production.
+//! Senders offer spans in any order, some of them twice, at any moment of a trace's lifecycle; quiet windows and
+//! deadlines end at any moment, traces are evicted, and the node crashes with part of its writes not yet on disk.
 //!
-//! What must hold is said of the disk, by definitions that know nothing of lifecycles
-//! ([`quorate_assembly::invariants`]), and of what senders were told.
+//! The properties are stated on the disk, by definitions that know nothing of lifecycles
+//! ([`quorate_assembly::invariants`]), and on the answers to senders.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
@@ -59,7 +58,7 @@ impl AssemblyModel {
         }
     }
 
-    /// The same with these lengths of quiet windows and deadlines, for engines in which time passes.
+    /// Sets the lengths of quiet windows and deadlines, for engines in which time passes.
     #[must_use]
     pub fn with_ticks(mut self, quiet: Ticks, deadline: Ticks) -> Self {
         self.config = NodeConfig {
@@ -91,7 +90,7 @@ fn span_id(number: u8) -> Option<SpanId> {
 /// No trace stays open for ever.
 pub const SEALED: &str = "an open trace is sealed";
 
-/// A sender that does not give up is heard.
+/// A span is eventually accepted if its sender keeps retrying.
 pub const ACCEPTED: &str = "an offered span is accepted";
 
 /// The node, if it is up.
@@ -190,8 +189,8 @@ impl Protocol for AssemblyModel {
         all
     }
 
-    /// An open trace waits for nothing but its timers and the disk; the senders have nothing more to say in
-    /// the end. That a span is accepted is promised to senders that insist.
+    /// An open trace waits only for its timers and the disk, since senders eventually stop. Acceptance of a span is
+    /// guaranteed only to senders that keep retrying.
     fn liveness(&self) -> Liveness<Self> {
         let open = |state: &State<Self>| {
             let up = running(state);

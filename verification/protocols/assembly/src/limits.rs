@@ -1,14 +1,14 @@
-//! What bounds a configuration of the model, and how reports name these bounds.
+//! The limits of a model configuration, and their names in reports.
 
 use quorate_model::Bounds;
 
-/// What is particular to a configuration of the model.
+/// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// The spans, each as trace, number, and number of the parent (0: it is a root). Numbers with the same
-    /// last digit are spans with the same identifier that say different things.
+    /// The spans, each as trace, number, and number of the parent (0: it is a root). Numbers with the same last digit
+    /// are spans with the same identifier but different content.
     pub spans: Vec<(u8, u8, u8)>,
-    /// Spans without an acknowledgement that are offered at a time, from the first.
+    /// The number of unacknowledged spans that are offered at a time, in list order.
     pub at_once: usize,
     /// Whether a span is offered until it is acknowledged, however often that is.
     pub insists: bool,

@@ -1,4 +1,4 @@
-//! What must hold of assembly in every state, and what must be reachable.
+//! The invariants and reachability properties of assembly.
 
 use super::{AssemblyModel, Limits, running};
 use quorate_assembly::machine::{Assembler, Durable, Fragment, Offered, Record, Timer};

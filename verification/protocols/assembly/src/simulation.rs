@@ -9,7 +9,7 @@ use quorate_model::{Node, State};
 use quorate_simulator::{Random, Time};
 use quorate_trace::Verdict;
 
-/// A node and senders that are drawn.
+/// A node and senders with a random configuration.
 pub fn drawn(random: &mut Random) -> Described<AssemblyModel> {
     let traces = random.within(2..=12) as u8;
     let mut spans: Vec<_> = (1..=traces).flat_map(|trace| tree(random, trace)).collect();

@@ -1,4 +1,4 @@
-//! What applications ask of causal broadcast in the model, and what they are told.
+//! The model's applications: their requests to causal broadcast, and the outputs that they receive.
 
 use quorate_broadcast::Delivered;
 
@@ -75,7 +75,7 @@ struct Application {
     stable: u64,
 }
 
-/// All applications, and what was wrong with what they were told.
+/// All applications, and the violations found in the outputs that they received.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Applications {
     each: Vec<Application>,
@@ -97,7 +97,7 @@ impl Applications {
         self.each[slot].causes.len() as u8
     }
 
-    /// What this application was told, by position.
+    /// The messages delivered to the application at `slot`, by position.
     pub fn told(&self, slot: usize) -> &[u8] {
         &self.each[slot].told
     }

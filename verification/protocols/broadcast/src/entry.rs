@@ -6,7 +6,7 @@ use quorate_check::Entry;
 use quorate_model::{boxed, lively};
 use quorate_simulator::{Simulated, run};
 
-/// The protocol as the engines and commands know it.
+/// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "broadcast",
     promise: "every member delivers every message, each after its causes, whoever crashes",

@@ -1,11 +1,11 @@
 //! Causal broadcast, checked.
 //!
-//! The members run [`quorate_broadcast::Broadcast`] as it runs in production. Each has an application that
-//! broadcasts a few messages at any moment, remembers what it was told across crashes of its member, and
-//! consumes what it was told, sooner or later or never.
+//! The members run [`quorate_broadcast::Broadcast`] as it runs in production. Each has an application that broadcasts a
+//! few messages at any moment, remembers delivered messages across crashes of its member, and consumes them, sooner or
+//! later or never.
 //!
-//! What causes what is known from the applications alone: a message is caused by everything that its own
-//! application had been told when it asked for it. No clock of the implementation is believed.
+//! Causality is derived from the applications alone: a message depends on every message delivered to its application
+//! before the broadcast request. The implementation's clocks are not trusted.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
@@ -59,7 +59,7 @@ impl BroadcastModel {
         }
     }
 
-    /// The same with other lengths of time of the members.
+    /// Applies `change` to every member's configuration, for example to set timeouts.
     #[must_use]
     pub fn configured(mut self, change: impl Fn(&mut Config)) -> Self {
         self.configs.iter_mut().for_each(change);

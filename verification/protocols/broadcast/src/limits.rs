@@ -1,32 +1,32 @@
-//! What bounds a configuration of the model, and how reports name these bounds.
+//! The limits of a model configuration, and their names in reports.
 
 use quorate_model::Bounds;
 
-/// What is particular to a configuration of the model.
+/// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Messages that each member's application broadcasts; there are as many members as numbers.
     pub broadcasts: Vec<u8>,
     /// Messages that an application broadcasts at once, at most.
     pub together: u8,
-    /// Which members' applications consume what they are told.
+    /// The members whose applications consume delivered messages.
     pub consumers: Vec<u32>,
-    /// Messages in a batch, and own messages that are not yet held by all, at most.
+    /// The maximum number of messages in a batch.
     pub batch: usize,
     /// See [`Config::window_messages`](quorate_broadcast::Config::window_messages).
     pub window: usize,
-    /// Whether applications broadcast only what answers something, but for the first member's.
+    /// Whether applications, except the first member's, broadcast only after a message was delivered to them.
     pub replies: bool,
-    /// Whose repair timers fire, whenever their disks are idle and nothing that they sent for a repair is
-    /// in flight.
+    /// The members whose repair timers fire, provided that their disks are idle and none of their repair messages is in
+    /// flight.
     pub repairers: Vec<u32>,
-    /// Whether they fire even then.
+    /// Whether repair timers also fire while the disk is busy or repair messages are in flight.
     pub repair_freely: bool,
     /// Crashes of all members together.
     pub crashes: u8,
     /// Disks that are lost.
     pub lost_disks: u8,
-    /// Which members crash, or lose their disks.
+    /// The members that may crash or lose their disks.
     pub crashing: Vec<u32>,
     /// Messages that arrive twice.
     pub duplications: u8,
@@ -39,7 +39,7 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// Three members; the first asks, the second answers; a network and disks that do nothing bad.
+    /// Three members; the first asks, the second answers; a network and disks without faults.
     fn default() -> Self {
         Limits {
             broadcasts: vec![1, 1, 0],

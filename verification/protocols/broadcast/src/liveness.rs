@@ -1,22 +1,21 @@
-//! Causal broadcast, in the end: every member delivers every message.
+//! Liveness of causal broadcast: every member eventually delivers every message.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! Once a broadcast was accepted, or delivered by anybody, there comes a moment when every application was told of
-//! it. A crash of its sender makes no difference, nor does it if the sender never comes back.
+//! Once a broadcast was accepted, or delivered by anybody, it is eventually delivered to every application. A crash of
+//! its sender makes no difference, nor does it if the sender never restarts.
 //!
-//! # What for
+//! # Assumptions
 //!
-//! - **Members come back**, but for the sender: weak fairness of recoveries. A member that stays down delivers
-//!   nothing.
+//! - **Members restart**, except the sender: weak fairness of recoveries. A member that stays down delivers nothing.
 //! - **Links are fair**: strong fairness of the deliveries of each kind on each link. Messages are lost without
 //!   limit, but not always: what is sent again and again arrives in the end (Cachin, Guerraoui and Rodrigues 2011,
 //!   section 2.4.2).
-//! - **Repair timers fire**: weak fairness. They are what makes up for losses and crashes.
-//! - **Disks work**: weak fairness of syncs. What is not on disk is neither told nor acknowledged.
+//! - **Repair timers fire**: weak fairness. They make up for losses and crashes.
+//! - **Disks work**: weak fairness of syncs. A message that is not on disk is neither delivered nor acknowledged.
 //!
-//! No order of arrivals is assumed, and no timing: unlike consensus, broadcast needs none. Each of the others is
-//! dropped in turn, and the promise is then refuted by a lasso.
+//! No order of arrivals is assumed, and no timing: unlike consensus, broadcast needs none. Each assumption above is
+//! dropped in turn, and the property is then refuted by a lasso.
 
 use super::{BroadcastModel, Limits};
 use quorate_machine::NodeId;
@@ -25,7 +24,7 @@ use quorate_model::{Fairness, Liveness, Pattern, Scope};
 /// In so many states a lasso must be found where something is missing.
 const ENOUGH: usize = 60_000;
 
-/// The promise.
+/// The name of the liveness property.
 pub const DELIVERED: &str = "every member delivers every message";
 
 /// What is promised of any number of messages.

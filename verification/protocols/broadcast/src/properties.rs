@@ -1,4 +1,4 @@
-//! What must hold of causal broadcast in every state, and what must be reachable.
+//! The invariants and reachability properties of causal broadcast.
 
 use super::clients::{Payloads, Wrong};
 use super::{BroadcastModel, Limits, disks};

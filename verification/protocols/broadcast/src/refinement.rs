@@ -1,10 +1,10 @@
-//! Causal broadcast in Rust, held against `MCBroadcast.tla`.
+//! Causal broadcast in Rust, compared with `MCBroadcast.tla`.
 //!
-//! The specification has the grain of the machine, so the abstraction forgets little: timers, which follow from
-//! the rest of a member's state; what a pending batch waits for, which follows from its causes; and of what the
-//! application is told all but deliveries. A clock of the specification is total, one of Rust leaves zeros out.
+//! The specification has the step size of the machine, so the abstraction forgets little: timers, which follow from the
+//! rest of a member's state; what a pending batch waits for, which follows from its causes; and all outputs to the
+//! application except deliveries. A clock of the specification is total, one of Rust leaves zeros out.
 //!
-//! The ghosts `told` and `asked` are history: what was released to applications, gathered beside the run.
+//! The ghost variables `told` and `asked` are history: the outputs released to applications, gathered beside the run.
 
 use quorate_broadcast::{
     Batch, Broadcast, Clock, Command, Config, Delivery, Ledger, Message, Output, Record, Timer,
@@ -25,7 +25,7 @@ pub static COMPARED: Compared = Compared {
     compare: |text, graph| graph.with(&BroadcastSubject::new(Bounds::parse(text)?)),
 };
 
-/// What `MCBroadcast.tla` declares, by the same names.
+/// The constants of `MCBroadcast.tla`, by the same names.
 #[derive(Clone, Debug)]
 pub struct Bounds {
     members: u32,
@@ -114,7 +114,7 @@ impl Members {
 
 impl Protocol for Members {
     type Machine = Broadcast<u8>;
-    /// What was released to applications, oldest first.
+    /// The outputs released to applications, oldest first.
     type Clients = Vec<(NodeId, Output<u8>)>;
 
     fn name(&self) -> &str {
@@ -153,7 +153,7 @@ impl Protocol for Members {
 /// A message that an application was told: position, sender, number, payload.
 type Told = (u64, NodeId, u64, u8);
 
-/// What has happened: the specification's ghosts, for each member.
+/// The specification's history (ghost) variables, for each member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     told: Vec<BTreeSet<Told>>,

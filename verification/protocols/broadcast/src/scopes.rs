@@ -3,7 +3,7 @@
 use super::{BroadcastModel, Limits};
 use quorate_model::Scope;
 
-/// The configurations of a scope. Each looks at one thing, widely enough for it to go wrong.
+/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs.
 ///
 /// Messages are reordered and lost in all of them; crash, repair and duplication are on where the name
 /// says so.

@@ -1,6 +1,6 @@
 //! Causal broadcast, simulated: the model's applications and properties, with many messages.
 //!
-//! Applications broadcast several messages at once now and then, and consume what they were told after a while, so that
+//! Applications broadcast several messages at once now and then, and consume delivered messages after a while, so that
 //! windows fill and members deliver again.
 
 use crate::{BroadcastModel, Limits, liveness};
@@ -9,7 +9,7 @@ use quorate_check::{Described, RunEvent};
 use quorate_model::State;
 use quorate_simulator::{Random, Time};
 
-/// A group that is drawn.
+/// A group with a random size and configuration.
 pub fn drawn(random: &mut Random) -> Described<BroadcastModel> {
     let members = random.within(2..=5) as u32;
     let batch = random.within(1..=8) as usize;

@@ -5,7 +5,7 @@ use quorate_check::Entry;
 use quorate_model::boxed;
 use quorate_simulator::{Simulated, run};
 
-/// The protocol as the engines and commands know it.
+/// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "claims",
     promise: "whatever pauses, expires or is lost: no write of an earlier holder is accepted after one of a later holder",

@@ -23,7 +23,7 @@ pub enum Action {
     Tick,
     /// The second leader is elected.
     Elect,
-    /// A leader begins its reign, or looks for leases that are due.
+    /// A leader begins its term, or looks for leases that are due.
     Look(usize),
     /// A leader's expiry reaches the log.
     Commit(usize),

@@ -1,10 +1,10 @@
-//! Callers and resources: what they said, and what they were told.
+//! The model's callers and resources: their commands, and the outputs that they received.
 
 use quorate_commit::{Command, Decision, Outcome, Output, RequestId, TxnId, Vote};
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 
-/// Everything around the nodes. Crashes do not touch it.
+/// The environment of the nodes: callers and resources. Crashes do not affect it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Surroundings {
     callers: Vec<Caller>,
@@ -13,18 +13,18 @@ pub struct Surroundings {
     refusals: u8,
 }
 
-/// Whoever began a transaction.
+/// The client that begins a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Caller {
-    /// It has begun its transaction.
+    /// Whether the caller has begun its transaction.
     pub asked: bool,
-    /// The transaction's identity, if it was told.
+    /// The transaction's identifier, once it was reported to the caller.
     pub txn: Option<TxnId>,
-    /// What it was told of it.
+    /// The outcomes reported to the caller.
     pub answers: Answers,
 }
 
-/// What a caller was told, in any order.
+/// The set of outcomes reported to a caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Answers {
     /// Committed.
@@ -38,22 +38,22 @@ pub struct Answers {
 /// A node's resource, as far as one transaction is concerned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Resource {
-    /// It was asked to prepare.
+    /// Whether the resource received a prepare request.
     pub asked: bool,
-    /// What it voted since it was last asked anew: after it had refused, or undone what it had prepared.
+    /// The resource's vote. A new prepare request clears it after a no vote or an abort.
     pub voted: Option<Vote>,
-    /// What it was told first.
+    /// The first decision that the resource received.
     pub told: Option<Decision>,
-    /// It has said that it has done what it was told.
+    /// Whether the resource has reported that it applied the decision.
     pub done: bool,
-    /// It was told to undo what it had been told to do, or the other way round.
+    /// Whether the resource received both a commit and an abort.
     pub contradicted: bool,
-    /// It was asked to prepare what it had committed.
+    /// Whether the resource received a prepare request after a commit.
     pub asked_again: bool,
 }
 
 impl Surroundings {
-    /// So many callers that have not begun.
+    /// An environment with this number of callers, none of which has begun.
     pub fn new(callers: usize) -> Self {
         Surroundings {
             callers: vec![Caller::default(); callers],
@@ -68,7 +68,7 @@ impl Surroundings {
         &self.callers
     }
 
-    /// The resources that were ever told anything, by node and transaction.
+    /// The resources that have received any output, by node and transaction.
     pub fn resources(&self) -> impl Iterator<Item = (NodeId, TxnId, &Resource)> {
         let resources = self.resources.iter();
         resources.map(|((node, txn), resource)| (*node, *txn, resource))
@@ -125,7 +125,7 @@ impl Surroundings {
         self.refusals
     }
 
-    /// What was decided, as far as anybody outside was told: of each transaction, by a resource or a caller.
+    /// The decisions that resources and callers have received, each with its transaction.
     pub fn told(&self) -> impl Iterator<Item = (TxnId, Decision)> {
         let resources = self.resources();
         let resources = resources.filter_map(|(_, txn, resource)| Some((txn, resource.told?)));
@@ -143,7 +143,7 @@ impl Surroundings {
         resources.chain(callers.flatten())
     }
 
-    /// A caller or a resource says something to its node.
+    /// Records a command from a caller or a resource to `node`.
     pub fn says(&mut self, node: NodeId, command: &Command<()>) {
         match command {
             Command::Begin { request, .. } => {
@@ -163,7 +163,7 @@ impl Surroundings {
         }
     }
 
-    /// A node tells a caller or its resource something.
+    /// Records an output from `node` to a caller or to its resource.
     pub fn hears(&mut self, node: NodeId, output: &Output<()>) {
         match output {
             Output::Begun { request, txn } => {

@@ -5,7 +5,7 @@ use quorate_check::Entry;
 use quorate_model::{boxed, lively};
 use quorate_simulator::{Simulated, run};
 
-/// The protocol as the engines and commands know it.
+/// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "commit",
     promise: "a transaction takes effect at every participant or at none, whatever crashes",

@@ -1,9 +1,9 @@
 //! Two-phase commit, checked.
 //!
-//! Nodes run [`quorate_commit::Commit`] as in production. Around them are callers, who begin transactions and ask
-//! what has become of them, and one resource a node, which votes as it likes, carries out what it is told whenever
-//! it likes, and says again after a crash what it is in doubt about. Callers and resources outlive crashes: what was
-//! said to them is what the properties AC1 to AC5 (Bernstein, Hadzilacos and Goodman, 1987, section 7.3) are about.
+//! Nodes run [`quorate_commit::Commit`] as in production. Around them are callers, who begin transactions and query
+//! their outcomes, and one resource per node, which votes either way, applies a decision at any time, and after a crash
+//! repeats its vote on in-doubt transactions. Callers and resources outlive crashes: the properties AC1 to AC5
+//! (Bernstein, Hadzilacos and Goodman, 1987, section 7.3) are stated on the outputs that they received.
 //!
 //! Some configurations are for what the protocol cannot do: plain two-phase commit blocks, and that is found as a
 //! state. The non-blocking mode decides in the same situation, which is a question of liveness
@@ -35,10 +35,10 @@ use quorate_machine::{Machine, NodeId};
 use quorate_model::{Bounds, Liveness, Property, Protocol, Request, State};
 use quorate_paxos as paxos;
 
-/// The machine that is checked: what its resources are asked to do makes no difference.
+/// The machine under test. The work of a transaction is irrelevant here, so it is `()`.
 pub type Node = Commit<()>;
 
-/// A model of two-phase commit: who takes part in what, and bounds.
+/// A model of two-phase commit: nodes, transactions, and bounds.
 #[derive(Clone)]
 pub struct CommitModel {
     name: String,
@@ -70,7 +70,7 @@ impl CommitModel {
         }
     }
 
-    /// The same with other lengths of time and limits of the nodes.
+    /// Applies `change` to every node's configuration, for example to set timeouts and limits.
     #[must_use]
     pub fn configured(mut self, change: impl Fn(&mut Config)) -> Self {
         self.configs.iter_mut().for_each(change);

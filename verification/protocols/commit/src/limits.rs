@@ -1,24 +1,24 @@
-//! What bounds a configuration of the model, and how reports name these bounds.
+//! The limits of a model configuration, and their names in reports.
 
 use quorate_commit::Mode;
 use quorate_model::Bounds;
 
-/// What is particular to a configuration of the model.
+/// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Nodes.
     pub nodes: u32,
-    /// The transactions, each begun by a caller of its own: the coordinator, and who takes part.
+    /// The transactions, each begun by a caller of its own: the coordinator, and the participants.
     pub transactions: Vec<(u32, Vec<u32>)>,
-    /// Where they are decided.
+    /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
     /// Whether every second transaction is decided in the other mode.
     pub mixes: bool,
     /// Times that a resource may vote no.
     pub refusals: u8,
-    /// Times that callers may ask what has become of their transaction.
+    /// Times that callers may query the outcome of their transaction.
     pub questions: u8,
-    /// Whether a coordinator may lose patience before all have voted.
+    /// Whether a coordinator may time out before all participants have voted.
     pub impatience: bool,
     /// Ended transactions that a coordinator remembers.
     pub remembered: usize,
@@ -40,11 +40,11 @@ pub struct Limits {
     pub rounds: u64,
     /// The stage in which every transaction begins.
     pub begun: Begun,
-    /// Nodes that are down at first, and never come back.
+    /// Nodes that are down at first, and never restart.
     pub away: Vec<u32>,
 }
 
-/// The stage in which a transaction begins, by what disks hold.
+/// The stage in which a transaction begins, given by the initial contents of the disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begun {
     /// No node knows of the transaction.

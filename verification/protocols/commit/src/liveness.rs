@@ -1,8 +1,8 @@
-//! AC5: everybody decides in the end. What has to be assumed for it, and what two-phase commit cannot do.
+//! Liveness of two-phase commit (AC5: every participant eventually decides), its assumptions and its limits.
 //!
-//! Assumed is that the network is fair, that disks sync, timers fire, and that **whoever has crashed comes back**.
-//! Without the last, plain two-phase commit blocks; with consensus in the coordinator's place it does not. That is
-//! looked at from the votes on, with disks that hold them: what comes before is the same in both modes.
+//! The assumptions are that the network is fair, that disks sync, timers fire, and that **every crashed node
+//! restarts**. Without the last, plain two-phase commit blocks; with consensus in the coordinator's place it does not.
+//! This is checked from a state with the votes on disk: the earlier steps are the same in both modes.
 
 use super::scopes::base;
 use super::{Begun, CommitModel, Limits};
@@ -12,14 +12,14 @@ use quorate_model::{Fairness, Liveness, Pattern, Scope, State};
 
 type Found = State<CommitModel>;
 
-/// AC5, of all participants.
+/// AC5, for all participants.
 pub const DECIDES: &str = "AC5: every participant that has voted decides";
-/// AC5, of those who are up.
+/// AC5, for the participants that are up.
 pub const DECIDES_ALONE: &str = "every participant that is up decides, whoever else is down";
-/// Logs can be released.
+/// A committed transaction eventually ends everywhere, so logs can be released.
 pub const ENDS: &str = "a committed transaction takes effect everywhere, and is forgotten";
 
-/// The configurations of a scope of which liveness is decided.
+/// The liveness configurations of a scope.
 pub fn scope(scope: Scope) -> Vec<CommitModel> {
     let mut all = vec![recovering("coordinator and participant", two()), blocking()];
     if scope != Scope::Quick {

@@ -1,4 +1,4 @@
-//! What must hold of two-phase commit in every state, and what must be reachable.
+//! The invariants and reachability properties of two-phase commit.
 
 use super::{CommitModel, Limits, Node};
 use quorate_commit::{Decision, Message, Mode, Phase, Record, Stage, TxnId, Vote, invariants};

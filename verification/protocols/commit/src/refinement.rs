@@ -1,14 +1,14 @@
 //! Two-phase commit within the bounds of `MCCommit.tla`.
 //!
-//! The nodes run [`quorate_commit::Commit`] in the model checker's own [`System`]. What surrounds them is the
+//! The nodes run [`quorate_commit::Commit`] in the model checker's own [`System`]. Their environment is the
 //! specification's: the network is all that was ever sent, bounds are guards, and callers and resources are those of
-//! `Commit.tla`, which [`Surroundings`] keep for the model checker as well. Here they are history: what was released
-//! to the application says all of them.
+//! `Commit.tla`, which [`Surroundings`] keep for the model checker as well. Here they are history: their state follows
+//! from the outputs released to the application.
 //!
 //! The abstraction names transactions by the request that began them, and forgets what the specification leaves out:
-//! the identity that a caller is told. A coordinator must take no part itself: its messages to itself are handled at
-//! once, and in the specification they go the way of all others. Only the blocking mode is compared: in the other one
-//! the specification has a value that is written once where the machine has Paxos, which is compared by itself.
+//! the identifier reported to a caller. A coordinator must take no part itself: its messages to itself are handled at
+//! once, and in the specification they go through the network. Only the blocking mode is compared: in the other one the
+//! specification has a value that is written once where the machine has Paxos, which is compared by itself.
 
 use crate::{Resource, Surroundings};
 use quorate_commit::{
@@ -33,7 +33,7 @@ pub static COMPARED: Compared = Compared {
     compare: |text, graph| graph.with(&CommitSubject::new(text)?),
 };
 
-/// The machine: what is to be done makes no difference.
+/// The machine under test. The work of a transaction is irrelevant here, so it is `()`.
 pub type Member = Commit<()>;
 
 /// Who coordinates: the first node.
@@ -82,7 +82,7 @@ impl Bounds {
     }
 }
 
-/// What has happened around the nodes, and what of the bounds is used up.
+/// The history variables: the state of callers and resources, and the counters for the bounds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History {
     surroundings: Surroundings,
@@ -295,7 +295,7 @@ impl CommitSubject {
     ///
     /// # Errors
     ///
-    /// If it has no counterpart in Rust.
+    /// If the configuration has no counterpart in Rust.
     pub fn new(text: &str) -> Result<Self, BoundsError> {
         let bounds = Bounds::parse(text)?;
         let ids: Vec<NodeId> = (1..=bounds.nodes.len() as u32).map(NodeId).collect();

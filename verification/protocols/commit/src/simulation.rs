@@ -9,7 +9,7 @@ use quorate_commit::{Command, Outcome, Output, Phase, Vote};
 use quorate_model::State;
 use quorate_simulator::{Random, Time};
 
-/// A group whose size, patience and callers are drawn.
+/// A group with random size, timeouts and callers.
 pub fn drawn(random: &mut Random) -> Described<CommitModel> {
     let nodes = random.within(2..=5) as u32;
     let votes = random.within(5..=100) as u32;

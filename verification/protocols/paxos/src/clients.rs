@@ -1,16 +1,16 @@
-//! What clients do to Paxos in the model, and what they saw.
+//! The clients of the Paxos model: their operations and the observed results.
 
 use super::{Key, PaxosModel};
 use quorate_machine::NodeId;
 use quorate_paxos::Command;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a client does.
+/// A client operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Op {
     /// Propose a value, and learn what is decided.
     Propose(Key, u8),
-    /// Ask what is decided.
+    /// Read the decided value.
     Read(Key),
 }
 
@@ -108,7 +108,7 @@ impl Client {
     }
 }
 
-/// All clients, and what must never change once it was seen.
+/// All clients, and the observations that must never change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clients {
     pub(super) clients: Vec<Client>,

@@ -13,7 +13,7 @@ fn forgets(mut durable: Durable<Key, u8>) -> Durable<Key, u8> {
     durable
 }
 
-/// The protocol as the engines and commands know it.
+/// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "paxos",
     promise: "a decision is made once, whoever proposes and whatever crashes",

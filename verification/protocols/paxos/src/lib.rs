@@ -1,9 +1,9 @@
 //! Paxos, checked.
 //!
-//! The nodes run [`quorate_paxos::Paxos`] as it runs in production; keys and values are digits. Each client
-//! works off a script of proposals and reads at one node of its own, one operation at a time, and, within
-//! `retries`, asks other nodes for what is not answered yet. Invocations and answers take no time, which asks
-//! most of linearizability: a slower network only allows more orders.
+//! The nodes run [`quorate_paxos::Paxos`] as it runs in production; keys and values are digits. Each client works off a
+//! script of proposals and reads at one node of its own, one operation at a time, and, within `retries`, resends
+//! unanswered requests to other nodes. Invocations and answers take no time, which is the strictest case for
+//! linearizability: a slower network only allows more orders.
 
 mod clients;
 #[cfg(all(feature = "entry", not(test)))]
@@ -68,7 +68,7 @@ impl PaxosModel {
         }
     }
 
-    /// The same with other lengths of time and limits of the nodes.
+    /// Applies `change` to every node's configuration, for example to set timeouts and limits.
     #[must_use]
     pub fn configured(mut self, change: impl Fn(&mut Config)) -> Self {
         self.configs.iter_mut().for_each(change);
@@ -337,7 +337,7 @@ impl Protocol for PaxosModel {
         asked.collect::<Vec<_>>().join(" · ")
     }
 
-    /// What clients are promised as long as they ask again, elsewhere if need be.
+    /// Every request is answered, provided that clients retry, at another node if necessary.
     fn liveness(&self) -> Liveness<Self> {
         let waits = |state: &State<Self>| state.clients().clients.iter().any(Client::waits);
         Liveness::default().leads_to(

@@ -1,24 +1,24 @@
-//! What bounds a configuration of the model, and how reports name these bounds.
+//! The limits of a model configuration, and their names in reports.
 
 use super::{Key, Op};
 use quorate_model::Bounds;
 
-/// What is particular to a configuration of the model.
+/// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Nodes.
     pub nodes: u32,
     /// The operations of each client, in order.
     pub scripts: Vec<Vec<Op>>,
-    /// The node that each client asks; the first client the first node, and so on, if nothing is said.
+    /// The node to which each client sends requests. By default the first client uses the first node, and so on.
     pub homes: Vec<u32>,
     /// The highest round.
     pub rounds: u64,
-    /// Requests asked of another node as well.
+    /// Requests that are retried at another node.
     pub retries: u32,
-    /// Times that a node is told to release a further key.
+    /// The number of release commands, each for one more key.
     pub releases: u8,
-    /// Of the decisions up to the latest, how many are not released.
+    /// The number of most recent decisions that are not released.
     pub kept: Key,
     /// Crashes of all nodes together.
     pub crashes: u8,
@@ -30,15 +30,15 @@ pub struct Limits {
     pub in_flight: usize,
     /// Steps whose records are not durable yet, per node.
     pub unsynced: usize,
-    /// Whether a proposer that waits asks again. Elsewhere it only tries again once it was set back.
+    /// Whether a waiting proposer resends its requests. Otherwise it retries only after backing off.
     pub repeats: bool,
-    /// Whether answers that come too late to count still arrive. Elsewhere they are forgotten, on the
-    /// word of the protocol that it ignores them: here it is put to the test.
+    /// Whether answers that are too late to count are still delivered, to test that the protocol ignores them.
+    /// Otherwise the model assumes this and drops them.
     pub late_answers: bool,
 }
 
 impl Default for Limits {
-    /// Three nodes, two of which propose, and a network and disks that do nothing bad.
+    /// Three nodes, two of which propose, and a network and disks without faults.
     fn default() -> Self {
         Limits {
             nodes: 3,

@@ -1,21 +1,20 @@
-//! Paxos, in the end: what is asked is answered.
+//! Liveness of Paxos: every request is eventually answered.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! **A request is answered**, by the node that was asked and stays up: a proposal with what is decided, a read
-//! with that or with the word that nothing was.
+//! **A request is answered**, by the node that was asked and stays up: a proposal with the decided value, a read with
+//! that value or with "undecided".
 //!
-//! # What for
+//! # Assumptions
 //!
 //! Paxos is safe without any assumption, and live with these:
 //!
-//! - **A majority stays up**, or comes back.
-//! - **What is sent again and again arrives**: strong fairness of the deliveries of each kind on each link. A
-//!   proposer asks again, so a bounded number of losses, or of crashes of others, stops nobody.
+//! - **A majority stays up**, or restarts.
+//! - **A message that is resent for ever arrives**: strong fairness of the deliveries of each kind on each link. A
+//!   proposer resends, so a bounded number of losses, or of crashes of others, stops nobody.
 //! - **Disks work**: weak fairness of the syncs of each node. **Timers fire**: weak fairness.
-//! - **With more than one proposer, time is on their side** now and then: but for a bounded number of times, a
-//!   proposer that waits waits until everything sent has arrived and no disk is busy. That is what drawing from
-//!   a range that doubles is for.
+//! - **With more than one proposer, timers fire in time**: except for a bounded number of times, a proposer waits until
+//!   everything sent has arrived and no disk is busy. That is what randomised exponential backoff is for.
 //!
 //! Each of them is dropped in some configuration ([`scope`]), and the property is then refuted by a lasso.
 //! Without timing two proposers refuse each other for ever, with every message delivered, every disk synced
@@ -23,9 +22,9 @@
 //!
 //! # The model
 //!
-//! The nodes run [`quorate_paxos::Paxos`]; clients are reduced to whether each has asked and was answered. Rounds
-//! are told apart relative to the lowest alone, once every node has promised one: so their number has no bound,
-//! and of a duel that goes on for ever the graph has a cycle.
+//! The nodes run [`quorate_paxos::Paxos`]; clients are reduced to whether each has asked and was answered. Rounds are
+//! told apart relative to the lowest alone, once every node has promised one: so their number has no bound, and an
+//! endless duel is a cycle in the graph.
 
 mod rounds;
 
@@ -36,14 +35,14 @@ use quorate_model::{
 };
 use quorate_paxos::{Command, Config, Durable, Message, Output, invariants};
 
-/// Whoever asks is answered.
+/// The property that every request is eventually answered.
 pub const ANSWERED: &str = "a request is answered";
 
 /// In so many states a lasso must be found where something is missing.
 const ENOUGH: usize = 100_000;
 const KEY: Key = 1;
 
-/// A model of Paxos whose behaviours are judged as wholes.
+/// A model of Paxos for liveness checking.
 pub struct PaxosLiveness {
     name: &'static str,
     nodes: Vec<NodeId>,
@@ -53,34 +52,34 @@ pub struct PaxosLiveness {
     missing: Missing,
 }
 
-/// What is particular to a configuration.
+/// The limits and options of one liveness configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Nodes.
     pub nodes: u32,
-    /// How many of them, from the first, have a client that proposes.
+    /// The number of nodes, counted from the first, with a client that proposes.
     pub proposers: u32,
-    /// Whether the last has one that reads.
+    /// Whether the last node has a client that reads.
     pub reads: bool,
     /// Crashes of all nodes together.
     pub crashes: u8,
     /// Messages that are lost.
     pub losses: u8,
-    /// Timers that fire out of time; `None` if they fire at any moment, any number of times.
+    /// Timers that fire prematurely; `None` if they fire at any moment, any number of times.
     pub untimely: Option<u8>,
 }
 
-/// What a configuration does without, so that its property must fail.
+/// The liveness assumption that a configuration drops. Without `Timing` or `Majority` the property must fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// Nothing is missing, but for what the same graph may be judged without: what it is, and the classes to
-    /// which nobody is fair.
+    /// No assumption is dropped. Each element is a further check of the same graph without one assumption: its name,
+    /// and the actions that get no fairness.
     Nothing(Vec<(&'static str, Pattern)>),
-    /// Nothing is missing, although crashed nodes need not come back.
+    /// Crashed nodes need not restart, and the property must still hold.
     Recovery,
-    /// Timing, with two proposers.
+    /// The timing assumption is dropped, with two proposers.
     Timing,
-    /// Crashed nodes need not come back, and no majority does without them.
+    /// Crashed nodes need not restart, and there is no majority without them.
     Majority,
 }
 

@@ -1,4 +1,4 @@
-//! What must hold of Paxos in every state, and what must be reachable.
+//! The invariants and reachability properties of Paxos.
 
 use super::clients::Answer;
 use super::{Key, Limits, Member, Op, PaxosModel};

@@ -1,14 +1,14 @@
 //! Paxos within the bounds of `MCPaxos.tla`, beside `MCPaxosRefine.tla`.
 //!
 //! The nodes run [`quorate_paxos::Paxos`] in the model checker's own [`System`], for one decision: the same steps,
-//! gates, disks and crashes. What surrounds them is the specification's: the network is all that was ever
-//! sent, and receiving removes nothing; any client of a proposer proposes the proposer's number, any client of a
-//! reader reads, at any time; bounds are guards, and count what the specification's `spent` counts.
+//! gates, disks and crashes. Their environment is the specification's: the network is all that was ever sent, and
+//! receiving removes nothing; any client of a proposer proposes the proposer's number, any client of a reader reads, at
+//! any time; bounds are guards, and count what the specification's `spent` counts.
 //!
-//! The history is what the specification's ghosts say, taken from what Rust does: `voted` from the records that
-//! become durable, `answers` from what readers are told, as it is promised. What had to be seen by a read is
-//! part of its identifier. The abstraction forgets timers (armed where something is attempted), identifiers
-//! and the order of requests that wait: they are answered together.
+//! The history is the specification's ghost variables, derived from the Rust run: `voted` from the records that become
+//! durable, `answers` from the outputs to readers, when they are promised. What had to be seen by a read is part of its
+//! identifier. The abstraction forgets timers (armed where something is attempted), identifiers and the order of
+//! requests that wait: they are answered together.
 
 use quorate_machine::{NodeId, majority};
 use quorate_model::{Action, Node, Protocol, Request, State, System};
@@ -283,7 +283,7 @@ impl Terms for Specified {
     }
 }
 
-/// What has happened: the specification's ghosts.
+/// The specification's history (ghost) variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     proposals: u8,
@@ -315,7 +315,7 @@ impl PaxosSubject {
     ///
     /// # Errors
     ///
-    /// If it has no counterpart in Rust.
+    /// If the configuration has no counterpart in Rust.
     pub fn new(text: &str) -> Result<Self, BoundsError> {
         let bounds = Bounds::parse(text)?;
         let ids: Vec<NodeId> = (1..=bounds.servers as u32).map(NodeId).collect();

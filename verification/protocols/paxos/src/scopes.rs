@@ -3,8 +3,8 @@
 use super::{Limits, Op, PaxosModel};
 use quorate_model::Scope;
 
-/// The configurations of a scope. Each looks at one thing, widely enough for it to go wrong: bounds that
-/// are wide everywhere at once would be out of reach.
+/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs: bounds that are
+/// wide everywhere at once would be out of reach.
 ///
 /// Messages are reordered and lost in all of them; crash, duplication and retries are on where the name
 /// says so.

@@ -1,7 +1,7 @@
 //! Paxos, simulated: the model's clients and properties, with long scripts.
 //!
-//! Three or five nodes with limits and patience drawn from the seed make decisions for keys that grow: some clients
-//! propose, some read, several ask about the same key at different nodes, and in some runs what is old is released.
+//! Three or five nodes with limits and timeouts drawn from the seed make decisions for keys that grow: some clients
+//! propose, some read, several ask about the same key at different nodes, and in some runs old decisions are released.
 
 use crate::clients::Answer;
 use crate::{Key, Limits, Op, PaxosModel};
@@ -14,7 +14,7 @@ use quorate_simulator::{Random, Time};
 /// Keys that are asked about at the same time.
 const WINDOW: u64 = 4;
 
-/// A group whose size and configuration are drawn.
+/// A group with a random size and configuration.
 pub fn drawn(random: &mut Random) -> Described<PaxosModel> {
     let nodes = if random.percent(60) { 3 } else { 5 };
     let clients = random.within(2..=8) as u8;

@@ -1,9 +1,9 @@
 //! Raft's machine as `specs/raft/Raft.tla` sees it.
 //!
-//! The specification has the grain of the machine, so the abstraction forgets little: timers, which follow
-//! from the rest of a server's state; what the application is told; the replicated state, which follows from
-//! the log; and what a command says beyond its session and number. Everything else is carried over value by
-//! value, one function for each variable of the specification:
+//! The specification has the step size of the machine, so the abstraction forgets little: timers, which follow from the
+//! rest of a server's state; outputs to the application; the replicated state, which follows from the log; and what a
+//! command says beyond its session and number. Everything else is carried over value by value, one function for each
+//! variable of the specification:
 //!
 //! | variable | from | by |
 //! |---|---|---|
@@ -13,8 +13,8 @@
 //! | `promised[s]` | the gate, its promises grouped by the steps that they wait for | [`Abstraction::promised`] |
 //! | `net` | messages | [`Abstraction::message`] |
 //!
-//! What the specification says in ghost variables (`decided`, `acked`, `answers`) is history, and no function
-//! of a state: `refinement.rs` gathers it beside the run, from what machines commit and say.
+//! The specification's ghost variables (`decided`, `acked`, `answers`) are history, not a function of a state:
+//! `refinement.rs` gathers them beside the run, from the machines' commits and outputs.
 //!
 //! The specification keeps whole logs, and says how much of one is a snapshot. A machine has forgotten those entries:
 //! they are the ones that were committed up to there ([`Names::committed`]).
@@ -34,7 +34,7 @@ use quorate_raft::{
 };
 use quorate_refinement::{Value, grain};
 
-/// How those who take part in a run are called in the specification, and what it alone remembers of reads.
+/// The specification's names for servers and sessions, and the history that only the specification keeps.
 pub trait Names {
     /// An element of `Server`.
     fn server(&self, node: NodeId) -> Value {
@@ -190,8 +190,8 @@ impl<N: Names> Abstraction<N> {
         Value::sequence(batches.into_iter().map(batch))
     }
 
-    /// `promised[s]`, from the gate and the number of records in each step that is not durable yet, oldest
-    /// first. What is promised to the application is left out.
+    /// `promised[s]`, from the gate and the number of records in each step that is not durable yet, oldest first.
+    /// Outputs to the application are left out.
     pub fn promised<S: StateMachine>(
         &self,
         node: NodeId,

@@ -1,4 +1,4 @@
-//! What clients do to Raft in the model, and what they saw.
+//! The clients of the Raft model: their operations and the observed results.
 
 use super::RaftModel;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -50,7 +50,7 @@ fn load(mut bytes: Bytes) -> Option<u64> {
     bytes.try_get_u64_le().ok()
 }
 
-/// What a client does.
+/// A client operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Op {
     /// Open a session.
@@ -94,7 +94,7 @@ pub(super) struct Saving {
     pub(super) next: u64,
 }
 
-/// All clients, and what must never change once it was seen.
+/// All clients, and the observations that must never change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clients {
     pub(super) clients: Vec<Client>,

@@ -1,4 +1,4 @@
-//! Time, as far as leases need it: which timers fire before which.
+//! The model of time for leases: which timers fire before which.
 //!
 //! The model fires an armed timer at any moment, in any order. Leases rest on one order: a promise outlasts every lease that counts
 //! on it, although the clocks of two members differ in speed. So the model needs no clocks: the timer that ends a promise waits for the

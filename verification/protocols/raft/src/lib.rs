@@ -1,13 +1,13 @@
 //! Raft, checked.
 //!
-//! The nodes run [`quorate_raft::Raft`] as it runs in production, over an object that only grows: each
-//! command appends a digit, and is answered with all digits so far. So an answer tells the whole order
-//! of what came before it, and one wrong bit of history is seen at once; a command applied twice shows.
+//! The nodes run [`quorate_raft::Raft`] as it runs in production, over an object that only grows: each command appends
+//! a digit, and is answered with all digits so far. So an answer shows the whole order of what came before it, and one
+//! wrong bit of history is seen at once; a command applied twice shows.
 //!
-//! Clients have open sessions from the start, or open them. They submit to whoever leads (others
-//! refuse, without any effect), one operation at a time, and may send any old request again, to another
-//! leader, before or after its answer: within `retries`. Invocations and answers take no time, which
-//! asks most of linearizability: a slower network only allows more orders.
+//! Clients have open sessions from the start, or open them. They submit to any leader (others refuse, without any
+//! effect), one operation at a time, and may send any old request again, to another leader, before or after its answer:
+//! within `retries`. Invocations and answers take no time, which is the strictest case for linearizability: a slower
+//! network only allows more orders.
 
 #[cfg(feature = "abstraction")]
 pub mod abstraction;

@@ -1,10 +1,10 @@
-//! What bounds a configuration of the model, and how reports name these bounds.
+//! The limits of a model configuration, and their names in reports.
 
 use super::Op;
 use quorate_model::Bounds;
 use quorate_raft::{Durable, Term};
 
-/// What is particular to a configuration of the model.
+/// The limits and options of one model configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Nodes.
@@ -31,33 +31,33 @@ pub struct Limits {
     pub candidates: u32,
     /// Entries in one append.
     pub batch: usize,
-    /// What the disks hold at the beginning, if not nothing.
+    /// The initial contents of the disks, if they are not empty.
     pub disks: Vec<Durable<u8>>,
-    /// The entry up to which each of those has a snapshot in place of its log; 0 for none.
+    /// For each initial disk, the index up to which a snapshot replaces its log; 0 for none.
     pub saved: Vec<u64>,
-    /// Which entries of those are committed, from the first, in which term.
+    /// The term in which each initially committed entry was committed, from the first entry on.
     pub committed: Vec<Term>,
-    /// Whether candidates ask first.
+    /// Whether candidates run a pre-vote.
     pub pre_vote: bool,
-    /// Whether leaders check that they are heard, and step down.
+    /// Whether a leader steps down when no quorum answers it (check-quorum).
     pub check_quorum: bool,
-    /// Whether answers that come too late to count still arrive. Elsewhere they are forgotten, on the
-    /// word of the protocol that it ignores them: here it is put to the test.
+    /// Whether answers that are too late to count are still delivered, to test that the protocol ignores them.
+    /// Otherwise the model assumes this and drops them.
     pub late_answers: bool,
     /// Whether the heartbeat timer fires.
     pub heartbeats: bool,
     /// Whether clients open their sessions themselves; of the two that there may be, one expires
     /// when a third is opened.
     pub open_sessions: bool,
-    /// Times that a leader is to hand over, at any moment.
+    /// Leadership hand-overs that may be requested, at any moment.
     pub hand_overs: u8,
-    /// Times that a leader asks its followers for their word, to answer reads under a lease.
+    /// Times that a leader asks its followers for lease promises, to answer reads under a lease.
     pub leases: u64,
-    /// The number of nodes, at the end of the list, that are no members at first.
+    /// The number of nodes, at the end of the list, that are not members at first.
     pub joins: u32,
     /// The voters that an operator asks for, one change after the other.
     pub changes: Vec<Vec<u32>>,
-    /// Whether a leader may give up new members, at any moment.
+    /// Whether a leader may abandon adding new members, at any moment.
     pub gives_up: bool,
     /// Snapshots that nodes take of their own state, at any moment.
     pub snapshots: u8,
@@ -68,7 +68,7 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// Three nodes, two terms, one command, and a network and disks that do nothing bad.
+    /// Three nodes, two terms, one command, and a network and disks without faults.
     fn default() -> Self {
         Limits {
             nodes: 3,

@@ -1,34 +1,32 @@
-//! Raft, in the end: a leader leads, and what is submitted is applied.
+//! Liveness of Raft: a leader is eventually elected, and submitted commands are applied.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! - **A leader is elected**, and **a leader stays**: at last one leads for ever and a majority follows it.
-//! - **What is submitted is applied**: after a client has submitted a command to some leader, there comes a
-//!   moment when every running node, and a majority at that, has applied it, once.
+//! - **A leader is elected**, and **a leader stays**: eventually one node leads for ever and a majority follows it.
+//! - **A submitted command is applied**: after a client has submitted a command to some leader, there comes a moment
+//!   when every running node, and a majority at that, has applied it, once.
 //! - **A change of members ends**: after an operator has asked for it, there comes a moment when those members decide alone.
 //! - **A hand-over ends**: without faults the successor leads; if it is never asked to, the leader takes commands again.
 //!
-//! # What for
+//! # Assumptions
 //!
 //! Raft is safe without any assumption, and live with these (paper, section 5.6: *broadcast time ≪ election
 //! timeout ≪ mean time between failures*):
 //!
-//! - **A majority stays up**: crashes are bounded, and crashed nodes come back, unless a majority does
-//!   without them.
-//! - **The network loses a bounded number of messages**, and each of the others arrives: weak fairness of
-//!   the deliveries of each kind on each link. Their order is anyone's.
+//! - **A majority stays up**: crashes are bounded, and crashed nodes restart, unless there is a majority without them.
+//! - **The network loses a bounded number of messages**, and each of the others arrives: weak fairness of the
+//!   deliveries of each kind on each link. They arrive in any order.
 //! - **Disks work**: weak fairness of the syncs of each node.
-//! - **Timers fire in time**, all but a bounded number of times. A leader's heartbeat is due when everything
-//!   sent before has arrived and no disk is busy; a node's election timer when, moreover, no running node
-//!   leads; a leader's quorum check when every running follower has answered it. This is the
-//!   inequality, in the manner of Dwork, Lynch and Stockmeyer: up to some moment that nobody knows time is
-//!   nobody's friend, and then messages are faster than timers. It includes what randomised timeouts are
-//!   for, that candidates do not stand at once.
+//! - **Timers fire in time**, all but a bounded number of times. A leader's heartbeat is due when everything sent
+//!   before has arrived and no disk is busy; a node's election timer when, moreover, no running node leads; a leader's
+//!   quorum check when every running follower has answered it. This is the inequality, in the manner of Dwork, Lynch
+//!   and Stockmeyer: until some unknown moment timing is arbitrary, and then messages are faster than timers. It
+//!   includes what randomised timeouts are for, that candidates do not stand at once.
 //! - **Every node's election timer comes first now and then**: strong fairness, the other half of what
 //!   timeouts are randomised for. Weak fairness is not enough: a node whose log is behind could always be
 //!   first, stand, lose, and be first again.
-//! - **Clients try again**: one whose command the leader does not have, when nothing is on its way any
-//!   more, submits it again: strong fairness, as leaders come and go.
+//! - **Clients try again**: one whose command the leader does not have, when nothing is in flight any more, submits it
+//!   again: strong fairness, as leaders come and go.
 //!
 //! Each of them is dropped in some configuration ([`scope`]), and the property is then refuted by a lasso.
 //! Without timing two candidates depose each other for ever, with every message delivered, every disk
@@ -36,9 +34,9 @@
 //!
 //! # The model
 //!
-//! The nodes run [`quorate_raft::Raft`], as they do for the properties of states; clients are reduced to
-//! whether each command was submitted and answered. Terms are told apart relative to each other alone (see
-//! `terms.rs`), so their number has no bound: of an election that fails for ever the graph has a cycle.
+//! The nodes run [`quorate_raft::Raft`], as they do for the properties of states; clients are reduced to whether each
+//! command was submitted and answered. Terms are told apart relative to each other alone (see `terms.rs`), so their
+//! number has no bound: an election that fails for ever is a cycle in the graph.
 
 mod limits;
 mod scopes;
@@ -66,9 +64,9 @@ const ENOUGH: usize = 60_000;
 
 /// Some node leads at some time.
 pub const ELECTED: &str = "a leader is elected";
-/// At last one leads for ever.
+/// Eventually one node leads for ever.
 pub const STAYS: &str = "a leader stays, and a majority follows it";
-/// What a client has submitted is applied on all nodes that run.
+/// A submitted command is eventually applied on all running nodes.
 pub const APPLIED: &str = "a submitted command is applied";
 
 /// The members are those that an operator has asked for.
@@ -77,7 +75,7 @@ pub const CHANGED: &str = "a change of members ends";
 /// Without faults, a hand-over elects the node that the leader has chosen.
 pub const SUCCEEDS: &str = "the chosen successor leads";
 
-/// A model of Raft whose behaviours are judged as wholes.
+/// A model of Raft for liveness checking.
 pub struct RaftLiveness {
     name: String,
     nodes: Vec<NodeId>,
@@ -88,23 +86,22 @@ pub struct RaftLiveness {
     digests: terms::Digests,
 }
 
-/// Something that would be superfluous if a property held without it: what the property is without, its
-/// name, and what else is assumed.
+/// A check that an assumption is necessary: the assumption's name, the property that must fail without it, and the
+/// actions with the fairness that they get instead.
 pub type Superfluous = (&'static str, &'static str, Pattern, Fairness);
 
-/// What a configuration does without, so that its properties must fail.
+/// The liveness assumption that a configuration drops, so that its properties must fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// Nothing is missing, but for what the same graph may be judged without: a property and what else to
-    /// assume.
+    /// No assumption is dropped. Each element is a further check of the same graph with weaker fairness.
     Nothing(Vec<Superfluous>),
     /// Timers fire at any moment, any number of times.
     Timing,
     /// Messages of this kind are lost without limit.
     Losses(&'static str),
-    /// A bound on crashes.
+    /// Crashes are unbounded.
     Crashes,
-    /// Crashed nodes need not come back, and no majority does without them.
+    /// Crashed nodes need not restart, and there is no majority without them.
     Recovery,
 }
 
@@ -263,8 +260,8 @@ impl Protocol for RaftLiveness {
         }
     }
 
-    /// A client submits its command to a leader when it likes, and again when nothing is on its way any more
-    /// and the leader does not have it.
+    /// A client submits its command to a leader at any time, and again when nothing is in flight any more and the
+    /// leader does not have it.
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Raft<Digits>>>) {
         let asked = state.clients();
         let nodes = self.nodes.iter().zip(state.nodes());

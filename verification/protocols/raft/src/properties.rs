@@ -1,4 +1,4 @@
-//! What must hold of Raft in every state, and what must be reachable.
+//! The invariants and reachability properties of Raft.
 
 use super::{Digits, Limits, Op, RaftModel};
 use quorate_machine::{Machine, NodeId};

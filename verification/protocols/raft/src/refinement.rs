@@ -1,18 +1,18 @@
 //! Raft within the bounds of `MCRaft.tla`, beside `MCRaftRefine.tla`. Steps and history are mapped here, variables in `abstraction.rs`.
 //!
-//! The nodes run [`quorate_raft::Raft`] in the model checker's own [`System`]: the same steps, gates, disks
-//! and crashes. What surrounds them is the specification's:
+//! The nodes run [`quorate_raft::Raft`] in the model checker's own [`System`]: the same steps, gates, disks and
+//! crashes. Their environment is the specification's:
 //!
 //! - **The network is all that was ever sent**, and receiving removes nothing: every delivery is one that
 //!   leaves the message in the network. Nothing is forgotten as having no effect any more.
 //! - **Clients are free**: any session may write any of its numbers, and anyone may read, at any leader and at
 //!   any time. An identifier of a read says how much was committed when it arrived.
-//! - **Any server may take a snapshot** at any time. Its application makes bytes of the state, in as many parts as the
+//! - **Any server may take a snapshot** at any time. Its application serialises the state, in as many parts as the
 //!   specification has, and returns them one by one.
 //! - **Bounds are guards**, and count what the specification's `spent` counts.
 //!
-//! The history is what the specification's ghosts say, taken from what Rust does: `decided` from the machines'
-//! commit, `acked` and `answers` from what they tell the application, as it is promised.
+//! The history is the specification's ghost variables, derived from the Rust run: `decided` from the machines' commit,
+//! `acked` and `answers` from their outputs to the application, when these are promised.
 
 mod bounds;
 
@@ -141,7 +141,7 @@ struct Spent {
     changes: u8,
 }
 
-/// What has happened: the specification's ghosts.
+/// The specification's history (ghost) variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     spent: Spent,

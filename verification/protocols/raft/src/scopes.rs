@@ -9,8 +9,8 @@ use std::sync::Arc;
 /// A snapshot with one session, which `scripts` must have, is longer, and so has two parts.
 const PART_BYTES: usize = 30;
 
-/// The configurations of a scope. Each looks at one thing, widely enough for it to go wrong: bounds that
-/// are wide everywhere at once would be out of reach.
+/// The configurations of a scope. Each targets one feature, with bounds wide enough to expose its bugs: bounds that are
+/// wide everywhere at once would be out of reach.
 ///
 /// Messages are reordered and lost in all of them; crash, duplication and retries are on where the name
 /// says so.

@@ -1,16 +1,16 @@
 //! Raft, simulated.
 //!
-//! Three or five nodes with a configuration drawn from the seed: with and without pre-vote and
-//! check-quorum, large and tiny batches and windows, patient and hasty elections. They replicate a
-//! [`Ledger`], whose every answer tells the whole history before it, to clients that open sessions, write,
-//! read, ask the wrong node, lose answers and ask again. An operator has leaders hand over, and in some groups nodes come and go.
+//! Three or five nodes with a configuration drawn from the seed: with and without pre-vote and check-quorum, large and
+//! tiny batches and windows, long and short election timeouts. They replicate a [`Ledger`], whose every answer
+//! identifies the whole history before it, to clients that open sessions, write, read, ask the wrong node, lose answers
+//! and ask again. An operator has leaders hand over, and in some groups nodes join and leave.
 //!
 //! Clients and their history are not those of the model, which searches histories of a few digits for an order:
 //! a run has hundreds of operations, and is judged by arithmetic (`history.rs`).
 //!
-//! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. What
-//! compares whole logs is evaluated when a step has changed a log, a commit index, a term, a vote or a
-//! role: nothing else can make it fail.
+//! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. Those that compare whole
+//! logs are evaluated when a step has changed a log, a commit index, a term, a vote or a role: nothing else can make
+//! them fail.
 
 mod clients;
 mod history;
@@ -34,7 +34,7 @@ pub struct Ledger {
     chain: u64,
 }
 
-/// What a ledger answers: how many writes there have been, and a digest of all of them in their order.
+/// A ledger's answer: the number of writes so far, and a digest of all of them in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Entries {
     version: u64,
@@ -68,15 +68,15 @@ impl StateMachine for Ledger {
     }
 }
 
-/// How a Raft is broken on purpose, to see that it is noticed.
+/// A deliberate defect in Raft, which the simulation must detect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mutant {
-    /// Not at all.
+    /// No defect.
     #[default]
     None,
     /// A node forgets at a restart for whom it has voted.
     Amnesia,
-    /// Disks say that they have what they do not have yet.
+    /// Disks report records as durable before they are.
     LyingDisks,
 }
 
@@ -114,7 +114,7 @@ pub struct RaftGroup {
 }
 
 impl RaftGroup {
-    /// A group whose size and configuration are drawn.
+    /// A group with a random size and configuration.
     pub fn drawn(random: &mut Random, mutant: Mutant) -> Self {
         let nodes = if random.percent(60) { 3 } else { 5 };
         let founders: Vec<NodeId> = (1..=nodes).map(NodeId).collect();

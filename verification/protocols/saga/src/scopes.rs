@@ -1,4 +1,4 @@
-//! The bounds within which sagas are checked, and what must hold.
+//! The bounds within which sagas are checked, and their properties.
 
 use crate::Role;
 use crate::system::{MakeRoom, Node, coordinator};

@@ -6,17 +6,17 @@ use quorate_saga::{End, Next, Part, Saga};
 /// Carries the saga out. Its disk stands for the log from which another one would go on.
 const COORDINATOR: NodeId = NodeId(1);
 
-/// A node's part.
+/// A node's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Carries out a saga of so many steps.
+    /// The node that runs the saga.
     Coordinator {
-        /// So many.
+        /// The number of steps of the saga.
         steps: u32,
     },
-    /// Does one of them.
+    /// A node that executes one step.
     Participant {
-        /// Whether it refuses the step until somebody makes room.
+        /// Whether the participant refuses its step until it receives `MakeRoom`.
         refuses: bool,
     },
 }
@@ -25,31 +25,31 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct MakeRoom;
 
-/// What nodes say.
+/// A message between the coordinator and a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
-    /// To a participant.
+    /// A request to a participant.
     Ask(Next),
-    /// It has done so.
+    /// The request has succeeded.
     Yes(Next),
     /// The step, or its compensation, has failed.
     No(u32),
 }
 
-/// The request is repeated.
+/// The timer for resending a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Again;
 
-/// What is written down.
+/// A durable change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
-    /// How far the saga is.
+    /// The progress of the saga.
     Saga(Saga),
     /// The state of a step, and how often the step and its compensation have taken effect.
     Part(Part, u8, u8),
 }
 
-/// What a disk has.
+/// The durable state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Kept {
     pub(crate) saga: Option<Saga>,
@@ -58,7 +58,7 @@ pub struct Kept {
     pub(crate) compensations: u8,
 }
 
-/// One of them.
+/// The coordinator or a participant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
     pub(crate) kept: Kept,

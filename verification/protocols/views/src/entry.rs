@@ -5,7 +5,7 @@ use quorate_check::Entry;
 use quorate_model::{Scope, boxed, lively};
 use quorate_simulator::{Simulated, run};
 
-/// The protocol as the engines and commands know it.
+/// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "views",
     promise: "members change, and no record of a majority is lost",

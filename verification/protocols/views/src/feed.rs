@@ -116,7 +116,7 @@ fn agree(state: &Found) -> bool {
         && all.all(|(_, _, ledger)| is_same(ledger))
 }
 
-/// A long run: members come and go, and some come back without their disks.
+/// A long run: members join and leave, and some rejoin without their disks.
 pub fn drawn(random: &mut Random) -> Described<Scenario<Member>> {
     let (founders, views) = crate::registers::changes(random);
     let messages = random.within(1..=60) as u8;

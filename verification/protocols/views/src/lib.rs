@@ -1,8 +1,8 @@
-//! Members that change, checked around four protocols: notes that a majority keeps (`notes.rs`), which is the least that can get lost; Paxos,
-//! as registers run it; causal broadcast, as the feed does; and two-phase commit.
+//! Membership changes, checked around four protocols: notes that a majority keeps (`notes.rs`), the smallest protocol
+//! that can lose data; Paxos, as registers run it; causal broadcast, as the feed does; and two-phase commit.
 //!
-//! Each view is told to one node, at any moment, and to the others by those that know it. What a majority had before a change,
-//! everybody must have who goes on after it.
+//! Each view is given to one node, at any moment, and spreads from the nodes that know it. Data that a majority had
+//! before a change must be at every member that continues after it.
 
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;

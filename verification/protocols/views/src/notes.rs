@@ -1,4 +1,4 @@
-//! The smallest protocol that has something to lose: notes that a majority of the members has on its disks.
+//! The smallest protocol that can lose data: notes that a majority of the members has on its disks.
 
 use quorate_machine::{Effects, Event, Machine, NodeId, majority};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Notes {
-    /// What the member has.
+    /// The notes that the member stores.
     pub kept: BTreeSet<u8>,
     /// Of the notes that were made here, who has them.
     had: BTreeMap<u8, BTreeSet<NodeId>>,
@@ -19,12 +19,12 @@ pub struct Config {
     pub(crate) members: Vec<NodeId>,
 }
 
-/// What members say to each other.
+/// A message between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
-    /// Keep this.
+    /// A request to store this note.
     Keep(u8),
-    /// The sender has it on its disk.
+    /// An acknowledgement: the note is on the sender's disk.
     Kept(u8),
 }
 
@@ -33,7 +33,7 @@ pub enum Message {
 pub struct Held {
     /// The note.
     pub note: u8,
-    /// The view whose majority it is.
+    /// The view in which a majority has the note.
     pub view: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The bounds within which members that change are checked.
+//! The bounds within which membership changes are checked.
 
 use crate::{Member, notes, view};
 use quorate_model::{Bounds, Scenario, Scope};

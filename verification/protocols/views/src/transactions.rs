@@ -13,7 +13,7 @@ use quorate_simulator::{Random, Time};
 use quorate_views::{Command, Config, Output, View, Views};
 use std::collections::BTreeMap;
 
-/// The machine of transactions. A share of work says whose it is, and for which request.
+/// The machine of transactions. A share of work names its participant and its request.
 pub type Member = Views<Commit<(u32, u64)>>;
 
 type Found = State<Scenario<Member>>;

@@ -1,11 +1,11 @@
 //! States of Paxos without the numbers of their rounds.
 //!
-//! Rounds only grow, so a duel that goes on for ever never comes back to a state: in the model as it is, no
-//! cycle could show it. But Paxos never asks what number a round has. It asks which of two ballots is higher,
-//! and takes the round after the highest that a node knows. So once every node has promised a ballot, all
-//! rounds may be moved down together, until the lowest is 1: what the machine does in one of two such states
-//! it does in the other, with the rounds of the other. As long as some node has promised nothing, its next
-//! round depends on the number 0, and nothing is moved.
+//! Rounds only grow, so a duel that goes on for ever never returns to a state: in the model as it is, no cycle could
+//! show it. But Paxos never asks what number a round has. It asks which of two ballots is higher, and takes the round
+//! after the highest that a node knows. So once every node has promised a ballot, all rounds may be moved down
+//! together, until the lowest is 1: what the machine does in one of two such states it does in the other, with the
+//! rounds of the other. As long as some node has promised nothing, its next round depends on the number 0, and nothing
+//! is moved.
 
 use super::PaxosLiveness;
 use crate::{Key, Member};

@@ -1,4 +1,4 @@
-//! What a leader keeps to itself: how its term began, the commands that have gathered, and the reads that wait.
+//! A leader's private state: the start of its term, its queued commands, and its waiting reads.
 //!
 //! A leader has no accessors for these. The commands follow from what it does when it is asked to replicate; the rest is
 //! read from its `Debug` text, strictly, so that a change there is an error here and never a wrong abstraction.

@@ -3,21 +3,21 @@
 use quorate_model::Bounds;
 use quorate_raft::Durable;
 
-/// What is particular to a configuration.
+/// The limits and options of one liveness configuration.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Nodes.
     pub nodes: u32,
     /// Commands, each of a client of its own.
     pub commands: u8,
-    /// Times that a leader is to hand over.
+    /// Leadership hand-overs that are requested.
     pub hand_overs: u8,
     /// Whether every request to take over may be lost, so that the leader has to go on.
     pub hand_overs_fail: bool,
     /// Whether followers promise their votes for a lease. Only a promise can hold anything up, so a lease is granted once and does
     /// not expire: answers to its renewals are lost, or their numbers would grow for ever.
     pub leases: bool,
-    /// The number of nodes, at the end of the list, that are no members at first.
+    /// The number of nodes, at the end of the list, that are not members at first.
     pub joins: u32,
     /// The voters that an operator asks for, if any.
     pub change: Vec<u32>,
@@ -25,13 +25,13 @@ pub struct Limits {
     pub crashes: u8,
     /// Messages that are lost.
     pub losses: u8,
-    /// Timers that fire out of time.
+    /// Timers that fire prematurely.
     pub untimely: u8,
-    /// Whether candidates ask first.
+    /// Whether candidates run a pre-vote.
     pub pre_vote: bool,
-    /// Whether leaders check that they are heard, and step down.
+    /// Whether a leader steps down when no quorum answers it (check-quorum).
     pub check_quorum: bool,
-    /// What the disks hold at the beginning, if not nothing.
+    /// The initial contents of the disks, if they are not empty.
     pub disks: Vec<Durable<u8>>,
     /// Runs in which the terms of nodes and messages are further apart are cut off.
     pub spread: u64,

@@ -1,4 +1,4 @@
-//! The bounds within which Raft's liveness is decided, and what it is decided without.
+//! The bounds within which Raft's liveness is checked, and the assumptions that are dropped.
 
 use super::{APPLIED, CHANGED, ELECTED, Limits, Missing, RaftLiveness, Superfluous};
 use quorate_machine::NodeId;

@@ -1,10 +1,9 @@
 //! States of Raft without the numbers of their terms.
 //!
-//! Terms only grow, so an election that fails for ever never comes back to a state: in the model as it is,
-//! no cycle could show it. But Raft never asks what number a term has. It asks which of two terms is later,
-//! whether they are the same, and, of the terms that elections are about (those of nodes, disks and
-//! messages), whether one is the next after another. The terms of log entries and of positions in logs are
-//! only ever compared.
+//! Terms only grow, so an election that fails for ever never returns to a state: in the model as it is, no cycle could
+//! show it. But Raft never asks what number a term has. It asks which of two terms is later, whether they are the same,
+//! and, of the terms that elections are about (those of nodes, disks and messages), whether one is the next after
+//! another. The terms of log entries and of positions in logs are only ever compared.
 //!
 //! So states are taken for one if they agree after **renumbering**: let *m* be the lowest term that an
 //! election is about. Terms from *m* on are moved down together, which keeps their distances; terms below

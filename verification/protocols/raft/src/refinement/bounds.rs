@@ -51,11 +51,11 @@ pub struct Bounds {
     pub heartbeats: bool,
     /// `MayBeat <- AsksOnce`: the first leader sends one heartbeat that asks for a lease, when all is committed.
     pub asks_once: bool,
-    /// `MayRead <- OnceAsked`: leaders that have asked for a lease are read from, and no others.
+    /// `MayRead <- OnceAsked`: reads go only to leaders that have asked for a lease.
     pub once_asked: bool,
     /// `MayReceive`.
     pub may_receive: MayReceive,
-    /// `MayStand <- InTurn`: the first two servers stand in turn, once all disks have what they were given.
+    /// `MayStand <- InTurn`: the first two servers stand in turn, once all disks are synced.
     pub in_turn: bool,
     /// The number of disks that are lost: one in the configurations of `MCRaftRefineLost.tla`.
     pub lost_disks: u8,
@@ -68,10 +68,10 @@ pub enum MayReceive {
     All,
     /// All but a leader's appends.
     NoAppend,
-    /// The third server receives no appends of the first leader, and nobody receives anything before all disks have what
-    /// they were given.
+    /// The third server receives no appends of the first leader, and nobody receives anything before all disks are
+    /// synced.
     OneIsBehind,
-    /// The second server hears the first one in term 1, and the third one later.
+    /// The second server exchanges messages with the first one in term 1, and with the third one in later terms.
     SecondMoves,
 }
 

@@ -1,4 +1,4 @@
-//! One client of a Raft group: one operation at a time, asked again until it is answered.
+//! One client of a Raft group: one operation at a time, retried until it is answered.
 
 use super::history::History;
 use super::{Entries, Ledger};

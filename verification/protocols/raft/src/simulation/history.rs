@@ -1,4 +1,4 @@
-//! Is what clients saw linearizable?
+//! The linearizability check of the clients' history.
 //!
 //! In general that is a search. Here it is arithmetic, because every answer names its place: a write its
 //! own number, a read the number of the last write that it saw. The writes have their order from their
