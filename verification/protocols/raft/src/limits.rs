@@ -46,8 +46,8 @@ pub struct Limits {
     pub late_answers: bool,
     /// Whether the heartbeat timer fires.
     pub heartbeats: bool,
-    /// Whether clients open their sessions themselves; of the two that there may be, one expires
-    /// when a third is opened.
+    /// Whether clients open their sessions themselves. The limit is then one session, so opening a second one
+    /// expires the first.
     pub open_sessions: bool,
     /// Leadership hand-overs that may be requested, at any moment.
     pub hand_overs: u8,
