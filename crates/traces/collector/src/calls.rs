@@ -1,7 +1,7 @@
-//! What is known of the calls between services, from one run of the collector to the next.
+//! Persistence of the service graph across restarts of the collector.
 //!
-//! It is saved now and then, which loses the last minute if the process is killed. Without a file, as after an
-//! update or when the first minute was cut short, it is learnt from traces that are stored.
+//! The graph is saved periodically, so the last minute is lost if the process is killed. Without a file (after an
+//! upgrade, or after a kill in the first minute) the graph is rebuilt from stored traces.
 
 use std::fs;
 use std::io;

@@ -4,7 +4,8 @@
 //! all traffic on the disk, and a restart has to read all of it. With it, the log that is needed is at most about
 //! [`GAIN`] times the requests in memory.
 //!
-//! After a crash both records of a span may be replayed. They collapse like a request that a client has sent twice.
+//! After a crash both records of a span may be replayed. They are deduplicated like a request that a client has sent
+//! twice.
 
 use std::sync::{Arc, Weak};
 

@@ -1,4 +1,4 @@
-//! The configuration: every key has a default, so that no file at all is a working collector.
+//! The configuration. Every key has a default, so the collector works without a file.
 //!
 //! [`DOCUMENTED`] is a file with every key, its default and what it means; a test keeps it true.
 
@@ -17,39 +17,39 @@ use crate::memory;
 /// A configuration file with every key, its default and its meaning.
 pub const DOCUMENTED: &str = include_str!("collector.toml");
 
-/// How a collector runs.
+/// The configuration of a collector.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// Where it keeps its data.
+    /// The data directory and its reserve of free space.
     pub data: Data,
-    /// Where it listens.
+    /// Listen addresses.
     pub listen: Listen,
-    /// By which certificates it is reached, if not in plain text.
+    /// TLS certificates of the ports; plain text by default.
     pub tls: Tls,
-    /// What it accepts.
+    /// Limits and acknowledgement of incoming requests.
     pub intake: Intake,
-    /// When a trace is sealed.
+    /// Timeouts and memory limits of trace assembly.
     pub assembly: Assembly,
-    /// What is kept, and for how long.
+    /// Retention of stored traces.
     pub store: Store,
-    /// What counts as a fault.
+    /// Patterns that define faults.
     pub analysis: Patterns,
-    /// Which sealed traces are kept.
+    /// Tail sampling of sealed traces.
     pub sampling: Sampling,
-    /// Another OTLP backend that gets what is kept.
+    /// Another OTLP backend that receives the kept traces.
     pub forward: Option<Forward>,
-    /// Parquet files on an object store that get what is kept.
+    /// A Parquet archive that receives the kept traces.
     pub archive: Option<Archive>,
-    /// What it tells about itself.
+    /// Tracing of the collector's own operations.
     pub telemetry: Telemetry,
 }
 
-/// Where the collector keeps its data.
+/// The data directory and its reserve of free space.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Data {
-    /// The directory; made if it is missing.
+    /// The directory; created if it is missing.
     pub dir: PathBuf,
     /// Spans are refused while the file system has less than this left.
     pub reserve: ByteSize,
@@ -64,7 +64,7 @@ impl Default for Data {
     }
 }
 
-/// Where the collector listens.
+/// Listen addresses of the collector.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Listen {
@@ -87,13 +87,13 @@ impl Default for Listen {
     }
 }
 
-/// TLS of the ports; plain text where there is none.
+/// TLS settings of the ports. A port without them uses plain text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Tls {
-    /// Of both ports for spans.
+    /// TLS for both OTLP ports.
     pub clients: Option<ServerTls>,
-    /// Of the port for queries.
+    /// TLS for the query port.
     pub query: Option<ServerTls>,
 }
 
@@ -103,43 +103,43 @@ pub struct Tls {
 pub struct ServerTls {
     /// The port's own certificate.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
-    /// With a CA only clients with a certificate of it are served.
+    /// The CA for client certificates. If set, only clients with a certificate from this CA are served.
     pub ca: Option<PathBuf>,
 }
 
-/// When a client is told that its spans are accepted.
+/// The point at which a request is acknowledged to its client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Acknowledge {
-    /// When they survive a crash and a loss of power.
+    /// Acknowledge when the spans would survive a crash or a power failure.
     #[default]
     Durable,
-    /// When they are in memory: a crash loses what was accepted since the last sync.
+    /// Acknowledge when the spans are in memory. A crash loses the spans accepted since the last sync.
     Received,
 }
 
-/// What the collector accepts.
+/// Limits and acknowledgement of incoming requests.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Intake {
-    /// When a client gets its answer.
+    /// The point at which a request is acknowledged.
     pub acknowledge: Acknowledge,
     /// How long a write may wait for others to share its sync.
     #[serde(with = "humantime_serde")]
     pub commit_interval: Duration,
-    /// The longest message as it comes over the network. Unless it is configured, no more than `decompressed`.
+    /// Maximum size of a message on the wire. The default is capped at `decompressed`.
     pub message: ByteSize,
-    /// The longest message after decompression. Unless it is configured, no more than the memory for it allows.
+    /// Maximum size of a message after decompression. The default is capped to fit the memory limits.
     pub decompressed: ByteSize,
-    /// Attributes of one span, those of its events, links and nested maps included.
+    /// Maximum number of attributes of one span, including those of its events, links and nested maps.
     pub attributes: u32,
     /// How deep messages may nest within the request.
     pub nesting: u32,
-    /// Memory of requests that have not been answered.
+    /// Memory limit for all unanswered requests together.
     pub buffered: ByteSize,
-    /// Connections at the same time.
+    /// Maximum number of concurrent connections.
     pub connections: usize,
     /// How long a client may take to send one request.
     #[serde(with = "humantime_serde")]
@@ -189,23 +189,23 @@ impl Default for Intake {
     }
 }
 
-/// When a trace is sealed, and how much may be open.
+/// Timeouts and memory limits of trace assembly.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Assembly {
-    /// A trace with a root and without missing parents is complete when it has been quiet for so long.
+    /// A trace with a root and no missing parents is complete after this time without a new span.
     #[serde(with = "humantime_serde")]
     pub quiet: Duration,
-    /// A trace that is not complete by then is sealed as incomplete.
+    /// A trace that is not complete after this time is sealed as incomplete.
     #[serde(with = "humantime_serde")]
     pub deadline: Duration,
-    /// Memory for open traces. Beyond three quarters of it the oldest are sealed early; at all of it spans are
-    /// refused until there is room. By default a quarter of the container's limit or of the machine's memory, 64 MiB
-    /// at least and 1 GiB at most.
+    /// Memory for open traces. Beyond three quarters of it the oldest are sealed early; at the limit spans are refused
+    /// until there is room. By default a quarter of the container's limit or of the machine's memory, 64 MiB at least
+    /// and 1 GiB at most.
     pub memory: ByteSize,
-    /// Memory for one trace, and never more than an eighth of that for all; a larger one is sealed in parts.
+    /// Memory limit for one trace, capped at an eighth of `memory`. A larger trace is sealed in parts.
     pub trace_memory: ByteSize,
-    /// Threads that seal.
+    /// Number of threads that seal traces.
     pub sealers: usize,
 }
 
@@ -221,14 +221,14 @@ impl Default for Assembly {
     }
 }
 
-/// What is kept, and for how long.
+/// Retention of stored traces.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Store {
-    /// A trace is forgotten when it is older.
+    /// Traces older than this are deleted.
     #[serde(with = "humantime_serde")]
     pub max_age: Duration,
-    /// The oldest traces are forgotten when all take more.
+    /// The oldest traces are deleted when the store exceeds this size.
     pub max_size: ByteSize,
 }
 
@@ -241,11 +241,11 @@ impl Default for Store {
     }
 }
 
-/// Which sealed traces are kept.
+/// Tail sampling: selects the sealed traces to keep.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Sampling {
-    /// Policies of the OpenTelemetry collector's tail sampling; none keep everything.
+    /// Policies of the OpenTelemetry collector's tail sampling; if empty, all traces are kept.
     pub policy: Vec<PolicyConfig>,
 }
 
@@ -261,19 +261,19 @@ pub struct Forward {
     /// Compress with gzip.
     #[serde(default)]
     pub gzip: bool,
-    /// Sent with each request, such as an authorization.
+    /// Headers sent with each request, such as `authorization`.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
-    /// How much may wait for the backend, on disk. What comes beyond it is read from the store when its turn comes.
+    /// Size limit of the queue on disk. Traces that do not fit are read from the store when their turn comes.
     #[serde(default = "Forward::queue")]
     pub queue: ByteSize,
     /// How long the backend may take for an answer.
     #[serde(default = "Forward::timeout", with = "humantime_serde")]
     pub timeout: Duration,
-    /// The longest request, before compression. Requests are shorter while the backend is too slow for it.
+    /// Maximum size of a request before compression. Reduced while the backend is too slow.
     #[serde(default = "Forward::request")]
     pub request: ByteSize,
-    /// Requests at the same time. They are fewer while the backend is too slow for it.
+    /// Maximum number of concurrent requests. Reduced while the backend is too slow.
     #[serde(default = "Forward::requests")]
     pub requests: usize,
 }
@@ -296,7 +296,7 @@ impl Forward {
     }
 }
 
-/// How to talk to another backend.
+/// The protocol used for forwarding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ForwardProtocol {
@@ -320,8 +320,8 @@ pub struct Archive {
     /// A file is finished at this age.
     #[serde(default = "Archive::file_age", with = "humantime_serde")]
     pub file_age: Duration,
-    /// How much may wait on disk to be in a finished file. What comes beyond it is read from the store when its turn
-    /// comes.
+    /// Size limit of the disk queue of traces that are not in a finished file yet. Traces that do not fit are read from
+    /// the store when their turn comes.
     #[serde(default = "Archive::queue")]
     pub queue: ByteSize,
 }
@@ -340,11 +340,11 @@ impl Archive {
     }
 }
 
-/// What the collector tells about itself; metrics are always there.
+/// Tracing of the collector's own operations. Metrics are always on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Telemetry {
-    /// How many of its own operations a minute it traces into itself, as service `quorate-collector`.
+    /// Number of its own operations per minute that the collector records as traces of service `quorate-collector`.
     pub traces_per_minute: u32,
 }
 
@@ -356,18 +356,18 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// The system's answer.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// It is not TOML, a key is unknown, or a value has the wrong form.
+    /// The file is not TOML, a key is unknown, or a value has the wrong form.
     #[error("{path}: {source}")]
     Parse {
         /// The file.
         path: PathBuf,
-        /// Where and what.
+        /// The parse error, with its position.
         source: Box<toml::de::Error>,
     },
-    /// A value cannot be used, or not with another one, or the file is no text.
+    /// A value is invalid or conflicts with another one, or the file is not valid UTF-8 or UTF-16.
     #[error("{0}")]
     Invalid(String),
 }

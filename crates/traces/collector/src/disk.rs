@@ -1,4 +1,4 @@
-//! How much room the file system has left, and how much of it is whose.
+//! Free space on the file system, and its division between the store, the export queues and the reserve.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

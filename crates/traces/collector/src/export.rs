@@ -1,7 +1,7 @@
-//! Where kept traces go besides the store: to another backend, and to an archive.
+//! Export of kept traces to another backend and to an archive.
 //!
-//! The store never waits for them. Each export has a queue on disk; what has no room there is read from the store when its
-//! turn comes, and is lost to the export only if it has expired by then.
+//! The store never waits for an export. Each export has a queue on disk. A trace that does not fit is read from the
+//! store when its turn comes, and is lost to the export only if it has expired by then.
 
 use std::collections::HashMap;
 use std::error::Error;

@@ -24,7 +24,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 type Connection = (Box<dyn Stream>, SocketAddr);
 
-/// Serves `routes`, by TLS if there is any. Future and connections are boxed, so that the server is compiled once.
+/// Serves `routes`, over TLS if `tls` is set. Future and connections are boxed, so that the server is compiled once.
 pub fn serve_http(
     listener: TcpListener,
     tls: Option<Tls>,

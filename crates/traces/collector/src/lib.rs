@@ -1,7 +1,7 @@
-//! The trace collector: takes spans from any OpenTelemetry SDK, assembles traces, says what is wrong with
-//! them, keeps them, and answers questions about them. One process, one data directory.
+//! The trace collector: receives spans from any OpenTelemetry SDK, assembles traces, detects their faults, stores them,
+//! and answers queries. One process, one data directory.
 //!
-//! # The way of a span
+//! # The path of a span
 //!
 //! ```text
 //!  OTLP ─▶ scan ─▶ log ─▶ assembly ─▶ judge ─▶ analyse ─▶ sample ─▶ exports ─▶ store ─▶ queries
@@ -9,26 +9,27 @@
 //!      refused   answered          waits for more                     the log is released
 //! ```
 //!
-//! - A request is scanned once, where it lies, and written to the log as it is. Its client is answered
-//!   when it is durable; then its spans enter assembly. `pipeline.rs`
-//! - Sealers take traces whose time has come, and bring them to the store. `seal.rs`
-//! - When all spans of a request are in the store, the log may forget it. `positions.rs`
-//! - Spans that stay open for long are appended again, so that they do not keep the log behind them. `compact.rs`
+//! - A request is scanned once, in place, and written to the log as it is. Its client is answered when it is durable;
+//!   then its spans enter assembly. `pipeline.rs`
+//! - Sealers take traces that are due, and write them to the store. `seal.rs`
+//! - When all spans of a request are in the store, the log may release it. `positions.rs`
+//! - Spans that stay open for long are appended again, so that they do not block the log's release. `compact.rs`
 //!
 //! # After a crash
 //!
-//! The log holds what was accepted and may not be in the store yet; all of it is offered to assembly again.
-//! What the store has already collapses with it. There is nothing else to recover. It is read request by request, within
-//! the limit on memory. `recover.rs`
+//! The log holds the accepted requests that may not be in the store yet. All of them are replayed into assembly, one by
+//! one and within the memory limit. Spans that are already stored are deduplicated. There is nothing else to recover.
+//! `recover.rs`
 //!
-//! # When there is too much
+//! # Overload
 //!
 //! Memory for open traces has a limit, which follows that of the container. Above three quarters of it the oldest
-//! traces are sealed early; they are amended when more of them comes. At all of it requests are refused, with a hint when
-//! to come back, until sealing has caught up: a slow disk slows clients down, it loses nothing. When the file system is
-//! nearly full the oldest traces make room; if that is not enough, requests are refused as well.
+//! traces are sealed early; they are amended when more spans arrive. At the limit requests are refused, with a retry
+//! delay, until sealing has caught up: a slow disk slows clients down, it loses nothing. When the file system is nearly
+//! full the oldest traces are deleted; if that is not enough, requests are refused as well.
 //!
-//! Exports never hold anything up. What their queues have no room for is read from the store later. `export.rs`
+//! Exports never block the pipeline. Traces that do not fit into their queues are read from the store later.
+//! `export.rs`
 
 mod calls;
 mod compact;

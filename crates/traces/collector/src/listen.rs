@@ -1,7 +1,7 @@
-//! The ports, taken before anything else is done, and for both addresses of this host.
+//! The listeners. They are bound first at startup, on both IPv4 and IPv6 loopback where that applies.
 //!
-//! What `localhost` is depends on a program's runtime and on the hosts file: `127.0.0.1` or `::1`. A server that
-//! listens on one of them refuses half of its clients. So an address that has the first has the second, too.
+//! `localhost` resolves to `127.0.0.1` or `::1`, depending on the client's runtime and the hosts file. A server that
+//! listens on only one refuses half of its clients. So a port that listens on the first also listens on the second.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! What the collector counts, in Prometheus's text format and as OpenMetrics.
+//! The collector's metrics, in Prometheus's text format and as OpenMetrics.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -1,4 +1,4 @@
-//! What sealed spans teach: latencies, rates and errors of operations, and who calls whom.
+//! Statistics from sealed spans: latencies, rates and errors of operations, and the service graph.
 
 use std::sync::Arc;
 

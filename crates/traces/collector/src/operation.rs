@@ -1,4 +1,4 @@
-//! What an operator's tools ask: metrics and health.
+//! Endpoints for operators: metrics and health.
 
 use std::fmt::Write;
 use std::sync::Arc;

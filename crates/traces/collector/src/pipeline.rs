@@ -1,8 +1,7 @@
-//! The way of a span: from a request through the log into assembly.
+//! The path of a span: from a request through the log into assembly.
 //!
-//! A request is one record of the log, the bytes as they came. When they are durable its spans enter
-//! assembly, and the client is answered. Both happen in a task of their own: a client that goes away does
-//! not take its spans along.
+//! A request is one record of the log, the bytes as received. When they are durable its spans enter assembly, and the
+//! client is answered. Both happen in a task of their own: a client that disconnects does not cancel them.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

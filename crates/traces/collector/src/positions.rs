@@ -1,8 +1,8 @@
-//! Which part of the log is still needed.
+//! Tracks the part of the log that is still needed.
 //!
-//! A request is one batch of the log. Every span of it that waits in memory holds the request's
-//! [`Ticket`]; when the last is gone, because all of its spans are in the store, the batch is settled. What is
-//! settled without a gap from the beginning may be released.
+//! A request is one batch of the log. Every span of it that waits in memory holds the request's [`Ticket`]; when the
+//! last is gone, because all of its spans are in the store, the batch is settled. The contiguous prefix of settled
+//! batches may be released.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

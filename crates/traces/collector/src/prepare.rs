@@ -1,6 +1,6 @@
-//! What the start makes of a configuration before it touches the disk or the network.
+//! Validation of the configuration at startup, before the data directory or a port is opened.
 //!
-//! `config check` makes the same, so whatever the start refuses of a file the check refuses, too.
+//! `config check` runs the same code, so it rejects the same files as startup does.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -50,12 +50,11 @@ impl Config {
         Ok(config)
     }
 
-    /// Checks what the form of the values cannot say: all that a collector would refuse at its start, but for what only the
-    /// host knows, such as ports that are taken.
+    /// Validates the values as startup does, except for conditions that depend on the host, such as ports in use.
     ///
     /// # Errors
     ///
-    /// Tells which values do not fit, and what would.
+    /// If a value is invalid. The message names it and says what is allowed.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.prepare().map(drop)
     }

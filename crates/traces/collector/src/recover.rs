@@ -1,4 +1,4 @@
-//! After a start: what was accepted before and may not be in the store is offered to assembly again.
+//! Recovery at startup: accepted requests that may not be in the store are replayed into assembly.
 
 use std::sync::Arc;
 

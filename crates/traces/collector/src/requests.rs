@@ -1,7 +1,7 @@
-//! Requests in memory, and what all of them take.
+//! Requests in memory, and their total memory use.
 //!
 //! Assembly counts open spans. A request is in memory whole for as long as one of its spans is open, so it can take
-//! much more than that. Requests are therefore counted themselves, and those that stay for long are given up: the spans
+//! much more than that. Requests are therefore counted themselves, and those that stay for long are released: the spans
 //! that are still open are copied out of them, a portion of requests at a time. So at no time is more than a portion in
 //! memory twice, however many traces begin to wait at the same moment, as they do after a start.
 

@@ -1,4 +1,4 @@
-//! Forgets old traces: by age, by size, and when the disk runs short.
+//! Retention: deletes old traces: by age, by size, and when the disk runs short.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,10 +1,9 @@
-//! The way of a trace: from assembly, judged and analysed, into the store.
+//! Sealing: the path of a trace from assembly, judged and analysed, into the store.
 //!
-//! A sealer takes traces whose time has come, asks the store what it has of them, and lets assembly judge.
-//! What is to be sealed is analysed, sampled, offered to the exports and then written to the store, many
-//! traces in one sync. Only then does assembly let go of them, and with them the log. If anything fails on
-//! the way, they go back into assembly; the store ignores a revision that it has, so trying again is
-//! harmless.
+//! A sealer takes the traces that are due, looks up their stored revisions, and gets their verdicts from assembly. The
+//! traces to be sealed are analysed, sampled, offered to the exports and then written to the store, many in one sync.
+//! Only then does assembly release them, and with them their log records. If a step fails, they return to assembly; the
+//! store ignores a revision that it already has, so a retry is harmless.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -45,26 +45,26 @@ const DRAIN: Duration = Duration::from_secs(5);
 /// Why a collector does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A port.
+    /// A port cannot be bound.
     #[error("listening on {address}: {source}")]
     Listen {
-        /// Where.
+        /// The listen address.
         address: SocketAddr,
-        /// The system's answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A file, a directory or a thread.
+    /// An operation on a file, a directory or a thread failed.
     #[error("{attempt}: {source}")]
     Io {
-        /// What was attempted.
+        /// The operation that failed.
         attempt: String,
-        /// The system's answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// What is in the data directory cannot be used.
+    /// The contents of the data directory cannot be used.
     #[error("{0}")]
     Data(String),
 }
@@ -80,7 +80,7 @@ impl StartError {
     }
 }
 
-/// Where a collector listens.
+/// The bound addresses of a collector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Addresses {
     /// OTLP, meant for gRPC.
@@ -91,7 +91,7 @@ pub struct Addresses {
     pub query: SocketAddr,
 }
 
-/// A collector that starts.
+/// The future returned by `Collector::start`.
 pub type Starting = Pin<Box<dyn Future<Output = Result<Collector, StartError>> + Send>>;
 
 /// A running collector.
@@ -106,8 +106,8 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Opens the data directory, takes up what was accepted before, and serves. Returns when spans are
-    /// taken; queries are answered before. From now on the process is given no huge pages.
+    /// Opens the data directory, replays the log, and serves. Returns once spans are accepted; queries are answered
+    /// earlier. Disables huge pages for the process.
     ///
     /// # Errors
     ///
@@ -175,12 +175,12 @@ impl Collector {
         })
     }
 
-    /// Where it listens.
+    /// The bound addresses.
     pub fn addresses(&self) -> Addresses {
         self.addresses
     }
 
-    /// Waits until a part of it ends, which none should; says which.
+    /// Waits until one of the collector's tasks ends, which should never happen. Returns a message that describes it.
     pub async fn ended(&mut self) -> String {
         tokio::select! {
             Some(ended) = self.intake.join_next() => {
@@ -192,12 +192,12 @@ impl Collector {
         }
     }
 
-    /// Takes no more spans, answers the requests under way, and closes what is open on disk. Returns how
-    /// many traces are open; they are in the log, and assembled on after the next start.
+    /// Stops accepting spans, answers the requests in flight, and closes the files. Returns the number of open traces;
+    /// they are in the log, and their assembly continues after a restart.
     ///
     /// # Errors
     ///
-    /// If the log cannot be closed in order; what was acknowledged is safe all the same.
+    /// If the log cannot be closed cleanly. Acknowledged spans are still safe.
     pub async fn stop(mut self) -> Result<usize, String> {
         self.pipeline.set_stage(Stage::Stopping);
         self.stop_intake.send_replace(true);

@@ -1,4 +1,4 @@
-//! The collector as those see it who ask questions.
+//! The collector as the data source for queries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a list of traces shows of one.
+//! The summary of a trace, as shown in search results.
 
 use std::cmp::Reverse;
 

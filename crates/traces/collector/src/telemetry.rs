@@ -1,7 +1,7 @@
-//! The collector's own operations as traces, so that it can be looked at with its own means.
+//! The collector's own operations as traces, so that it can be inspected with its own tools.
 //!
-//! A few operations a minute, as many as the configuration says, are recorded with their steps and taken in
-//! like any client's spans, as service `quorate-collector`. What takes in these traces is not traced again.
+//! A few operations a minute, as many as the configuration says, are recorded with their steps and ingested like any
+//! client's spans, as service `quorate-collector`. The ingestion of these traces is not traced.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};

@@ -1,7 +1,7 @@
 //! A configuration file as text, however an editor or a shell has saved it.
 //!
-//! PowerShell writes UTF-16 with `>`, and Notepad a byte-order mark. Both say what they are, so they are read. A code page
-//! does not, so it is refused.
+//! PowerShell writes UTF-16 with `>`, and Notepad a byte-order mark. Both can be detected, so they are read. A code
+//! page cannot, so it is refused.
 
 /// The byte-order mark of UTF-8.
 const MARK: &[u8] = &[0xef, 0xbb, 0xbf];

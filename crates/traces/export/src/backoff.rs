@@ -1,4 +1,4 @@
-//! How long to wait after a failure.
+//! Backoff after a failure.
 
 use std::time::Duration;
 

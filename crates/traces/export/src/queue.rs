@@ -1,4 +1,4 @@
-//! What waits to be exported: on disk, and the part of it that is in memory.
+//! The export queue: a log on disk, with a window of it in memory.
 //!
 //! Each append to the [record log](RecordLog) is a batch of some traces. Batches are numbered, and go to
 //! the *window* in memory in that order: straight from the offer while the window has room, and from the
@@ -30,22 +30,22 @@ const BATCH_BYTES: usize = 1 << 20;
 /// References may take an eighth of the queue's limit besides, and at least this.
 const REFERENCES_BYTES: u64 = 1 << 20;
 
-/// Why traces were not taken into a queue; nothing of the offer was.
+/// The reason why an offer was refused. None of its traces was enqueued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OfferError {
-    /// There is no room. Offer again later.
+    /// The queue is full. Offer again later.
     #[error("{waiting} of at most {limit} bytes wait to be exported")]
     Full {
-        /// Bytes that wait.
+        /// Bytes in the queue.
         waiting: u64,
-        /// Bytes that may.
+        /// The queue's limit in bytes.
         limit: u64,
     },
     /// A span is longer than the queue could ever hold. It will not fit later either.
     #[error("a span of {bytes} bytes is too long to be exported")]
     TooLarge {
-        /// Its length.
+        /// The span's length.
         bytes: usize,
     },
     /// The export was closed, or its disk has failed.
@@ -56,10 +56,10 @@ pub enum OfferError {
 /// Why a queue could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum QueueError {
-    /// Its log cannot be opened.
+    /// The queue's log cannot be opened.
     #[error("the queue of traces to be exported: {0}")]
     Open(#[from] OpenError),
-    /// What is in it cannot be read.
+    /// The queue's records cannot be read.
     #[error("the queue of traces to be exported: {0}")]
     Read(#[from] ReadError),
 }
@@ -117,17 +117,17 @@ struct Unsettled {
     references: u64,
 }
 
-/// An offer on its way to the disk.
+/// A handle to wait until offered traces are durable.
 #[derive(Debug)]
 #[must_use = "traces are safe only when they are durable"]
 pub struct Durable(Option<mpsc::Receiver<()>>);
 
 impl Durable {
-    /// Blocks until the traces survive a crash.
+    /// Blocks until the traces are durable.
     ///
     /// # Errors
     ///
-    /// [`OfferError::Stopped`] if the disk failed first or the forwarder was closed.
+    /// [`OfferError::Stopped`] if the disk failed first or the export was closed.
     pub fn wait(self) -> Result<(), OfferError> {
         match self.0 {
             Some(durable) => durable.recv().map_err(|_| OfferError::Stopped),
@@ -135,8 +135,8 @@ impl Durable {
         }
     }
 
-    /// As [`Durable::wait`], for this long at most. Whether the traces survive a crash by then; if not, they will when the
-    /// disk has taken them.
+    /// As [`Durable::wait`], with a timeout. Returns whether the traces are durable by then; if not, the write
+    /// continues.
     ///
     /// # Errors
     ///

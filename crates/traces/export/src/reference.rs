@@ -1,7 +1,7 @@
-//! Traces that wait in another place: in the store that their owner keeps.
+//! References to traces that wait in the caller's store instead of the queue.
 //!
 //! A queue that is full takes no more spans. It still has room for a few bytes that say where they are, so that nothing
-//! is lost and nobody has to wait for a backend that is slow or away.
+//! is lost and nobody has to wait for a backend that is slow or down.
 
 use std::error::Error;
 
@@ -11,12 +11,12 @@ use quorate_trace::TraceId;
 /// Bytes of a reference in a queue.
 const BYTES: usize = 24;
 
-/// What one revision brought to a trace.
+/// A reference to the spans that one revision added to a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reference {
     /// The trace.
     pub trace: TraceId,
-    /// Its revision.
+    /// The revision number.
     pub revision: u32,
     /// The length of the spans, in bytes.
     pub bytes: u32,
@@ -24,11 +24,11 @@ pub struct Reference {
 
 /// The store that references lead to.
 pub trait Source: Send + Sync + 'static {
-    /// The spans that a revision brought, as an OTLP `TracesData`; `None` if they are not there any more. Blocks.
+    /// The spans that a revision added, as an OTLP `TracesData`; `None` if they are not there any more. Blocks.
     ///
     /// # Errors
     ///
-    /// If it may be possible later; it is asked again then.
+    /// If the read fails temporarily. The call is retried.
     fn spans(
         &self,
         trace: TraceId,

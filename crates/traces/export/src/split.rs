@@ -1,4 +1,4 @@
-//! Large traces in several messages.
+//! Splits large traces into several messages.
 
 use bytes::Bytes;
 use quorate_trace::wire::{Batch, Limits, Span, encode};

@@ -1,10 +1,10 @@
-//! Takes spans, counts them and forgets them.
+//! Receives spans, counts them and discards them.
 //!
 //! ```text
 //! cargo run --release -p quorate-intake --example count -- 127.0.0.1:4317
 //! ```
 //!
-//! It shows how a sink is written, and what the intake alone costs.
+//! The example shows how a sink is written, and what the intake alone costs.
 
 use std::io::Write;
 use std::sync::Arc;

@@ -14,13 +14,13 @@ use crate::body::Reply;
 /// Browsers keep the answer to a preflight for at most two hours.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 
-/// The pages that may send spans.
+/// The web origins that may send spans.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cors {
     origins: Vec<Pattern>,
 }
 
-/// The text is no origin.
+/// The error for a string that is not a valid origin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is no origin; write it as https://example.org, without a path, with one * for any text, or as * for all"
@@ -69,7 +69,7 @@ impl Cors {
     ///
     /// # Errors
     ///
-    /// If one of them is no origin.
+    /// If an origin is invalid.
     pub fn new<'a>(origins: impl IntoIterator<Item = &'a str>) -> Result<Self, InvalidOrigin> {
         let mut allowed = Vec::new();
         for origin in origins {

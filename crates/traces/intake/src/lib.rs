@@ -1,9 +1,9 @@
-//! Takes traces from OpenTelemetry SDKs and collectors: OTLP over gRPC and over HTTP.
+//! Receives traces from OpenTelemetry SDKs and collectors: OTLP over gRPC and over HTTP.
 //!
-//! [`Intake`] accepts connections and hands every request's spans, as one [`Batch`], to a [`Sink`]. A
-//! request is answered when the sink has made its spans durable, so an acknowledgement means what it says.
-//! What the sink refuses, and what is wrong with a request, becomes the status that the OTLP
-//! specification has for it, so that an SDK retries what is worth retrying and drops the rest.
+//! [`Intake`] accepts connections and hands every request's spans, as one [`Batch`], to a [`Sink`]. A request is
+//! answered when the sink has made its spans durable, so an acknowledgement means what it says. A refusal by the sink,
+//! or an invalid request, gets the status that the OTLP specification defines for it, so that an SDK retries what is
+//! worth retrying and drops the rest.
 //!
 //! ```text
 //!            ┌ connection ┐   ┌──────────── request ────────────┐
@@ -16,10 +16,10 @@
 //!
 //! # One port, both protocols
 //!
-//! A port does not care which protocol it is spoken to in: the content type decides. OTLP gives gRPC the port
-//! 4317 and HTTP the port 4318, and sending to the wrong one is the most frequent mistake of new users. Here it
-//! works. Health checks of both protocols are answered there, too, from [`Sink::readiness`]. Metrics, logs and profiles
-//! are answered with success and dropped, because agents that send them unasked would report each refusal.
+//! Every port accepts both protocols: the content type decides. OTLP gives gRPC the port 4317 and HTTP the port 4318,
+//! and sending to the wrong one is the most frequent mistake of new users. Here it works. Health checks of both
+//! protocols are answered there, too, from [`Sink::readiness`]. Metrics, logs and profiles are answered with success
+//! and dropped, because agents that send them by default would report each refusal.
 //!
 //! # Nothing is decoded
 //!
@@ -58,43 +58,43 @@ pub use limits::Limits;
 pub use server::{Intake, Options};
 pub use stats::{Outcome, Snapshot, Stats};
 
-/// Where spans go.
+/// The destination of received spans.
 pub trait Sink: Send + Sync + 'static {
-    /// Takes the spans of one request; returns when they are durable. All of a batch is taken or nothing.
-    /// A batch whose spans were all refused comes without any, to be counted.
+    /// Accepts the spans of one request, all or none; returns when they are durable. A batch whose spans were all
+    /// refused is passed in empty, so that it can be counted.
     ///
-    /// The future is dropped if the client goes away. Spans may then be kept or not: nobody was told
-    /// anything, and the client sends them again.
+    /// The future is dropped if the client disconnects. The spans may then be kept or not: nothing was acknowledged,
+    /// and the client sends them again.
     ///
     /// # Errors
     ///
-    /// If there is no room for them now, or no working place to keep them.
+    /// If the sink is full or its storage is unavailable.
     fn accept(
         &self,
         batch: Batch,
         from: Transport,
     ) -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// Asked before a request is received, to refuse it without the memory that it would take.
+    /// Admission check before a request's body is received, so that a refused request takes no memory.
     ///
     /// # Errors
     ///
-    /// If no request would be accepted now. Never unless it is implemented.
+    /// If no request would be accepted now. The default implementation never fails.
     fn admits(&self) -> Result<(), Refusal> {
         Ok(())
     }
 
-    /// Whether spans are taken, for health checks; the error says why not.
+    /// Whether spans are accepted, for health checks; the error says why not.
     ///
     /// # Errors
     ///
-    /// If requests are refused now. Never unless it is implemented.
+    /// If requests are refused now. The default implementation never fails.
     fn readiness(&self) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// How a request came.
+/// The protocol and encoding of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Transport {
     /// gRPC, protobuf.
@@ -106,14 +106,14 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// All of them.
+    /// All transports.
     pub const ALL: [Transport; 3] = [
         Transport::Grpc,
         Transport::HttpProtobuf,
         Transport::HttpJson,
     ];
 
-    /// As the value of a metric's label, and as `OTEL_EXPORTER_OTLP_PROTOCOL` has it.
+    /// The name used in metric labels and in `OTEL_EXPORTER_OTLP_PROTOCOL`.
     pub const fn name(self) -> &'static str {
         match self {
             Transport::Grpc => "grpc",
@@ -129,17 +129,17 @@ impl fmt::Display for Transport {
     }
 }
 
-/// Why spans that are in order are not taken now. Clients are told to send them again.
+/// The reason why valid spans are refused for now. The response asks the client to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// Queues or memory are full: `RESOURCE_EXHAUSTED` with `RetryInfo`, or 429 with `Retry-After`.
     Busy {
-        /// When to try again.
+        /// The delay before the client should retry.
         retry_after: Duration,
     },
     /// Shutting down, or the disk fails: `UNAVAILABLE` with `RetryInfo`, or 503 with `Retry-After`.
     Unavailable {
-        /// When to try again.
+        /// The delay before the client should retry.
         retry_after: Duration,
     },
 }

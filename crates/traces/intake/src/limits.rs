@@ -1,4 +1,4 @@
-//! What clients may use at most, and the memory that they share.
+//! Resource limits for clients, and their shared memory budget.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_trace::wire;
 
-/// What clients may use at most.
+/// Resource limits for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of a request's message as it is sent, compressed or not.
@@ -16,7 +16,7 @@ pub struct Limits {
     /// Bytes in memory of all requests that have not been answered, before and after decompression. When
     /// they are used up, requests are refused as busy.
     pub buffered_bytes: usize,
-    /// What a span may have.
+    /// Limits on a span's attributes and on nesting.
     pub wire: wire::Limits,
     /// Connections at the same time; more wait in the operating system's queue.
     pub connections: usize,
@@ -29,7 +29,7 @@ pub struct Limits {
     pub header_timeout: Duration,
     /// How long the body of a request may take to arrive.
     pub body_timeout: Duration,
-    /// How long requests under way may take to end when the server shuts down.
+    /// How long requests in flight may take to end when the server shuts down.
     pub drain_timeout: Duration,
 }
 

@@ -1,9 +1,9 @@
-//! Why a request was not accepted, and how each protocol says it.
+//! Reasons for refusing a request, and their status codes in each protocol.
 //!
-//! The OTLP specification lists which statuses a client may retry; over HTTP these are 429, 502, 503 and 504
-//! alone. After any other the spans are lost. So what can go better the next time gets one of them, and nothing
-//! else does: a message that is too large is `RESOURCE_EXHAUSTED`
-//! *without* `RetryInfo`, because `OUT_OF_RANGE`, which gRPC libraries answer, would be sent again for ever.
+//! The OTLP specification lists which statuses a client may retry; over HTTP these are 429, 502, 503 and 504 alone.
+//! After any other the spans are lost. So transient failures get a retryable status, and no others do: a message that
+//! is too large is `RESOURCE_EXHAUSTED` *without* `RetryInfo`, because `OUT_OF_RANGE`, which gRPC libraries answer,
+//! would be sent again for ever.
 
 use std::time::Duration;
 

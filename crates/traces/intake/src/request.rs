@@ -1,4 +1,4 @@
-//! What both protocols have in common: from the body of a request to spans in the sink.
+//! Request handling shared by both protocols: from the body of a request to spans in the sink.
 
 use std::sync::Arc;
 

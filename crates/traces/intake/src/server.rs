@@ -1,4 +1,4 @@
-//! Accepts connections, and stops.
+//! The accept loop and graceful shutdown.
 
 use std::future::Future;
 use std::io;
@@ -20,20 +20,20 @@ use crate::{Cors, Limits, Sink, Stats, connection};
 /// Pause after a failed accept. Out of file descriptors, it fails again at once until a connection ends.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How to serve.
+/// Options of the server.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// What clients may use at most, on all ports together.
+    /// Resource limits for clients, on all ports together.
     pub limits: Limits,
     /// Web pages that may send spans; none unless given.
     pub cors: Option<Cors>,
-    /// By which clients have to connect, if not in plain text.
+    /// TLS that clients must use; `None` for plain text.
     pub tls: Option<Tls>,
-    /// Where to count.
+    /// The counters to update.
     pub stats: Arc<Stats>,
 }
 
-/// Takes spans for a sink on any number of ports, with one set of limits.
+/// An OTLP server: receives spans for a sink on any number of ports, with one set of limits.
 pub struct Intake<S> {
     shared: Arc<Shared<S>>,
     connections: Arc<Semaphore>,
@@ -49,7 +49,7 @@ impl<S> Clone for Intake<S> {
 }
 
 impl<S: Sink> Intake<S> {
-    /// For this sink; serves nothing yet.
+    /// Creates a server for `sink`, without serving any port yet.
     pub fn new(sink: Arc<S>, options: Options) -> Self {
         let connections = options.limits.connections.min(Semaphore::MAX_PERMITS);
         Intake {
@@ -67,8 +67,8 @@ impl<S: Sink> Intake<S> {
         self.shared.budget.used()
     }
 
-    /// Serves OTLP over gRPC and over HTTP on the connections of `listener` until `shutdown` is ready;
-    /// returns when the requests under way have ended, after [`Limits::drain_timeout`] at the latest.
+    /// Serves OTLP over gRPC and over HTTP on the connections of `listener` until `shutdown` is ready; returns when the
+    /// requests in flight have ended, after [`Limits::drain_timeout`] at the latest.
     pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
         let (stop, stopped) = watch::channel(false);
         let mut connections = JoinSet::new();

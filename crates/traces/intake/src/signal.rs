@@ -1,8 +1,8 @@
 //! Metrics, logs and profiles: answered with success and dropped.
 //!
-//! Several agents, Java's among them, send metrics and logs to wherever traces go unless they are told not to, and
-//! write a warning into their program's log each time that one is refused. What they send cannot be kept here, and
-//! the programs' operators can do nothing wrong by it. So the warning is in the log of this server, once.
+//! Several agents, Java's among them, send metrics and logs to wherever traces go unless configured otherwise, and
+//! write a warning into their program's log each time that one is refused. This data cannot be stored here, and sending
+//! it does no harm. So this server logs the warning instead, once.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,25 +1,25 @@
-//! What came in, counted.
+//! Counters of requests, spans and connections.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::Transport;
 use crate::signal::Signal;
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// Its spans are durable; single ones may have been refused.
+    /// The sink accepted the request; individual spans may have been refused.
     Accepted,
-    /// It was malformed, too large, too slow, or not for this server.
+    /// The request was malformed, too large, too slow, or not for this server.
     Invalid,
-    /// It was in order, but there was no room.
+    /// The request was refused because queues or memory were full.
     Busy,
-    /// It was in order, but the sink does not work or the server is shutting down.
+    /// The request was refused because the sink has failed or the server is shutting down.
     Unavailable,
 }
 
 impl Outcome {
-    /// All of them.
+    /// All outcomes.
     pub const ALL: [Outcome; 4] = [
         Outcome::Accepted,
         Outcome::Invalid,
@@ -27,7 +27,7 @@ impl Outcome {
         Outcome::Unavailable,
     ];
 
-    /// As the value of a metric's label.
+    /// The name used in metric labels.
     pub const fn name(self) -> &'static str {
         match self {
             Outcome::Accepted => "accepted",
@@ -59,15 +59,15 @@ pub struct Stats {
 /// The counters of one transport at a moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Requests by what became of them, in the order of [`Outcome::ALL`].
+    /// Requests by outcome, in the order of [`Outcome::ALL`].
     pub requests: [u64; Outcome::ALL.len()],
     /// Spans that were accepted.
     pub spans: u64,
-    /// Spans that were refused while others of their request were accepted, or that were alone in it.
+    /// Spans refused individually in accepted requests, even if no span of the request was left.
     pub refused_spans: u64,
     /// Bytes of accepted requests' messages as they were sent.
     pub received_bytes: u64,
-    /// The same after decompression and, for JSON, as protobuf.
+    /// Bytes of accepted requests' messages after decompression and, for JSON, conversion to protobuf.
     pub message_bytes: u64,
 }
 

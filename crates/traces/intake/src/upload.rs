@@ -1,4 +1,4 @@
-//! The body of a request over HTTP/1.1, which has to arrive before the answer leaves.
+//! Draining of an HTTP/1.1 request body before the response is sent.
 //!
 //! Most clients send all of a request before they read. When the answer comes early and the connection closes,
 //! what they find is a broken connection: they never learn that the request was too large, and send it again.

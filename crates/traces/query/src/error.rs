@@ -1,4 +1,4 @@
-//! Why a question has no answer. Each interface words it in its own form.
+//! Query errors. Each API renders them in its own format.
 
 use axum::http::StatusCode;
 use quorate_trace_store::StoreError;
@@ -24,7 +24,7 @@ pub(crate) enum Error {
     /// The store fails.
     #[error("the store fails: {0}")]
     Store(#[from] StoreError),
-    /// What is stored cannot be read.
+    /// The stored trace cannot be read.
     #[error("what is stored of the trace cannot be read: {0}")]
     Unreadable(String),
     /// An answer could not be made; a fault of this program.

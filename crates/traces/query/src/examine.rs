@@ -1,5 +1,5 @@
-//! What the analysis says of a trace now. A trace is examined when it is asked for, so that patterns and
-//! histories are today's; the store has what was found when it was sealed.
+//! Analysis of a trace at query time, so that it uses the current patterns and latency history. The store keeps the
+//! findings from the time of sealing.
 
 use quorate_analysis::{
     Causality, Edge, Fault, Graph, GraphReport, Problem, RootCause, Segment, Timeline, TraceFaults,

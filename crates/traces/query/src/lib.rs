@@ -1,6 +1,6 @@
-//! Questions about traces, and the web page that asks them.
+//! Query APIs for traces, and the web page that uses them.
 //!
-//! [`router`] answers over HTTP in four ways at once:
+//! [`router`] serves four APIs over HTTP at once:
 //!
 //! - Jaeger's interface at `/api`, and once more at `/jaeger/api`: its UI and Grafana's Jaeger data source
 //!   work unchanged;
@@ -12,12 +12,12 @@
 //!
 //! The web page is at `/`.
 //!
-//! What is asked is a [`Source`]: the collector with its store, its open traces and its figures. Questions
-//! run on threads that may block, a bounded number at once ([`Limits`]); what is asked beyond that waits a
-//! while and is then refused.
+//! Queries read from a [`Source`]: the collector with its store, its open traces and its statistics. They run on
+//! threads that may block, a bounded number at once ([`Limits`]); further queries wait, and are refused after a
+//! timeout.
 //!
-//! [`SpanMetrics`] and [`ServiceGraph`] are what the collector feeds with every trace that it seals.
-//! [`jaeger_from_json`] and [`jaeger_to_json`] convert the files that Jaeger's UI saves and opens.
+//! The collector feeds every trace that it seals to [`SpanMetrics`] and [`ServiceGraph`]. [`jaeger_from_json`] and
+//! [`jaeger_to_json`] convert the files that Jaeger's UI saves and opens.
 
 mod error;
 mod examine;
@@ -78,7 +78,7 @@ use proto::query_server::QueryServer;
 use source::Asker;
 use tempopb::streaming_querier_server::StreamingQuerierServer;
 
-/// Everything that is served, for one listener.
+/// The routes of all query APIs and of the web page, for one listener.
 pub fn router(source: Arc<dyn Source>, limits: Limits) -> Router {
     let asker = Asker::new(source, limits);
     let storage = jaeger::Storage(asker.clone());

@@ -1,4 +1,4 @@
-//! A trace as a whole: what is sealed of it, and what is still open.
+//! Loads a whole trace: its sealed and its open spans.
 
 use std::collections::HashSet;
 

@@ -1,7 +1,7 @@
 //! The web page: its files are in the binary.
 //!
-//! Nothing of it comes from elsewhere, and its policy says so to the browser: scripts, styles and requests
-//! are the collector's own or not at all, so text from traces cannot become script even by a mistake.
+//! The page loads nothing from elsewhere. Its Content Security Policy restricts scripts, styles and requests to the
+//! collector, so text from traces cannot become script even by a mistake.
 
 use axum::Router;
 use axum::extract::Path;

@@ -1,6 +1,6 @@
 //! Search over all traces: those that are sealed, and those that are still open.
 //!
-//! An open trace is found by what has come of it so far. A trace of which a part is sealed is found by that part: the
+//! An open trace is found by the spans received so far. A trace of which a part is sealed is found by that part: the
 //! rest amends it when it is sealed.
 
 use std::cmp::Reverse;

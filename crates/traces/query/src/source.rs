@@ -1,4 +1,4 @@
-//! What is asked: the collector, as this crate sees it.
+//! The data source of queries: this crate's interface to the collector.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,34 +15,34 @@ use tokio::sync::Semaphore;
 use crate::error::Error;
 use crate::metrics::{ServiceGraph, SpanMetrics};
 
-/// What there is to be asked. Its methods may block for as long as a disk takes.
+/// The data source of queries. Its methods may block on disk I/O.
 pub trait Source: Send + Sync + 'static {
     /// Sealed traces.
     fn store(&self) -> &dyn TraceStore;
 
-    /// What of a trace is not sealed yet.
+    /// The part of a trace that is not sealed yet.
     fn open(&self, trace: TraceId) -> Option<OpenTrace>;
 
-    /// Calls `each` with open traces and their spans so far. Those whose first spans came just now may be left out,
-    /// as more is on its way. Returns whether `each` has seen all others: there may be too many.
+    /// Calls `each` with open traces and their spans so far. Traces that began very recently may be left out, as more
+    /// spans are expected. Returns `false` if there were too many to visit all the others.
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
         let _ = each;
         true
     }
 
-    /// What the collector is doing.
+    /// The collector's current status.
     fn live(&self) -> Live;
 
-    /// What counts as a fault.
+    /// Patterns that define faults.
     fn patterns(&self) -> Arc<Patterns>;
 
-    /// How long operations usually take.
+    /// The latency history of operations.
     fn history(&self) -> Arc<History>;
 
     /// Rates, errors and durations of operations.
     fn span_metrics(&self) -> &SpanMetrics;
 
-    /// Who calls whom.
+    /// Calls between services.
     fn service_graph(&self) -> &ServiceGraph;
 }
 
@@ -57,23 +57,23 @@ pub struct OpenTrace {
     pub age_ms: u64,
 }
 
-/// What the collector is doing. Counters begin with the process.
+/// The collector's current status. Counters reset at a restart.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Live {
     /// Version of the collector.
     pub version: String,
-    /// Seconds since its start.
+    /// Seconds since the collector started.
     pub uptime_s: u64,
     /// Traces that are not sealed.
     pub open_traces: u64,
-    /// Their spans.
+    /// Spans of open traces.
     pub open_spans: u64,
-    /// Their bytes in memory.
+    /// Bytes of open traces in memory.
     pub open_bytes: u64,
-    /// The limit of the bytes in memory.
+    /// The memory limit for open traces.
     pub memory_limit_bytes: u64,
-    /// Milliseconds since the first span of the oldest of them arrived.
+    /// Milliseconds since the first span of the oldest open trace arrived.
     pub oldest_open_ms: u64,
     /// Open traces by phase.
     pub phases: BTreeMap<&'static str, u64>,
@@ -81,17 +81,17 @@ pub struct Live {
     pub accepted_spans: u64,
     /// Spans refused.
     pub refused_spans: u64,
-    /// Spans accepted again that were known.
+    /// Accepted spans that were duplicates.
     pub duplicate_spans: u64,
-    /// Spans accepted in the last seconds, per second.
+    /// Recent rate of accepted spans. The collector averages it since the previous reading, over 0.5 s at least.
     pub spans_per_second: f64,
     /// Revisions of traces sealed.
     pub sealed: u64,
-    /// Of these, complete ones.
+    /// Revisions sealed as complete.
     pub complete: u64,
-    /// Of these, those whose time was up.
+    /// Revisions sealed as incomplete at their deadline.
     pub timed_out: u64,
-    /// Of these, those sealed early for want of memory.
+    /// Revisions sealed early because memory was short.
     pub evicted: u64,
     /// Spans that arrived after their trace was sealed.
     pub late: u64,
@@ -101,21 +101,20 @@ pub struct Live {
     pub log_bytes: u64,
 }
 
-/// What questions may cost.
+/// Resource limits for queries.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Questions that work at the same time, each on a thread of its own.
+    /// Maximum number of concurrent queries, each on its own thread.
     pub concurrent: usize,
-    /// For how long a question waits for its turn.
+    /// Maximum time that a query waits for its turn.
     pub wait: Duration,
-    /// Traces that a search finds at most.
+    /// Maximum number of traces that a search returns.
     pub traces: usize,
-    /// Bytes of OTLP that one answer is made of at most.
+    /// Maximum bytes of OTLP that one response is built from.
     pub answer_bytes: usize,
-    /// Traces that are loaded to follow links from one trace to the causes of its faults.
+    /// Maximum number of linked traces loaded to find the causes of one trace's faults.
     pub linked_traces: usize,
-    /// Traces that are read at most to find those that match a query which the store's indexes cannot
-    /// answer.
+    /// Maximum number of traces read for a query that the store's indexes cannot answer.
     pub traces_read: usize,
 }
 

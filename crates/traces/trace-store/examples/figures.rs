@@ -1,4 +1,4 @@
-//! What storing a million spans costs: CPU, bytes, and how long reads take beside it.
+//! The cost of storing a million spans: CPU, bytes, and the latency of concurrent reads.
 //!
 //! ```text
 //! cargo run --release -p quorate-trace-store --example figures [DIRECTORY]

@@ -1,4 +1,4 @@
-//! What can go wrong in a store. No client causes any of it.
+//! Errors of a store. None is caused by a client.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,24 +8,23 @@ use std::sync::Arc;
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Another process has it open.
+    /// Another process has the store open.
     #[error("the trace store in {} is in use by another process", dir.display())]
     InUse {
         /// The directory.
         dir: PathBuf,
     },
-    /// What was read is not what was written.
+    /// The stored data is corrupt.
     #[error("the trace store is damaged: {problem}")]
     Damaged {
         /// The kind of damage, and where it is.
         problem: String,
     },
-    /// The disk refused a read or a write. After a write that failed the store takes no more of them
-    /// until it is opened again, because what the disk kept of it is unknown; it can still be read. If there was
-    /// no room, it opens itself again.
+    /// A read or a write failed. After a failed write the store refuses writes until it is reopened, because the state
+    /// on disk is unknown; reads still work. If the disk was full, the store reopens itself.
     #[error("the trace store cannot reach its files: {source}")]
     Io {
-        /// Why.
+        /// The underlying I/O error.
         source: Arc<io::Error>,
     },
     /// An earlier write failed. Unless the disk was only full, the store has to be opened again.
@@ -34,7 +33,7 @@ pub enum StoreError {
     /// A fragment is longer than can be stored: 1 GiB.
     #[error("a fragment of {bytes} bytes is too long")]
     TooLarge {
-        /// Its length.
+        /// The fragment's length.
         bytes: usize,
     },
 }

@@ -1,4 +1,4 @@
-//! What is put into a store, and what comes out.
+//! The types that are written to a store and read from it.
 
 use bytes::Bytes;
 use quorate_trace::{Completeness, SpanId, SpanKey, TraceId};
@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::Summary;
 
-/// What sampling made of a trace.
+/// The sampling decision on a trace.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
 pub enum Decision {
-    /// Its spans are kept.
+    /// The trace's spans are kept.
     Kept {
-        /// The name of the policy that wanted it.
+        /// The name of the policy that kept the trace.
         policy: String,
     },
-    /// Only the decision is kept, so that spans that come late meet the same one.
+    /// Only the decision is stored, so that it also applies to late spans.
     Dropped {
-        /// The name of the policy that did not want it.
+        /// The name of the policy that dropped the trace.
         policy: String,
     },
 }
@@ -36,19 +36,18 @@ impl Decision {
     }
 }
 
-/// One revision of a trace: the spans that are new, and what is known of all of them.
+/// One revision of a trace: its new spans, and metadata about the whole trace.
 #[derive(Clone, Debug)]
 pub struct Fragment {
     /// The trace.
     pub trace_id: TraceId,
-    /// From 1. A revision that is there already is ignored.
+    /// The revision number, from 1. A revision that is already stored is ignored.
     pub revision: u32,
     /// The verdict on all revisions together.
     pub completeness: Completeness,
-    /// What sampling decided.
+    /// The sampling decision.
     pub decision: Decision,
-    /// About all revisions together. Its trace, revision, completeness and decision are taken from
-    /// above.
+    /// The summary of all revisions together. The fields above override its trace, revision, completeness and decision.
     pub summary: Summary,
     /// The new spans, with their parents.
     pub ids: Vec<(SpanKey, Option<SpanId>)>,
@@ -56,43 +55,43 @@ pub struct Fragment {
     pub spans: Bytes,
 }
 
-/// What a store has of a trace, as far as the next revision has to know.
+/// The stored state of a trace that its next revision builds on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Base {
     /// The latest revision.
     pub revision: u32,
     /// All spans of all revisions, with their parents, whether they were kept or dropped.
     pub ids: Vec<(SpanKey, Option<SpanId>)>,
-    /// What sampling decided for the latest revision.
+    /// The sampling decision for the latest revision.
     pub decision: Decision,
 }
 
-/// What a store has of a trace for the one who amends it with some new spans.
+/// The stored state of a trace, as needed to amend it with some new spans.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// All that there is.
+    /// The full state, with the ids of all spans.
     Whole(Base),
-    /// Of a trace that is too large to be read for each late span: what concerns the new ones.
+    /// Only the state relevant to the new spans, for a trace that is too large to read for each late span.
     Large(Box<Outline>),
 }
 
-/// What a store has of a large trace, as far as it concerns some new spans. All lists are sorted.
+/// The stored state of a large trace that is relevant to some new spans. All lists are sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
-    /// Of the latest revision.
+    /// The summary of the latest revision.
     pub summary: Summary,
     /// The new spans that are stored already.
     pub stored: Vec<SpanKey>,
-    /// Those identifiers, of the new spans and of their parents, that a stored span has.
+    /// Ids of the new spans and of their parents that belong to a stored span.
     pub there: Vec<SpanId>,
-    /// Those identifiers, of the new spans and of their parents, that a stored span names as its parent.
+    /// Ids of the new spans and of their parents that a stored span names as its parent.
     pub named: Vec<SpanId>,
 }
 
 /// A trace as it is stored.
 #[derive(Clone, Debug)]
 pub struct Stored {
-    /// Of its latest revision.
+    /// The summary of the latest revision.
     pub summary: Summary,
     /// The spans of all revisions: an OTLP `TracesData` message. Empty if the trace was dropped.
     pub spans: Bytes,

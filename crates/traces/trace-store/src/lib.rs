@@ -1,13 +1,12 @@
-//! Where sealed traces are kept.
+//! Storage for sealed traces.
 //!
-//! The collector seals a trace and [puts](TraceStore::put) it as a [`Fragment`]: its spans as they were
-//! received, with what is known about them. Spans that come later are put as further revisions of the
-//! same trace. Before it seals one, the collector asks for the [base](TraceStore::base): what the store
-//! has of that trace already. Queries [get](TraceStore::get) a trace, [search](TraceStore::search) for
-//! traces by what their [`Summary`] says and by attributes of their spans, and list services, operations
-//! and tags. Old traces are removed by [`TraceStore::expire`].
+//! The collector seals a trace and [puts](TraceStore::put) it as a [`Fragment`]: its spans as they were received, with
+//! their metadata. Spans that come later are put as further revisions of the same trace. Before it seals one, the
+//! collector asks for the [base](TraceStore::base): the stored state of that trace. Queries [get](TraceStore::get) a
+//! trace, [search](TraceStore::search) for traces by their [`Summary`] and by attributes of their spans, and list
+//! services, operations and tags. Old traces are removed by [`TraceStore::expire`].
 //!
-//! [`EmbeddedStore`] keeps all of it in one directory, in an LSM tree. Its module tells how.
+//! [`EmbeddedStore`] keeps all of it in one directory, in an LSM tree. Its module describes the layout.
 //!
 //! ```
 //! use quorate_trace_store::{EmbeddedStore, Query, TraceStore};

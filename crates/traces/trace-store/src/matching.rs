@@ -1,4 +1,4 @@
-//! Whether one span is what a query wants.
+//! Matching of a single span against a query.
 
 use quorate_trace::wire::{Span, StatusCode, Value};
 
@@ -17,7 +17,7 @@ impl Query {
                 .all(|(key, value)| has_tag(span, key, value))
     }
 
-    /// Whether a begin and a duration, of a trace or of a span, are within the limits. In nanoseconds.
+    /// Whether a start time and a duration, of a trace or of a span, are within the limits. In nanoseconds.
     pub fn fits_times(&self, start_ns: u64, duration_ns: u64) -> bool {
         self.min_duration_ns.is_none_or(|min| duration_ns >= min)
             && self.max_duration_ns.is_none_or(|max| duration_ns <= max)

@@ -1,4 +1,4 @@
-//! What is searched for.
+//! Search queries and their results.
 
 use quorate_analysis::Severity;
 use quorate_trace::Verdict;
@@ -6,33 +6,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::Summary;
 
-/// Which traces are wanted. All conditions have to hold; of those that are not given, none.
+/// A search for traces. All conditions that are set must hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// A service with a span in the trace.
     pub service: Option<String>,
     /// The name of a span, of that service if one is given.
     pub operation: Option<String>,
-    /// Attributes, as text, that one span has all of, of that service and operation if they are given.
-    /// Attributes of its resource, its scope and its events count as its own. Some keys mean what Jaeger
-    /// means by them: `error`, `span.kind`, `event` (the name of an event), `otel.status_code`,
-    /// `otel.status_description`, `otel.scope.name`, `otel.scope.version`, `w3c.tracestate`.
+    /// Attributes, as text, that must all be on one span, of that service and operation if they are given. Attributes
+    /// of its resource, its scope and its events count as its own. Some keys mean what Jaeger means by them: `error`,
+    /// `span.kind`, `event` (the name of an event), `otel.status_code`, `otel.status_description`, `otel.scope.name`,
+    /// `otel.scope.version`, `w3c.tracestate`.
     pub tags: Vec<(String, String)>,
     /// The shortest duration of the trace, in nanoseconds.
     pub min_duration_ns: Option<u64>,
     /// The longest duration of the trace, in nanoseconds.
     pub max_duration_ns: Option<u64>,
-    /// The earliest begin of the trace, in nanoseconds since 1970.
+    /// The earliest start time of the trace, in nanoseconds since 1970.
     pub start_ns: Option<u64>,
-    /// The latest begin of the trace, in nanoseconds since 1970.
+    /// The latest start time of the trace, in nanoseconds since 1970.
     pub end_ns: Option<u64>,
-    /// How it was sealed.
+    /// The verdict with which the trace was sealed.
     pub verdict: Option<Verdict>,
     /// A fault of at least this severity.
     pub min_severity: Option<Severity>,
     /// Whether a span has the status of an error.
     pub has_error: Option<bool>,
-    /// How many are wanted, newest first; [`Query::LIMIT_MAX`] at most.
+    /// Maximum number of results, newest first; [`Query::LIMIT_MAX`] at most.
     pub limit: usize,
 }
 
@@ -59,24 +59,24 @@ impl Default for Query {
     }
 }
 
-/// What a search found.
+/// The result of a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Found {
-    /// The traces, the one that began last first.
+    /// The matching traces, latest start time first.
     pub summaries: Vec<Summary>,
     /// How many traces were looked at.
     pub examined: u64,
-    /// Whether these are the newest that there are. Otherwise the search ended because it had looked at
-    /// as much as it may: there may be more, and older ones.
+    /// Whether these are the newest matches. If `false`, the search stopped at its work limit, and there may be more
+    /// matches, including older ones.
     pub complete: bool,
 }
 
 /// Keys of attributes in recent traces, sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TagKeys {
-    /// Of resources.
+    /// Keys of resource attributes.
     pub resource: Vec<String>,
-    /// Of spans.
+    /// Keys of span attributes.
     pub span: Vec<String>,
 }

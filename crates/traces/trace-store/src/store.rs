@@ -1,4 +1,4 @@
-//! What the collector and the queries need of a store.
+//! The store interface used by the collector and by queries.
 
 use std::time::Duration;
 
@@ -16,27 +16,27 @@ use crate::{Base, Found, Fragment, Known, Query, StoreError, Stored, TagKeys};
 pub trait TraceStore: Send + Sync + 'static {
     /// Stores revisions of traces: all of them are durable when it returns, and none if it fails.
     ///
-    /// A revision that is there already is ignored, so a put can be repeated. A trace stays with its
-    /// first revision: what amends it expires together with it.
+    /// A revision that is there already is ignored, so a put can be repeated. Later revisions of a trace expire
+    /// together with its first one.
     ///
     /// # Errors
     ///
     /// If the disk fails or is full.
     fn put(&self, fragments: &[Fragment]) -> Result<(), StoreError>;
 
-    /// What there is of a trace, for the one who amends it. Cheap if there is nothing.
+    /// The stored state of a trace, as needed to amend it. Cheap if the trace is not stored.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn base(&self, trace: TraceId) -> Result<Option<Base>, StoreError>;
 
-    /// As [`TraceStore::base`], for the one who has these `new` spans, with their parents: what they cost need not depend
-    /// on how much there is of the trace.
+    /// As [`TraceStore::base`], for amending a trace with the `new` spans, given with their parents. This lets a store
+    /// make the cost independent of the trace's size.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn known(
         &self,
         trace: TraceId,
@@ -50,15 +50,15 @@ pub trait TraceStore: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn get(&self, trace: TraceId) -> Result<Option<Stored>, StoreError>;
 
-    /// As [`TraceStore::get`], of a trace with more than `max_bytes` of spans only the first: a store may give fewer than
-    /// [`Summary::spans`](crate::Summary::spans) tells.
+    /// As [`TraceStore::get`], but for a trace with more than `max_bytes` of spans a store may return only the first
+    /// ones, fewer than [`Summary::spans`](crate::Summary::spans).
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn get_part(&self, trace: TraceId, max_bytes: usize) -> Result<Option<Stored>, StoreError> {
         let _ = max_bytes;
         self.get(trace)
@@ -68,37 +68,37 @@ pub trait TraceStore: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn size_bytes(&self, trace: TraceId) -> Result<usize, StoreError> {
         let _ = trace;
         Ok(0)
     }
 
-    /// The spans that one revision brought; `None` if it is not there, or sampling dropped them. A store that does not tell
-    /// revisions apart returns all spans of the trace.
+    /// The spans that one revision added; `None` if it is not there, or sampling dropped them. A store that does not
+    /// distinguish revisions returns all spans of the trace.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn revision(&self, trace: TraceId, revision: u32) -> Result<Option<Bytes>, StoreError> {
         let _ = revision;
         Ok(self.get(trace)?.map(|stored| stored.spans))
     }
 
-    /// The newest traces that fit. Traces that sampling dropped are not found.
+    /// The newest traces that match. Traces that sampling dropped are not found.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn search(&self, query: &Query) -> Result<Found, StoreError>;
 
-    /// The newest traces with one span that has the service, the operation, the tags, the duration and the
-    /// begin that are wanted, as Jaeger searches. For [`search`](TraceStore::search) durations and begins
-    /// are those of the trace; so they are here for a store that does not implement this method.
+    /// The newest traces in which one span matches the service, operation, tags, duration and start time, as in Jaeger.
+    /// In [`search`](TraceStore::search), which the default implementation calls, duration and start time are the
+    /// trace's.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn search_spans(&self, query: &Query) -> Result<Found, StoreError> {
         self.search(query)
     }
@@ -113,21 +113,21 @@ pub trait TraceStore: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn tag_keys(&self) -> Result<TagKeys, StoreError>;
 
     /// Values that an attribute has in recent traces, as text, sorted; a thousand at most.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or what it returns is damaged.
+    /// If the disk fails, or the stored data is corrupt.
     fn tag_values(&self, key: &str) -> Result<Vec<String>, StoreError>;
 
-    /// How much there is.
+    /// Statistics of the store's contents and size.
     fn figures(&self) -> Figures;
 
-    /// Removes what is too old or too much. To be called now and then; it neither blocks nor slows the
-    /// other methods.
+    /// Removes traces beyond the age or size limit. Call it periodically; it neither blocks nor slows the other
+    /// methods.
     ///
     /// # Errors
     ///
@@ -135,17 +135,17 @@ pub trait TraceStore: Send + Sync + 'static {
     fn expire(&self, retention: &Retention) -> Result<Expired, StoreError>;
 }
 
-/// How long traces stay.
+/// Age and size limits for stored traces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Since they were stored. They may stay an eighth longer.
+    /// Maximum age of a trace, counted from when it was stored. Traces may stay an eighth longer.
     pub max_age: Duration,
-    /// Of all that is stored, compressed. There may be what was put since the last time that expiry ran, too. A sixteenth of
-    /// it goes at a time, or less.
+    /// Maximum compressed size of all stored data. Data put since the last expiry may exceed it. Data is removed in
+    /// steps of at most a sixteenth of this size.
     pub max_bytes: u64,
 }
 
-/// What was removed.
+/// The amount of data that an expiry removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expired {
     /// Traces, kept and dropped ones.
@@ -154,15 +154,15 @@ pub struct Expired {
     pub bytes: u64,
 }
 
-/// How much a store holds.
+/// Statistics of a store's contents and size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Figures {
-    /// Traces, those included of which only the decision is kept.
+    /// Traces, including dropped ones of which only the decision is stored.
     pub traces: u64,
-    /// Of these, revisions beyond the first.
+    /// Revisions beyond the first of each trace.
     pub amendments: u64,
-    /// Of these, revisions that sampling dropped.
+    /// Revisions that sampling dropped.
     pub dropped: u64,
     /// Stored spans.
     pub spans: u64,
@@ -172,15 +172,15 @@ pub struct Figures {
     pub stored_bytes: u64,
     /// Bytes of all files, journals included.
     pub disk_bytes: u64,
-    /// Where the earliest trace begins, in nanoseconds since 1970.
+    /// Start time of the earliest trace, in nanoseconds since 1970.
     pub oldest_ns: Option<u64>,
-    /// Where the latest trace begins, in nanoseconds since 1970.
+    /// Start time of the latest trace, in nanoseconds since 1970.
     pub newest_ns: Option<u64>,
     /// Parts that expire as a whole.
     pub partitions: u64,
-    /// Memory of what is in the journal and in no other file yet.
+    /// Memory of the write buffers: data that is in the journal and in no other file yet.
     pub buffered_bytes: u64,
-    /// Memory of what was read from files.
+    /// Memory of the read cache.
     pub cached_bytes: u64,
     /// Names of operations in memory.
     pub names: u64,

@@ -7,7 +7,7 @@ use quorate_trace::{Completeness, TraceId};
 use crate::{Decision, FaultSummary, ServiceSummary, Summary};
 
 impl Summary {
-    /// Of a trace of which nothing is sealed yet. One without any time begins when it was received.
+    /// The summary of a trace with no sealed revision yet. A trace without timestamps starts at `received_ns`.
     pub fn of_open(
         trace_id: TraceId,
         spans: &[Span<'_>],
@@ -51,7 +51,7 @@ impl Summary {
         }
     }
 
-    /// Whether nothing of the trace is sealed yet: its verdict is that of a trace whose time is up now.
+    /// Whether the trace has no sealed revision yet. Its verdict is then the one it would get if its deadline were now.
     pub fn is_open(&self) -> bool {
         self.revision == 0
     }

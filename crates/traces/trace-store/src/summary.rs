@@ -1,4 +1,4 @@
-//! What is known of a trace without reading its spans.
+//! Trace summaries: the metadata that is available without reading spans.
 
 use quorate_analysis::Severity;
 use quorate_trace::wire::SpanKind;
@@ -7,83 +7,83 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Decision;
 
-/// A trace in a list of traces. In JSON with names in camelCase; numbers that may not fit into a
-/// JavaScript number are texts.
+/// The summary of a trace, as shown in search results. In JSON with names in camelCase; numbers that may not fit into a
+/// JavaScript number are strings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Summary {
     /// The trace.
     pub trace_id: TraceId,
-    /// Its latest revision, from 1; 0 while nothing of it is sealed.
+    /// The latest revision, from 1; 0 while no revision is sealed.
     pub revision: u32,
     /// The service of the root; empty without a root.
     pub root_service: String,
     /// The name of the root; empty without a root.
     pub root_name: String,
-    /// Where the earliest span begins, in nanoseconds since 1970.
+    /// Start time of the earliest span, in nanoseconds since 1970.
     #[serde(with = "decimal")]
     pub start_ns: u64,
-    /// From the earliest begin to the latest end, in nanoseconds.
+    /// Time from the earliest start to the latest end, in nanoseconds.
     pub duration_ns: u64,
     /// Distinct spans.
     pub spans: u32,
-    /// Those whose status is an error.
+    /// Spans with an error status.
     pub errors: u32,
-    /// By service; [`Summary::SERVICES_MAX`] are stored.
+    /// One summary per service; at most [`Summary::SERVICES_MAX`] are stored.
     pub services: Vec<ServiceSummary>,
-    /// Whether it is whole.
+    /// The verdict on the trace's completeness.
     pub completeness: Completeness,
-    /// What is wrong with it, worst first; [`Summary::FAULTS_MAX`] are stored.
+    /// The trace's faults, worst first; at most [`Summary::FAULTS_MAX`] are stored.
     pub faults: Vec<FaultSummary>,
-    /// What is most likely behind it, in a sentence.
+    /// The most likely root cause, in one sentence.
     pub root_cause: Option<String>,
-    /// What sampling decided.
+    /// The sampling decision.
     pub decision: Decision,
 }
 
 impl Summary {
-    /// Services of a trace that are stored, and can be searched for.
+    /// Maximum number of services per trace that are stored and searchable.
     pub const SERVICES_MAX: usize = 64;
-    /// Operations of a service in a trace that are stored, and can be searched for.
+    /// Maximum number of operations per service in a trace that are stored and searchable.
     pub const OPERATIONS_MAX: usize = 64;
-    /// Faults of a trace that are stored.
+    /// Maximum number of faults stored per trace.
     pub const FAULTS_MAX: usize = 8;
 
-    /// The worst of its faults.
+    /// The highest severity among the trace's faults.
     pub fn severity(&self) -> Option<Severity> {
         self.faults.iter().map(|fault| fault.severity).max()
     }
 }
 
-/// The part that a service has in a trace.
+/// The summary of one service's spans in a trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceSummary {
-    /// Its name.
+    /// The service's name.
     pub service: String,
-    /// Its spans.
+    /// Number of the service's spans.
     pub spans: u32,
-    /// Those whose status is an error.
+    /// Spans with an error status.
     pub errors: u32,
-    /// Names of its spans, with their kinds as numbers of OTLP; each once, and
-    /// [`Summary::OPERATIONS_MAX`] are stored.
+    /// Distinct span names with their kinds (serialised as OTLP numbers); at most [`Summary::OPERATIONS_MAX`] are
+    /// stored.
     #[serde(with = "operations")]
     pub operations: Vec<(String, SpanKind)>,
 }
 
-/// Something that is wrong with a trace.
+/// A fault found in a trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FaultSummary {
-    /// What it is, in the words of the analysis.
+    /// The kind of fault, as the analysis names it.
     pub kind: String,
-    /// How bad it is.
+    /// The fault's severity.
     pub severity: Severity,
-    /// Where it is.
+    /// The service in which the fault occurred.
     pub service: String,
-    /// In which operation.
+    /// The operation in which the fault occurred.
     pub operation: String,
-    /// One sentence for a person.
+    /// A human-readable description in one sentence.
     pub message: String,
 }
 

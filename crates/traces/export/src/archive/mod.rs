@@ -1,6 +1,6 @@
 //! Writes traces to Parquet files, in a local directory or on an object store.
 //!
-//! DuckDB, DataFusion, Spark and ClickHouse read them without anything of ours:
+//! DuckDB, DataFusion, Spark and ClickHouse read them without any Quorate software:
 //!
 //! ```sql
 //! SELECT service, name, count(*), quantile_cont(duration_ns, 0.99) / 1e6 AS p99_ms
@@ -46,14 +46,13 @@
 //! | `revision` | 64-bit integer | the revision of its trace that brought the span |
 //! | `sealed_at` | timestamp (ns, UTC) | when that was sealed, by the collector's clock |
 //!
-//! # The promise
+//! # Guarantees
 //!
-//! As with [forwarding](crate::forward), what is durable in the queue waits there until it is archived,
-//! and an offer to a full queue is refused. What was offered once is archived once, through crashes at any
-//! moment and failures of the store: a file that may have been put before a crash is made again with the
-//! same rows and put under the same name. An offer that is made twice is archived twice; its rows have
-//! the same `trace_id`, `span_id` and `revision`. A trace that a full queue refuses may be
-//! [referred](Archive::refer) to: its spans are read from where else they are.
+//! As with [forwarding](crate::forward), a trace that is durable in the queue waits there until it is archived, and an
+//! offer to a full queue is refused. A trace offered once is archived once, through crashes at any moment and failures
+//! of the store: a file that may have been put before a crash is made again with the same rows and put under the same
+//! name. An offer that is made twice is archived twice; its rows have the same `trace_id`, `span_id` and `revision`. A
+//! trace that a full queue refuses may be [referred](Archive::refer) to: its spans are read from the `Source`.
 
 mod columns;
 mod file;
@@ -90,7 +89,7 @@ pub use schema::SCHEMA;
 /// Parts of a trace that are longer are several records of the queue.
 const PART_BYTES: usize = 1 << 20;
 
-/// When files end, and what may wait.
+/// Limits of files, of the queue and of the retry backoff.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// A file is finished at about this size. 128 MiB by default.
@@ -118,16 +117,16 @@ impl Default for Config {
     }
 }
 
-/// A trace, or what a revision added to it.
+/// A trace, or the spans that one revision added to it.
 #[derive(Clone, Debug)]
 pub struct Sealed {
     /// An OTLP `TracesData`.
     pub spans: Bytes,
-    /// Whether the trace was whole then.
+    /// The trace's completeness at this revision.
     pub verdict: Verdict,
-    /// Which revision it is.
+    /// The revision number.
     pub revision: u64,
-    /// When it was sealed.
+    /// The time at which this revision was sealed.
     pub sealed_at: SystemTime,
 }
 
@@ -145,47 +144,47 @@ impl Sealed {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArchiveError {
-    /// The configured place cannot be used.
+    /// The configured URL cannot be used.
     #[error("cannot archive to {url:?}: {problem}")]
     Place {
-        /// What was configured.
+        /// The configured URL.
         url: String,
-        /// What is wrong with it.
+        /// The reason why the URL cannot be used.
         problem: String,
     },
     /// The queue cannot be opened.
     #[error(transparent)]
     Queue(#[from] QueueError),
-    /// The directory for the unfinished file cannot be made, or no thread started.
+    /// The directory for the unfinished file cannot be created, or the writer thread cannot be started.
     #[error("cannot write Parquet files: {0}")]
     Local(#[from] std::io::Error),
 }
 
-/// What an archive has done since it was opened, and what it has before it.
+/// Statistics of an archive: its backlog, and counters since it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     /// Bytes of traces that are in no finished file.
     pub queued_bytes: u64,
-    /// Traces that had no room in the queue, and wait in the store of whoever offered them.
+    /// Traces that did not fit into the queue and wait in the `Source`, queued as references.
     pub stored_traces: u64,
-    /// Traces that were not in that store any more when their turn came.
+    /// Referenced traces that were no longer in the `Source` when their turn came.
     pub expired_traces: u64,
-    /// Files that are in their places.
+    /// Files written to the destination.
     pub files: u64,
-    /// Spans in them.
+    /// Spans in the written files.
     pub spans: u64,
-    /// Their bytes.
+    /// Bytes of the written files.
     pub bytes: u64,
     /// Failures of the store or the local disk; all are tried again.
     pub failures: u64,
-    /// Why nothing is archived, if the latest attempt failed.
+    /// The error of the latest attempt, if it failed.
     pub problem: Option<String>,
 }
 
 /// Writes traces to Parquet files. See the [module](self).
 ///
-/// When it is dropped or [closed](Archive::close), the unfinished file is given up; it is made again from
-/// the queue after the next start. Its runtime has to outlive it.
+/// When it is dropped or [closed](Archive::close), the unfinished file is discarded; it is rebuilt from the queue after
+/// the next start. Its runtime has to outlive it.
 #[derive(Debug)]
 pub struct Archive {
     queue: Arc<Queue>,
@@ -203,7 +202,7 @@ impl Archive {
     ///
     /// # Errors
     ///
-    /// If the place cannot be used, or the queue cannot be read. Whether the store answers shows later.
+    /// If the URL cannot be used, or the queue cannot be read. An unreachable object store is only detected later.
     pub fn open(
         dir: &Path,
         url: &str,
@@ -229,11 +228,11 @@ impl Archive {
         Archive::begin(dir, store, prefix, config, source, runtime)
     }
 
-    /// Checks what [`Archive::open`] would refuse of a URL, without opening anything.
+    /// Validates a URL as [`Archive::open`] does, without opening anything.
     ///
     /// # Errors
     ///
-    /// If the place cannot be used.
+    /// If the URL cannot be used.
     pub fn check(url: &str) -> Result<(), ArchiveError> {
         place::check(url)
     }
@@ -298,8 +297,7 @@ impl Archive {
         })
     }
 
-    /// Takes traces, all or none. Does not wait for the disk: only when [`Durable::wait`] returns are they
-    /// safe.
+    /// Enqueues traces, all or none. Does not wait for the disk: only when [`Durable::wait`] returns are they safe.
     ///
     /// # Errors
     ///
@@ -313,8 +311,8 @@ impl Archive {
         self.queue.offer(records.collect())
     }
 
-    /// Takes references to traces, for which there is room when the queue is full: the spans are read from the
-    /// source when their turn comes, and those of the traces here are not looked at.
+    /// Enqueues references to traces; these fit even when the queue is full. The spans are read from the source when
+    /// their turn comes; `Sealed::spans` is ignored.
     ///
     /// # Errors
     ///
@@ -325,12 +323,12 @@ impl Archive {
         self.queue.refer(traces.iter().map(record).collect())
     }
 
-    /// What it has done, for metrics.
+    /// Current statistics, for metrics.
     pub fn figures(&self) -> Figures {
         self.counters.figures(&self.queue)
     }
 
-    /// Stops writing, also in the middle of a file. What is in no finished file is archived after the next
+    /// Stops writing, also in the middle of a file. Traces not yet in a finished file are archived after the next
     /// start.
     pub async fn close(self) {
         // The thread may be compressing.

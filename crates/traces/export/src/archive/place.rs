@@ -1,4 +1,4 @@
-//! Where files are archived: a directory, or a bucket of S3.
+//! The archive's destination: a directory, or a bucket of S3.
 
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;

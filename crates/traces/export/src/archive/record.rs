@@ -1,4 +1,4 @@
-//! What the archive's queue holds: parts of sealed traces, and where files end.
+//! Records of the archive's queue: parts of sealed traces, and file boundaries.
 //!
 //! ```text
 //! offset  bytes  all numbers little-endian

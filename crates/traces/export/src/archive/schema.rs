@@ -11,9 +11,8 @@ use parquet::schema::types::{ColumnPath, TypePtr};
 
 /// One row for each span. `rows.rs` fills the columns in this order.
 ///
-/// Maps and lists have the three levels of Parquet's `LogicalTypes.md`, which all readers know. Nothing
-/// in them is optional: what is not there is an empty text, an empty map or an empty list, except for the
-/// parent.
+/// Maps and lists have the three levels of Parquet's `LogicalTypes.md`, which all readers know. Nothing in them is
+/// optional: a missing value is an empty string, an empty map or an empty list, except for the parent.
 pub const SCHEMA: &str = "
 message span {
   required binary trace_id (STRING);

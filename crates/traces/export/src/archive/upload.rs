@@ -1,7 +1,7 @@
 //! Puts a finished file into the store: whole, or in parts if it is long.
 //!
 //! S3 keeps the parts of an upload that was not ended, and charges for them. So an upload that fails, or is stopped, is
-//! aborted. What a killed process leaves only the bucket's own rule for incomplete uploads can remove.
+//! aborted. Parts left by a killed process can only be removed by the bucket's lifecycle rule for incomplete uploads.
 
 use std::time::Duration;
 

@@ -1,11 +1,10 @@
-//! Makes files of what is in the queue, and puts them where they belong.
+//! Writes queued traces to files and uploads them.
 //!
-//! # Once
+//! # Exactly once
 //!
-//! A file is in its place when its batches are released from the queue; a crash between the two lets them
-//! be read again. So that the file is then made again, and not one that has some of its traces and some
-//! others, the end of each file is noted in the queue before the file is put. Read again, batches are cut
-//! at the same places, and the same file goes to the same name.
+//! A file is uploaded before its batches are released from the queue; after a crash between the two they are read
+//! again. They must then yield the same file, not an overlapping one. So the end of each file is recorded in the queue
+//! before the upload. On replay, batches are cut at the same places, and the same file gets the same name.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! What a backend's answer means for what was sent. The table is in the [module](super)'s documentation.
+//! Classification of a backend's responses. The table is in the [module](super)'s documentation.
 
 use std::time::{Duration, SystemTime};
 

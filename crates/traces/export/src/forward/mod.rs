@@ -1,26 +1,25 @@
 //! Sends traces to another OTLP backend, from a durable queue.
 //!
-//! [`Forwarder::offer`] writes traces to a queue in a directory of its own, and [`Durable::wait`] tells
-//! when they are safe there. From then on they are sent until the backend has taken them, over gRPC or
-//! HTTP, several traces in one request.
+//! [`Forwarder::offer`] writes traces to a queue in a directory of its own, and [`Durable::wait`] returns when they are
+//! safe there. From then on they are sent until the backend has accepted them, over gRPC or HTTP, several traces in one
+//! request.
 //!
-//! # The promise
+//! # Guarantees
 //!
-//! - **At least once.** What is durable in the queue is sent until it is acknowledged, whatever happens
-//!   to this process or to the backend. What was sent and not yet noted as done when a process ended is
-//!   sent again; spans have identifiers, so a backend can tell.
-//! - **Bounded.** Beyond [`Config::queue_bytes`] an offer is [`OfferError::Full`] and nothing of it is
-//!   taken. Whoever keeps the traces elsewhere too has them sent from there: [`Forwarder::refer`] takes a
-//!   few bytes for each. Memory holds some megabytes of the queue; the rest is read back from the disk when its
-//!   turn comes.
-//! - **No more than the backend can take.** After a time-out requests become half as long and half as many, and
-//!   longer and more again when answers come soon. A single span that is late gets more time.
-//! - **No poison.** What the backend refuses for what it is, it would refuse for ever. A request that is
-//!   refused is cut in halves until the trace at fault is alone; that one is *set aside*: counted, and
-//!   written to the directory `refused`, as an OTLP message in a file, with the oldest files removed
-//!   beyond [`Config::refused_bytes`].
+//! - **At least once.** A trace that is durable in the queue is sent until it is acknowledged, whatever happens to this
+//!   process or to the backend. A trace that was sent but not yet recorded as done when a process ended is sent again;
+//!   spans have identifiers, so a backend can detect duplicates.
+//! - **Bounded.** Beyond [`Config::queue_bytes`] an offer is [`OfferError::Full`] and nothing of it is taken. A caller
+//!   that also stores the traces can have them sent from there: [`Forwarder::refer`] takes a few bytes for each. Memory
+//!   holds some megabytes of the queue; the rest is read back from the disk when its turn comes.
+//! - **No more than the backend can take.** After a time-out request size and concurrency are halved; they grow again
+//!   when responses are fast. A single span that times out gets more time.
+//! - **No poison messages.** A trace that the backend refuses for its content would be refused on every retry. A
+//!   request that is refused is cut in halves until the trace at fault is alone; that one is *set aside*: counted, and
+//!   written to the directory `refused`, as an OTLP message in a file, with the oldest files removed beyond
+//!   [`Config::refused_bytes`].
 //!
-//! # What an answer means
+//! # Handling of responses
 //!
 //! | gRPC | HTTP | then |
 //! |---|---|---|
@@ -29,14 +28,14 @@
 //! | CANCELLED, DEADLINE_EXCEEDED | 408, 504 | likewise, in smaller requests |
 //! | no answer in time, or the connection ends before it | likewise | tried again, in smaller requests |
 //! | no connection | likewise | tried again |
-//! | UNAUTHENTICATED, PERMISSION_DENIED, NOT_FOUND, UNIMPLEMENTED | 401, 403, 404, 405, 407, 501, 3xx | tried again, as slowly as can be |
+//! | UNAUTHENTICATED, PERMISSION_DENIED, NOT_FOUND, UNIMPLEMENTED | 401, 403, 404, 405, 407, 501, 3xx | tried again, after the longest pause |
 //! | UNKNOWN, INTERNAL | other 5xx | tried again some times, then refused |
 //! | all others, RESOURCE_EXHAUSTED without RetryInfo | other 4xx | refused |
 //!
-//! This is the table of the OTLP specification ("Failures" and "Retryable response codes") with three
-//! differences. A request that the backend does not let in, or a wrong path, says nothing about the data:
-//! it waits for somebody to mend the configuration. An internal error may pass. OUT_OF_RANGE is what gRPC
-//! libraries say of a message that is too long for them: that does not pass, but half of it may do.
+//! This is the table of the OTLP specification ("Failures" and "Retryable response codes") with three differences. An
+//! authorization failure or a wrong path says nothing about the data, so the request is retried until the configuration
+//! is fixed. An internal error may be transient. gRPC libraries return OUT_OF_RANGE for a message that is too long: a
+//! retry would fail again, but half of the message may succeed.
 
 mod answer;
 mod client;
@@ -69,7 +68,7 @@ const REFERENCE: u8 = 0;
 
 pub use crate::queue::{Durable, OfferError, QueueError};
 
-/// How a backend is talked to.
+/// The protocol used to reach a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// OTLP over gRPC.
@@ -79,33 +78,32 @@ pub enum Protocol {
     Http,
 }
 
-/// Where traces are sent, and with what limits.
+/// The destination and the limits of forwarding.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// `http://host:4317` for gRPC, `http://host:4318/v1/traces` for HTTP; without a path the latter's
-    /// is meant.
+    /// `http://host:4317` for gRPC, `http://host:4318/v1/traces` for HTTP; the HTTP path defaults to `/v1/traces`.
     pub endpoint: String,
     /// gRPC or HTTP.
     pub protocol: Protocol,
     /// Whether requests are compressed.
     pub gzip: bool,
-    /// Sent with each request, such as `authorization`.
+    /// Headers sent with each request, such as `authorization`.
     pub headers: Vec<(String, String)>,
-    /// How many bytes of traces may wait. The disk holds some files more, since a file goes only when
-    /// all that is in it was sent. 2 GiB by default.
+    /// Maximum bytes of queued traces. Disk use is a few files higher, since a file is deleted only when all its traces
+    /// were sent. 2 GiB by default.
     pub queue_bytes: u64,
     /// A request is no longer than this, unless a single span is. 1 MiB by default; less while the backend is too
     /// slow for it.
     pub request_bytes: usize,
-    /// Requests under way at the same time. 4 by default; fewer while the backend is too slow for it.
+    /// Maximum number of requests in flight. 4 by default; fewer while the backend is too slow for it.
     pub requests: usize,
-    /// The time that an answer may take. 10 s by default; more for a span that is late alone.
+    /// Timeout of a request. 10 s by default; extended when a request with a single span times out.
     pub timeout: Duration,
     /// The pause after a first failure; it doubles with each further one. 200 ms by default.
     pub first_pause: Duration,
-    /// The longest pause of our own accord. 30 s by default.
+    /// The longest pause between retries, unless the backend asks for a longer one. 30 s by default.
     pub longest_pause: Duration,
-    /// How many bytes of refused traces are kept to be looked at. 64 MiB by default.
+    /// How many bytes of refused traces are kept for inspection. 64 MiB by default.
     pub refused_bytes: u64,
 }
 
@@ -127,7 +125,7 @@ impl Config {
         }
     }
 
-    /// Checks what [`Forwarder::open`] would refuse, without opening anything.
+    /// Validates the configuration as [`Forwarder::open`] does, without opening anything.
     ///
     /// # Errors
     ///
@@ -144,55 +142,55 @@ pub enum ForwardError {
     /// The configuration's endpoint cannot be used.
     #[error("the endpoint {endpoint:?} cannot be forwarded to: {problem}")]
     Endpoint {
-        /// What was configured.
+        /// The configured endpoint.
         endpoint: String,
-        /// What is wrong with it.
+        /// The reason why the endpoint cannot be used.
         problem: String,
     },
     /// A header of the configuration cannot be sent.
     #[error("the header {name:?} cannot be sent: {problem}")]
     Header {
-        /// Its name; values may be secret.
+        /// The header's name. The value is omitted because it may be secret.
         name: String,
-        /// What is wrong with it.
+        /// The reason why the header cannot be sent.
         problem: &'static str,
     },
     /// The queue cannot be opened.
     #[error(transparent)]
     Queue(#[from] QueueError),
-    /// The directory for what the backend refuses cannot be made or read.
+    /// The directory for refused traces cannot be created or read.
     #[error("the directory of traces that the backend refused: {0}")]
     Refused(std::io::Error),
 }
 
-/// What a forwarder has done since it was opened, and what it has before it.
+/// Statistics of a forwarder: its backlog, and counters since it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Bytes of traces that wait or are under way.
+    /// Bytes of traces that are queued or in flight.
     pub queued_bytes: u64,
-    /// Traces that had no room in the queue, and wait in the store of whoever offered them.
+    /// Traces that did not fit into the queue and wait in the `Source`, queued as references.
     pub stored_traces: u64,
-    /// Traces that the backend took; parts of a large one count each.
+    /// Traces that the backend accepted; each part of a split trace counts as one.
     pub sent_traces: u64,
-    /// Bytes of them, before compression.
+    /// Bytes of the accepted traces, before compression.
     pub sent_bytes: u64,
     /// Requests that were answered in any way, or failed.
     pub requests: u64,
-    /// Those of them that will be tried again.
+    /// Requests that failed and were scheduled for a retry.
     pub retries: u64,
     /// Traces that were refused and set aside.
     pub refused_traces: u64,
-    /// Spans that the backend rejected of requests that it took.
+    /// Spans that the backend rejected in partial-success responses.
     pub rejected_spans: u64,
-    /// Traces that were not in that store any more when their turn came.
+    /// Referenced traces that were no longer in the `Source` when their turn came.
     pub expired_traces: u64,
-    /// Why nothing gets through, if the latest request failed.
+    /// The error of the latest request, if it failed.
     pub problem: Option<String>,
 }
 
 /// Sends traces to another OTLP backend. See the [module](self).
 ///
-/// When it is dropped, sending stops at once; [`Forwarder::close`] lets requests under way end first.
+/// When it is dropped, sending stops at once; [`Forwarder::close`] lets requests in flight finish first.
 #[derive(Debug)]
 pub struct Forwarder {
     queue: Arc<Queue>,
@@ -265,8 +263,8 @@ impl Forwarder {
         })
     }
 
-    /// Takes traces, each an OTLP `TracesData`, all or none. Does not wait for the disk: only when
-    /// [`Durable::wait`] returns are they safe.
+    /// Enqueues traces, each an OTLP `TracesData`, all or none. Does not wait for the disk: only when [`Durable::wait`]
+    /// returns are they safe.
     ///
     /// # Errors
     ///
@@ -278,8 +276,8 @@ impl Forwarder {
         self.queue.offer(parts.collect())
     }
 
-    /// Takes references to traces, for which there is room when the queue is full: the spans are read from the
-    /// source when their turn comes.
+    /// Enqueues references to traces; these fit even when the queue is full. The spans are read from the source when
+    /// their turn comes.
     ///
     /// # Errors
     ///
@@ -290,13 +288,13 @@ impl Forwarder {
         self.queue.refer(records.collect())
     }
 
-    /// What it has done, for metrics.
+    /// Current statistics, for metrics.
     pub fn figures(&self) -> Figures {
         self.counters.figures(&self.queue)
     }
 
-    /// Begins no request any more, waits for those under way, and closes the queue. What was not
-    /// taken is sent after the next start.
+    /// Stops sending, waits for the requests in flight (for `Config::timeout` at most), and closes the queue.
+    /// Unacknowledged traces are sent after a restart.
     pub async fn close(mut self) {
         self.stop.send_replace(true);
         // What takes longer is given up, and sent again after the next start. An error is a panic, reported by then.

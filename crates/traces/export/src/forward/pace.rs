@@ -1,4 +1,4 @@
-//! The length and the number of requests: as much as the backend answers in time.
+//! Adapts request size and concurrency to the speed of the backend.
 //!
 //! A backend that stores 60 kB a second never answers four requests of 1 MiB within ten seconds, however often they are
 //! repeated. So a time-out halves both, and an answer that comes soon raises them again, up to the configuration.

@@ -1,4 +1,4 @@
-//! What one request has: some traces, or a part of one.
+//! The payload of one request: some traces, or a part of one.
 
 use bytes::{Bytes, BytesMut};
 

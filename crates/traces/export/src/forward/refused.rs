@@ -1,4 +1,4 @@
-//! What the backend refuses, in files to be looked at.
+//! Traces that the backend refused, kept in files for inspection.
 //!
 //! Each is an OTLP `TracesData` message that OTLP tools read, named by the time and a number.
 

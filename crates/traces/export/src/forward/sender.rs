@@ -1,4 +1,4 @@
-//! Sends what is in the queue until it is settled: taken, or set aside.
+//! Sends each queued trace until it is settled: accepted, or set aside.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,9 +1,9 @@
 //! Jaeger's JSON to OTLP: files that its UI has saved, and answers of its query service.
 //!
-//! The way goes over OTLP's JSON, which is near to Jaeger's in form. It is the reverse of what
-//! OpenTelemetry's translator does: tags that stand for a span's kind, status, scope and trace state become
-//! these again; the first `CHILD_OF` reference to the same trace is the parent, or else the first
-//! `FOLLOWS_FROM`; other references become links.
+//! The conversion goes through OTLP's JSON, which is near to Jaeger's in form. It is the reverse of what
+//! OpenTelemetry's translator does: tags that stand for a span's kind, status, scope and trace state become these
+//! again; the first `CHILD_OF` reference to the same trace is the parent, or else the first `FOLLOWS_FROM`; other
+//! references become links.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use quorate_trace::json::{JsonError, otlp_from_json};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-/// Why a text cannot be imported.
+/// An error in importing Jaeger's JSON.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// It is not Jaeger's JSON.
+    /// The input is not Jaeger's JSON.
     #[error("not a trace in Jaeger's JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// A span names a process that is not there.
@@ -26,7 +26,7 @@ pub enum ImportError {
         /// The name of the process.
         process: String,
     },
-    /// A value is not what it should be.
+    /// A value cannot be converted to OTLP.
     #[error("not a trace in Jaeger's JSON: {0}")]
     Value(#[from] JsonError),
 }
@@ -107,11 +107,11 @@ struct Process {
     tags: Option<Vec<Tag>>,
 }
 
-/// The OTLP message of traces in Jaeger's JSON.
+/// Converts traces from Jaeger's JSON to an OTLP message.
 ///
 /// # Errors
 ///
-/// If it is not Jaeger's JSON. Whether the spans' identifiers are valid is for the scan to say.
+/// If the input is not Jaeger's JSON. Span identifiers are validated later, by the scan.
 pub fn from_json(text: &[u8]) -> Result<Bytes, ImportError> {
     let document = serde_json::from_slice(text)?;
     let traces = match document {

@@ -12,7 +12,7 @@
 //! A search is for spans, as Jaeger's is: one span has the service, the operation and the tags that are wanted,
 //! begins between `start` and `end`, and lasts from `minDuration` to `maxDuration`.
 //!
-//! What Jaeger has no field for is in `warnings`: the verdict on the trace, which spans are missing, and
+//! Information that Jaeger has no field for is in `warnings`: the verdict on the trace, which spans are missing, and
 //! how clocks differ.
 
 mod import;

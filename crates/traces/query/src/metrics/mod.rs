@@ -1,9 +1,9 @@
-//! What the spans that pass say about services: rates, errors and durations per operation
-//! ([`SpanMetrics`]), and who calls whom ([`ServiceGraph`]).
+//! Metrics derived from spans: rates, errors and durations per operation ([`SpanMetrics`]), and calls between services
+//! ([`ServiceGraph`]).
 //!
-//! Both are fed with the spans of each trace as it is sealed, and hold a bounded number of names of bounded length.
-//! What Prometheus reads begins anew with the process; the service graph can be saved. Their names in Prometheus are those of Tempo's
-//! metrics generator, so that Grafana's service graph finds them.
+//! Both are fed with the spans of each trace as it is sealed, and hold a bounded number of names of bounded length. The
+//! Prometheus metrics reset at a restart; the service graph can be saved. Their names in Prometheus are those of
+//! Tempo's metrics generator, so that Grafana's service graph finds them.
 
 mod calls;
 mod histogram;
@@ -17,7 +17,7 @@ pub use saved::SavedServiceGraph;
 pub use service_graph::{GraphEdge, GraphNode, Link, ServiceGraph, ServiceGraphReport};
 pub use span_metrics::{OperationMetrics, SpanMetrics};
 
-/// What stands for services, operations or edges beyond the limit, and for names that are too long.
+/// The placeholder name for services, operations or edges beyond the limit, and for names that are too long.
 pub const OTHER: &str = "(other)";
 
 /// The longest name that is told apart from others, in bytes.

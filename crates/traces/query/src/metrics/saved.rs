@@ -1,4 +1,4 @@
-//! The service graph as a file keeps it from one run of the collector to the next.
+//! The serialised form of the service graph, which keeps it across restarts.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Who calls whom: edges between services, from the spans of whole traces.
+//! The service graph: edges between services, from the spans of whole traces.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
@@ -22,8 +22,8 @@ const HOUR_NS: u64 = 3_600_000_000_000;
 /// A call is a span whose parent is a span of another service, or a client or producer span without
 /// children whose attributes name what it calls (a database, say).
 ///
-/// What was [saved](ServiceGraph::saved) is in the report and the links again after a restart. Prometheus's
-/// counters begin anew with the process.
+/// [Saved](ServiceGraph::saved) counts appear in the report and the links again once they are restored. The Prometheus
+/// counters reset at a restart.
 pub struct ServiceGraph {
     state: Mutex<State>,
     edges_max: usize,
@@ -63,22 +63,22 @@ struct Counts {
 /// Services and the calls between them.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ServiceGraphReport {
-    /// Everything that calls or is called.
+    /// All callers and callees.
     pub nodes: Vec<GraphNode>,
-    /// Who calls whom.
+    /// One edge for each pair of caller and callee.
     pub edges: Vec<GraphEdge>,
 }
 
-/// A service, or what a service calls.
+/// A service, or a database, queue or host that a service calls.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct GraphNode {
-    /// Its name.
+    /// The node's name.
     pub service: String,
-    /// `service`; or, of what makes no spans of its own, `database`, `queue` or `host`.
+    /// `service`; or `database`, `queue` or `host` for a callee that emits no spans.
     pub kind: &'static str,
-    /// Calls of it.
+    /// Incoming calls.
     pub calls: u64,
-    /// Of these, those that failed.
+    /// Incoming calls that failed.
     pub errors: u64,
 }
 
@@ -86,43 +86,43 @@ pub struct GraphNode {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GraphEdge {
-    /// Who calls.
+    /// The calling service.
     pub caller: String,
-    /// Who is called.
+    /// The called service, database, queue or host.
     pub callee: String,
     /// Calls, those before the last start of the process included.
     pub calls: u64,
-    /// Of these, those where a side has an error status.
+    /// Calls with an error status on either side.
     pub errors: u64,
-    /// Milliseconds that half of the calls do not exceed, as the caller sees it.
+    /// Median call duration in milliseconds, as the caller sees it.
     pub p50_ms: f64,
-    /// Milliseconds that 95 of 100 calls do not exceed.
+    /// 95th percentile of the call duration, in milliseconds.
     pub p95_ms: f64,
-    /// Milliseconds that 99 of 100 calls do not exceed.
+    /// 99th percentile of the call duration, in milliseconds.
     pub p99_ms: f64,
 }
 
-/// Calls within a window, as Jaeger has them.
+/// Calls between two services within a time window: Jaeger's dependency link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Link {
-    /// Who calls.
+    /// The calling service.
     pub parent: String,
-    /// Who is called.
+    /// The called service, database, queue or host.
     pub child: String,
-    /// How often.
+    /// Number of calls.
     pub call_count: u64,
 }
 
 impl Default for ServiceGraph {
-    /// Of 5 000 edges: some 9 MB when all are there, and as much for what was restored.
+    /// A graph of at most 5 000 edges: about 9 MB when full, and as much again for restored counts.
     fn default() -> Self {
         ServiceGraph::new(5_000)
     }
 }
 
 impl ServiceGraph {
-    /// Of at most so many edges; calls beyond are counted as of [`OTHER`] by [`OTHER`].
+    /// A graph of at most `edges_max` edges. Calls on further edges are counted as from [`OTHER`] to [`OTHER`].
     pub fn new(edges_max: usize) -> Self {
         ServiceGraph {
             state: Mutex::default(),
@@ -130,7 +130,7 @@ impl ServiceGraph {
         }
     }
 
-    /// How many pairs of services are told apart.
+    /// Number of edges: distinct pairs of caller and callee.
     pub fn edges_count(&self) -> usize {
         self.state.lock().edges.len()
     }
@@ -158,7 +158,7 @@ impl ServiceGraph {
         }
     }
 
-    /// All that is counted, to be [restored](ServiceGraph::restore) after a restart.
+    /// A snapshot of all counts, to be [restored](ServiceGraph::restore) after a restart.
     pub fn saved(&self) -> SavedServiceGraph {
         let (edges, peers) = self.edges();
         let edges = edges.into_iter().map(|(caller, callee, edge)| {
@@ -179,7 +179,7 @@ impl ServiceGraph {
         }
     }
 
-    /// Takes up what an earlier process has counted; to be done before anything is observed.
+    /// Restores the counts of an earlier process. Call this before any trace is observed.
     pub fn restore(&self, saved: SavedServiceGraph) {
         let mut state = self.state.lock();
         for saved in saved.edges.into_iter().take(self.edges_max) {
@@ -198,7 +198,7 @@ impl ServiceGraph {
         }
     }
 
-    /// Everything that was counted, in order of the names.
+    /// All nodes and edges, sorted by name.
     pub fn report(&self) -> ServiceGraphReport {
         let (edges, peers) = self.edges();
         let edges = edges.into_iter();
@@ -234,8 +234,8 @@ impl ServiceGraph {
         }
     }
 
-    /// Calls that were counted from one time to another, in nanoseconds since 1970, whole hours at both
-    /// ends; of the last two days.
+    /// Calls counted from `from_ns` to `to_ns` (nanoseconds since 1970), widened to whole hours. Each edge keeps its
+    /// last 48 hours with calls.
     pub fn links(&self, from_ns: u64, to_ns: u64) -> Vec<Link> {
         let hours = from_ns / HOUR_NS..=to_ns / HOUR_NS;
         let link = |(parent, child, edge): (String, String, Edge)| Link {
@@ -252,9 +252,9 @@ impl ServiceGraph {
         links.filter(|link| link.call_count > 0).collect()
     }
 
-    /// All figures in Prometheus's text format: `traces_service_graph_request_total`,
-    /// `…_request_failed_total` and the histograms `…_request_client_seconds` and
-    /// `…_request_server_seconds`, of which Grafana's service graph reads the second.
+    /// All metrics in Prometheus's text format: `traces_service_graph_request_total`, `…_request_failed_total` and the
+    /// histograms `…_request_client_seconds` and `…_request_server_seconds`, of which Grafana's service graph reads the
+    /// second.
     pub fn prometheus(&self) -> String {
         let labelled: Vec<_> = self
             .edges()

@@ -13,9 +13,9 @@ use super::{Label, OTHER, bounded};
 
 /// Calls, errors and durations by service, operation and kind.
 ///
-/// A histogram takes 560 bytes. Names beyond the limit are counted together as [`OTHER`], of their
-/// service while it is known itself: an application that puts identifiers into its span names costs
-/// itself its figures, and nobody memory.
+/// A histogram takes 560 bytes. Operations beyond the limit are counted together as [`OTHER`], under their service if
+/// it is already known. So an application that puts identifiers into its span names loses detail in its metrics, but
+/// memory stays bounded.
 pub struct SpanMetrics {
     state: Mutex<State>,
     operations_max: usize,
@@ -36,7 +36,7 @@ struct Cell {
     durations: Histogram,
 }
 
-/// The figures of one operation since the start of the process.
+/// The metrics of one operation since the start of the process.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationMetrics {
@@ -50,23 +50,23 @@ pub struct OperationMetrics {
     pub calls: u64,
     /// Spans with an error status.
     pub errors: u64,
-    /// Milliseconds that half of the spans do not exceed.
+    /// Median span duration in milliseconds.
     pub p50_ms: f64,
-    /// Milliseconds that 95 of 100 spans do not exceed.
+    /// 95th percentile of the span duration, in milliseconds.
     pub p95_ms: f64,
-    /// Milliseconds that 99 of 100 spans do not exceed.
+    /// 99th percentile of the span duration, in milliseconds.
     pub p99_ms: f64,
 }
 
 impl Default for SpanMetrics {
-    /// Of 10 000 operations: some 7 MB when all are there.
+    /// Metrics for at most 10 000 operations: about 7 MB when full.
     fn default() -> Self {
         SpanMetrics::new(10_000)
     }
 }
 
 impl SpanMetrics {
-    /// Of at most so many operations, each counted once per service and kind.
+    /// Metrics for at most `operations_max` operations, each counted once per service and kind.
     pub fn new(operations_max: usize) -> Self {
         SpanMetrics {
             state: Mutex::default(),
@@ -74,7 +74,7 @@ impl SpanMetrics {
         }
     }
 
-    /// How many operations are told apart.
+    /// Number of distinct operations tracked.
     pub fn operations(&self) -> usize {
         self.state.lock().cells.len()
     }
@@ -91,7 +91,7 @@ impl SpanMetrics {
         }
     }
 
-    /// All figures, the busiest operations first.
+    /// All metrics, the busiest operations first.
     pub fn report(&self) -> Vec<OperationMetrics> {
         let mut report: Vec<_> = self
             .cells()
@@ -112,7 +112,7 @@ impl SpanMetrics {
         report
     }
 
-    /// All figures in Prometheus's text format: `traces_spanmetrics_calls_total` and the histogram
+    /// All metrics in Prometheus's text format: `traces_spanmetrics_calls_total` and the histogram
     /// `traces_spanmetrics_latency` in seconds.
     pub fn prometheus(&self) -> String {
         let cells = self.cells();

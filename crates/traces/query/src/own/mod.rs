@@ -7,9 +7,9 @@
 //! | `traces/{id}/otlp` | its spans as OTLP: JSON, or protobuf if `Accept` says so |
 //! | `live` | what the collector is doing |
 //! | `operations` | calls, errors and durations by operation |
-//! | `service-graph` | who calls whom |
+//! | `service-graph` | calls between services |
 //!
-//! Errors are `{"error": {"code": 404, "message": "…"}}`. Nanoseconds since 1970 are texts, for JavaScript.
+//! Errors are `{"error": {"code": 404, "message": "…"}}`. Nanoseconds since 1970 are strings, for JavaScript.
 
 mod search;
 mod trace;

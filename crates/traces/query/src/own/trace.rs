@@ -1,4 +1,4 @@
-//! Everything about one trace: its spans, and what the analysis says of it now, with what is known now.
+//! The full report on one trace: its spans, and their analysis at query time.
 
 use std::borrow::Cow;
 use std::collections::HashSet;

@@ -1,6 +1,6 @@
 //! TraceQL metrics: how many spans there are over time, counted on the spans themselves.
 //!
-//! An answer is exact or refused: where more traces match than one query may read, a shorter time has to be
+//! An answer is exact or refused: where more traces match than one query may read, a shorter time range has to be
 //! chosen.
 
 use std::collections::{BTreeMap, HashSet};

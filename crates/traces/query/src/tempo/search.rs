@@ -1,5 +1,4 @@
-//! Search as Tempo has it: the store finds candidates, and what its indexes do not know is checked on the
-//! spans.
+//! Tempo's search: the store finds candidates, and conditions that its indexes do not cover are checked on the spans.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,5 +1,4 @@
-//! What one put writes into a partition: chunks of spans, a table of summaries, and an entry of the
-//! index.
+//! A block, which one put writes into a partition: chunks of spans, a table of summaries, and an entry of the index.
 //!
 //! Traces are not stored one by one. Neighbours share most of their text, so compressed together they
 //! are smaller than alone and cost less; and a block is a dozen writes into the tree instead of

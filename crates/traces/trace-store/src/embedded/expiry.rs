@@ -1,4 +1,4 @@
-//! What is too old or too much goes, a partition at a time.
+//! Expiry by age and by size, one partition at a time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,12 +1,12 @@
-//! The store as its users hold it: opened again after it has stopped, when the disk has room again.
+//! The public handle of the store. Reopens a stopped store once the disk has room again.
 //!
-//! A write that fails leaves a journal of which nobody knows how much is there, so the tree takes no more of them
-//! until it was opened again, which reads the journal back and cuts off what is not whole. When a put has failed
-//! for want of room, or when the tree could not write the files that follow a journal, the next put opens it
-//! again. Other failures of a put are left to whoever operates it: a disk that loses writes is not to be trusted.
+//! A failed write leaves the journal in an unknown state, so the tree refuses writes until it is reopened, which
+//! replays the journal and truncates its incomplete tail. The next put reopens the tree if a put failed because the
+//! disk was full, or if the tree could not flush a journal to its files. Other failures of a put are left to the
+//! operator: a disk that loses writes cannot be trusted.
 //!
-//! What is read back may be in the system's memory only, because a sync that failed is not repeated by the
-//! system. So all of it is written to new files before the store goes on.
+//! Replayed data may exist only in the page cache, because the system does not repeat a failed sync. So all of it is
+//! written to new files before the store continues.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ use crate::{
 /// How long it waits before it tries once more to open the tree.
 const REST: Duration = Duration::from_secs(1);
 
-/// A [`TraceStore`] in a directory, which one process has at a time.
+/// A [`TraceStore`] in a directory, which only one process can open at a time.
 pub struct EmbeddedStore {
     dir: PathBuf,
     /// `None` after it was closed to be opened again, and could not be.

@@ -1,4 +1,4 @@
-//! Where the revisions of a trace are.
+//! The locations of a trace's revisions.
 //!
 //! ```text
 //! offset  bytes  all numbers big-endian

@@ -1,10 +1,10 @@
 //! The tree's journals, checked before the tree is opened.
 //!
-//! What was stored last is in a journal and in no other file. The tree takes a directory without journals for one in
-//! which nothing was stored since: it would open, and the traces would be gone without a word.
+//! The latest writes are in a journal and in no other file. The tree treats a directory without journals as one with no
+//! such writes: it would open, and the traces would be lost silently.
 //!
-//! The tree creates its first journal before it says that it was created. If that is interrupted, it would meet the journal
-//! at each later start, and refuse it.
+//! The tree creates its first journal before it marks itself as created. After a crash between the two, it would find
+//! the journal at each later start, and refuse it.
 
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;

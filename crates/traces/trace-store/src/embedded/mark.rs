@@ -1,7 +1,7 @@
-//! How far the store was written, in a file of its own.
+//! The store's high-water mark (the last block written), in a file of its own.
 //!
-//! The tree takes a journal that was cut off, or a keyspace without its files, for one in which less was stored: it would
-//! open, and the traces would be gone without a word.
+//! The tree does not detect a truncated journal or a keyspace without its files: it would open, and the traces would be
+//! lost silently.
 //!
 //! The file is written after each put and never synced. After a power failure it may name an earlier block than the last
 //! one, never one that is not there.

@@ -1,7 +1,7 @@
-//! Which spans a large trace has, as one key for each.
+//! An index of the spans of a large trace, with one key for each.
 //!
-//! Whoever amends a trace has to know which of the new spans are stored already, and which parents are missing. Of most
-//! traces all spans are read for that. If a large one were, each late span would cost as much as the whole trace.
+//! Amending a trace requires knowing which new spans are already stored, and which parents are missing. For most traces
+//! all spans are read to find out. For a large trace, that would make each late span cost as much as the whole trace.
 //!
 //! ```text
 //! m, trace, span                         → nothing
@@ -10,8 +10,8 @@
 //! x, trace → the revision up to which there are these keys
 //! ```
 //!
-//! They are in the partition of the trace, and expire with it. They are written when a large trace is amended for the first
-//! time, and with each revision that follows; so a trace that an earlier release stored gets them as well.
+//! The keys are in the partition of the trace, and expire with it. They are written when a large trace is amended for
+//! the first time, and with each revision that follows; so a trace that an earlier release stored gets them as well.
 
 use fjall::{Keyspace, OwnedWriteBatch};
 use quorate_trace::{SpanId, SpanKey, TraceId};

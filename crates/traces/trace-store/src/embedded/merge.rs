@@ -1,8 +1,8 @@
-//! Revisions written anew together, so that a trace of thousands of late spans does not consist of thousands of parts.
+//! Merging of revisions, so that a trace of thousands of late spans does not consist of thousands of parts.
 //!
-//! When there are [`TOGETHER`] revisions of one weight, the last of them is written with the spans of the others, as one
-//! revision of the next weight. So a trace has few parts of each weight, and a span is written once more for each weight:
-//! three times among four thousand revisions. What is written anew stays in its old place until the trace expires.
+//! When there are [`TOGETHER`] revisions of one weight, the last of them is written with the spans of the others, as
+//! one revision of the next weight. So a trace has few parts of each weight, and a span is written once more for each
+//! weight: three times among four thousand revisions. The old copies stay in place until the trace expires.
 
 use bytes::Bytes;
 use quorate_trace::{SpanId, SpanKey};

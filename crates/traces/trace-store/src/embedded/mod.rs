@@ -1,6 +1,6 @@
 //! The store in one directory, on an LSM tree.
 //!
-//! # What is where
+//! # Layout
 //!
 //! ```text
 //! keyspace "traces"       trace id                  → partition, and where each revision is
@@ -20,7 +20,7 @@
 //! the index, in memory, says for two hundred traces at once whether reading their summaries can be
 //! worth it.
 //!
-//! # What the tree does with it
+//! # Compaction and expiry
 //!
 //! Spans and summaries are long values, which the tree writes to its journal and, later, to a file of
 //! values, and then never again: compactions move only keys. Keys of a partition are removed with all of

@@ -1,7 +1,7 @@
-//! Which services and operations there are.
+//! The names of the stored services and operations.
 //!
-//! All in memory, and on the disk to be there after a restart. A name stays until the last partition in
-//! which it was used is removed.
+//! All names are kept in memory, and on disk to survive a restart. A name stays until the last partition in which it
+//! was used is removed.
 //!
 //! ```text
 //! key:    service, zero, kind, operation          value: the partition, 4 bytes big-endian

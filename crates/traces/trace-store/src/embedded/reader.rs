@@ -1,7 +1,7 @@
 //! Reading parts of blocks: they are decompressed, and the latest stay in memory.
 //!
-//! Who amends a trace reads it twice, for what it has and then for the whole, and traces that are amended at the
-//! same time were mostly stored together. So a few parts are enough to read each of them once.
+//! Amending a trace reads it twice, first for its span ids and then in full, and traces that are amended at the same
+//! time were mostly stored together. So a cache of a few parts is enough to read each of them once.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ const IDLE_MAX: usize = 4;
 /// A part of a block. Blocks are numbered through all partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// Its summaries.
+    /// The block's summaries.
     Rows { block: u64 },
     /// Spans of some traces.
     Chunk { block: u64, chunk: u32 },

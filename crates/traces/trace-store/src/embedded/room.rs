@@ -1,9 +1,9 @@
 //! Room in the memory of a keyspace, made before a write.
 //!
-//! The tree (fjall 3.1) makes room after a write, and with one thread that can end in a wait for ever: each write beyond the
-//! limit asks the thread for room through a queue, and after a long compaction the thread itself waits for a place in the
-//! full queue, which only it empties. A write that waits for the thread does not notice that it has failed. So the
-//! limit is kept here, and what the tree does after a write finds nothing to do.
+//! The tree (fjall 3.1) makes room after a write, and with one thread that can end in a deadlock: each write beyond the
+//! limit asks the thread for room through a queue, and after a long compaction the thread itself waits for a place in
+//! the full queue, which only it empties. A write that waits for the thread does not notice that it has failed. So the
+//! limit is enforced here, and the tree's own check after a write finds nothing to do.
 
 use fjall::{AbstractTree, Database, Keyspace, PersistMode};
 use std::time::Duration;

@@ -1,9 +1,8 @@
-//! Finding the newest traces that fit.
+//! Finding the newest traces that match.
 //!
-//! Blocks are visited in the order of their latest trace, newest first, those left out that cannot have
-//! an answer. The search ends when as many were found as are wanted and no block that is left can have
-//! a newer one. Summaries decide on what is known of the whole trace; spans are read for tags, and for
-//! durations and begins that are to be those of one span.
+//! Blocks are visited in the order of their latest trace, newest first, skipping those that cannot match. The search
+//! ends when as many were found as are wanted and no block that is left can have a newer one. Summaries decide on what
+//! is known of the whole trace; spans are read for tags, and for durations and start times that apply to one span.
 //!
 //! There are bounds on how much one search looks at. If one is reached the answer says so.
 

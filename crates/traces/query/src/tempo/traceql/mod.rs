@@ -20,11 +20,11 @@
 //!           | ok | error | unset | server | client | producer | consumer | internal | unspecified
 //! ```
 //!
-//! Everything within braces is said of one span. A condition on events or links holds if one of them meets it.
-//! An array meets a condition if one element does; for `!=` and `!~` all must. A number or boolean equals the string that it
-//! is written as, because Grafana quotes the values that it offers.
-//! Regular expressions match the whole value, as in Tempo. What is beyond this (structural operators, `&&`
-//! between braces, aggregates) is refused with a message that says so, and never read as something else.
+//! Everything within braces applies to one span. A condition on events or links holds if one of them meets it. An array
+//! meets a condition if one element does; for `!=` and `!~` all must. A number or boolean equals the string that it is
+//! written as, because Grafana quotes the values that it offers. Regular expressions match the whole value, as in
+//! Tempo. Unsupported syntax (structural operators, `&&` between braces, aggregates) is refused with a message that
+//! says so, and never read as something else.
 
 mod field;
 mod nested_set;

@@ -1,5 +1,5 @@
-//! The nested set model of a trace, by which TraceQL tells where a span is in the tree: from the root on, spans
-//! are numbered on the way down and on the way up.
+//! The nested set model of a trace, by which TraceQL locates a span in the tree: from the root on, spans are numbered
+//! on the way down and on the way up.
 
 use std::collections::HashMap;
 
