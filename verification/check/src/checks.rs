@@ -1,4 +1,4 @@
-//! What is checked of a protocol, and how.
+//! The checks of a protocol, and their settings.
 
 use crate::liveness::LivenessTask;
 use crate::pace::Pace;
@@ -13,19 +13,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// One configuration of a protocol, to be seen by one engine.
+/// One configuration of a protocol, to be checked by one engine.
 pub trait Task {
     /// The engine.
     fn engine(&self) -> Engine;
     /// The configuration's name.
     fn part(&self) -> &str;
-    /// Within which bounds it looks.
+    /// The bounds of the check.
     fn within(&self) -> Vec<Bound>;
     /// The configuration in a sentence or two; empty if there is nothing to say.
     fn description(&self) -> String {
         String::new()
     }
-    /// Looks. The run's protocol is filled in by the caller.
+    /// Runs the check. The caller fills in the `protocol` of the result.
     ///
     /// # Errors
     ///
@@ -46,37 +46,36 @@ pub trait Task {
 /// A simulation, for commands that run single seeds of it.
 #[derive(Clone, Copy)]
 pub struct Simulation<'a> {
-    /// Its own name on the command line; without one it has its protocol's.
+    /// The simulation's name on the command line; `None` to use the protocol's name.
     pub name: Option<&'a str>,
-    /// One run.
+    /// The function that executes one run.
     pub run: &'a Runner,
-    /// Whether it is broken on purpose, and must be refuted.
+    /// Whether this is a mutant, which must be refuted.
     pub is_mutant: bool,
 }
 
-/// How to check.
+/// Threads, limits and listeners of a check.
 #[derive(Clone)]
 pub struct Settings {
     /// Worker threads.
     pub threads: usize,
     /// The order in which a search for safety visits states.
     pub search: Search,
-    /// Give up a task after so long; its properties are then undecided. For simulations: begin no run
-    /// after so long.
+    /// Time limit of a task; after it, its properties are undecided. A simulation begins no run after it.
     pub timeout: Option<Duration>,
-    /// Give up a search when the process has so much resident memory.
+    /// Limit on the resident memory of the process; a search stops when it is reached.
     pub rss_max_bytes: Option<u64>,
     /// The first seed of simulations.
     pub seed: u64,
     /// Runs of each simulation.
     pub runs: u64,
-    /// Set to stop, by a signal handler for example.
+    /// Flag that stops the check; set by a signal handler, for example.
     pub interrupt: Arc<AtomicBool>,
-    /// Told that a task begins: protocol, engine and configuration.
+    /// Called when a task begins, with protocol, engine and configuration.
     pub begins: Option<Beginning>,
-    /// Told how a task goes, some five times a second.
+    /// Called with a task's progress, about five times a second.
     pub progress: Option<Listener>,
-    /// Told of each violation that a search for safety has found, before it looks for a shorter counterexample.
+    /// Called for each violation that a search for safety has found, before it looks for a shorter counterexample.
     pub counterexample: Option<CounterexampleListener>,
 }
 
@@ -89,12 +88,12 @@ pub type Beginning = Arc<dyn Fn(&str) + Send + Sync>;
 /// A listener to [`Progress`].
 pub type Listener = Arc<dyn Fn(&Progress) + Send + Sync>;
 
-/// How a task goes.
+/// The progress of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What was done so far, in a line.
+    /// The work done so far, in one line.
     pub text: String,
-    /// Since when.
+    /// Time since the search or simulation began.
     pub elapsed: Duration,
 }
 
@@ -116,7 +115,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Whether to stop.
+    /// Whether the `interrupt` flag is set.
     pub fn is_interrupted(&self) -> bool {
         self.interrupt.load(Ordering::Relaxed)
     }
@@ -133,7 +132,7 @@ pub struct Checks {
 }
 
 impl Checks {
-    /// Nothing yet.
+    /// An empty set of checks for `protocol`.
     pub fn new(protocol: impl Into<String>) -> Self {
         Checks {
             protocol: protocol.into(),
@@ -173,17 +172,17 @@ impl Checks {
         self
     }
 
-    /// Every state of a configuration.
+    /// Adds a safety check: every state of a configuration.
     pub fn safety(self, configuration: impl Configuration + 'static) -> Self {
         self.task(SafetyTask(Box::new(configuration)))
     }
 
-    /// Every fair behaviour of a configuration.
+    /// Adds a liveness check: every fair behaviour of a configuration.
     pub fn liveness(self, configuration: impl Lively + 'static) -> Self {
         self.task(LivenessTask(Box::new(configuration)))
     }
 
-    /// Seeded runs of what `make` draws.
+    /// Adds a simulation: seeded runs of the subject that `make` draws.
     pub fn simulation<S: Subject>(
         self,
         part: impl Into<String>,
@@ -192,8 +191,8 @@ impl Checks {
         self.task(SimulationTask::new(part, make))
     }
 
-    /// One description for all engines: every state of what `make` makes, every fair behaviour if it promises
-    /// something, and seeded runs in virtual time, in which clients draw from the requests that they may make.
+    /// Adds the model that `make` returns to all engines: every state, every fair behaviour if it has liveness
+    /// properties, and seeded runs in virtual time, in which clients draw from the requests that they may make.
     ///
     /// [`Described`](crate::Described) has the parameters of a run.
     pub fn protocol<P: Protocol>(self, make: impl Fn() -> P + Send + Sync + 'static) -> Self {
@@ -209,13 +208,13 @@ impl Checks {
         checks.simulation(part, move |random| pace.run(&make, random))
     }
 
-    /// A task of any kind.
+    /// Adds a task of any kind.
     pub fn task(mut self, task: impl Task + 'static) -> Self {
         self.tasks.push(Box::new(task));
         self
     }
 
-    /// Only the tasks that are wanted.
+    /// Keeps only the tasks for which `wanted` is true.
     #[must_use]
     pub fn only(mut self, wanted: impl Fn(&dyn Task) -> bool) -> Self {
         self.tasks.retain(|task| wanted(&**task));
@@ -231,7 +230,7 @@ impl Checks {
         &self.protocol
     }
 
-    /// Whether a command that says `name` means this protocol, in capital or small letters.
+    /// Whether `name` is the protocol's name or its earlier name, ignoring ASCII case.
     pub fn is_called(&self, name: &str) -> bool {
         let names = [Some(&self.protocol), self.earlier_name.as_ref()];
         let mut names = names.into_iter().flatten();

@@ -6,7 +6,7 @@ use crate::{Engine, Run};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
-/// Runs in a line for each protocol, and what has failed step by step.
+/// A summary of runs: one line for each protocol, then the failures step by step.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary<'a>(
     /// The runs.
@@ -32,7 +32,7 @@ impl Display for Summary<'_> {
     }
 }
 
-/// Whether everything is as it should be, how much was looked at, and how long it took: the last line of a check.
+/// The last line of a check: overall verdict, number of states and simulated runs, and duration.
 pub fn conclusion(runs: &[Run]) -> String {
     let protocols: BTreeSet<&str> = runs.iter().map(|run| run.protocol.as_str()).collect();
     let protocols = Vec::from_iter(protocols).join(", ");

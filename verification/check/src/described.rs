@@ -21,9 +21,10 @@ const NAP: Time = Time::seconds(3);
 const APART: Time = Time(500);
 /// Longest time between two requests that are made together.
 const TOGETHER: Time = Time::millis(2);
-/// The number of requests in a run's [coverage](Subject::coverage).
+/// Name of the [coverage](Subject::coverage) counter for the requests of a run.
 pub const REQUESTS: &str = "requests";
-/// The number in a run's [coverage](Subject::coverage) of virtual seconds, under faults, in which no client had a request to make; left out if there are none.
+/// Name of the [coverage](Subject::coverage) counter for the virtual seconds, under faults, in which no client had a
+/// request to make; left out if there are none.
 pub const IDLE: &str = "seconds without a request";
 
 type Durable<P> = <<P as Protocol>::Machine as Machine>::Durable;
@@ -33,16 +34,16 @@ type IsOptional<P> = Box<dyn Fn(&State<P>, &P, &Request<<P as Protocol>::Machine
 
 /// An event in a run of the simulator, for [`Described::count_events`].
 pub enum RunEvent<'a, M: Machine> {
-    /// A node has made a step: its machine now.
+    /// A node has made a step; with its machine after the step.
     Stepped(&'a M),
-    /// A node has crashed: its machine before.
+    /// A node has crashed; with its machine before the crash.
     Crashed(NodeId, &'a M),
     /// A node sends an output. The clients have not received it yet.
     Output(NodeId, &'a M::Output),
 }
 
-/// A [`Protocol`] in one run of the simulator: its clients, its properties and its promises are those that the model
-/// checker reads.
+/// A [`Protocol`] in one run of the simulator: its clients and its safety and liveness properties are those that the
+/// model checker reads.
 ///
 /// A run is longer than a path of the model, so the protocol that is given here has longer scripts than those whose
 /// states are searched. Its bounds ([`Protocol::within`], [`Protocol::fires`]) do not apply.
@@ -81,7 +82,7 @@ pub struct Described<P: Protocol> {
 
 impl<P: Protocol> Described<P> {
     /// A run of `protocol` in which clients make some ten requests a second, all nodes are needed for progress, and
-    /// every promise must be kept a minute after the last fault.
+    /// every liveness property must be satisfied within a minute of the last fault.
     pub fn new(protocol: P) -> Self {
         let nodes = protocol.nodes().iter();
         let nodes = nodes.map(|id| Node::seen(None, Vec::new(), &protocol.disk(*id)));
@@ -128,7 +129,7 @@ impl<P: Protocol> Described<P> {
         }
     }
 
-    /// Within which time after the last fault every promise must be kept.
+    /// The time after the last fault within which every liveness property must be satisfied.
     #[must_use]
     pub fn patience(self, patience: Time) -> Self {
         Described { patience, ..self }
@@ -143,7 +144,7 @@ impl<P: Protocol> Described<P> {
         }
     }
 
-    /// Which requests no client needs to make. They are drawn rarely, and not any more once faults are over.
+    /// Selects the requests that no client needs to make. They are drawn rarely, and not any more once faults are over.
     #[must_use]
     pub fn optional(
         self,
@@ -179,7 +180,7 @@ impl<P: Protocol> Described<P> {
         self
     }
 
-    /// A mutant: what a node finds on its disk when it starts is not what is there.
+    /// A mutant: a starting node reads the result of `recovered` instead of its real durable state.
     #[must_use]
     pub fn recovered(self, recovered: fn(Durable<P>) -> Durable<P>) -> Self {
         Described { recovered, ..self }

@@ -9,22 +9,22 @@ use quorate_simulator::Simulated;
 
 /// A protocol with all its checks: one entry of a table that every engine, command and report reads.
 pub struct Entry {
-    /// Its name on the command line.
+    /// The protocol's name on the command line.
     pub name: &'static str,
-    /// Its promise to users, in one line.
+    /// The protocol's promise to users, in one line.
     pub promise: &'static str,
     /// The configuration that the explorer shows first; if there is none of this name, one with clients.
     pub tour: &'static str,
-    /// Its configurations in a scope, in the order in which they are checked.
+    /// The configurations in a scope, in the order in which they are checked.
     pub configurations: fn(Scope) -> Vec<Box<dyn Configuration>>,
     /// The configurations whose liveness is decided, by [`Lively::check_liveness`].
     pub liveness: fn(Scope) -> Vec<Box<dyn Lively>>,
-    /// Its simulation, and those that are broken on purpose.
+    /// The protocol's simulation, and its mutants.
     pub simulations: &'static [Simulated],
 }
 
 impl Entry {
-    /// Everything that is checked of the protocol in a scope, as far as `wanted` says.
+    /// The protocol's checks in a scope, filtered by `wanted`.
     pub fn checks(&self, scope: Scope, wanted: impl Fn(&dyn Task) -> bool) -> Checks {
         let mut checks = Checks::new(self.name).promise(self.promise);
         if !self.tour.is_empty() {

@@ -1,9 +1,8 @@
-//! Every engine on a protocol by one call, and one table of what they say.
+//! Runs every engine on a protocol with one call, and reports the results in one table.
 //!
-//! A protocol is checked in different ways: every state within bounds, every fair behaviour, very many
-//! random ones in virtual time, and as mutants. Each way is a [`Task`]; what comes of it
-//! is a [`Run`], the same for all, so that one table ([`Table`]), one page ([`write_report`]), one JUnit file
-//! ([`junit()`]) and one JSON tell everything.
+//! A protocol is checked in different ways: every state within bounds, every fair behaviour, very many random ones in
+//! virtual time, and as mutants. Each way is a [`Task`]; its result is a [`Run`], the same for all, so that one table
+//! ([`Table`]), one page ([`write_report`]), one JUnit file ([`junit()`]) and one JSON file report everything.
 //!
 //! # A machine of your own
 //!

@@ -4,8 +4,8 @@ use crate::matrix::{Row, grouped, rows};
 use crate::{Engine, Run};
 use std::fmt::{self, Display};
 
-/// Runs as a table in Markdown: what must hold has a row each, what must be reachable one for all, and so have
-/// the mutants.
+/// Runs as a Markdown table. Each property that must hold has a row; a protocol's reached `sometimes` properties share
+/// one row, and so do its detected mutants.
 #[derive(Clone, Copy, Debug)]
 pub struct Markdown<'a>(
     /// The runs.

@@ -1,4 +1,4 @@
-//! What came of one task.
+//! The result of one task.
 
 use quorate_model::{Bound, Stop, Trace, Verdict};
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// Its name.
+    /// The engine's name.
     pub fn text(self) -> &'static str {
         match self {
             Engine::Safety => "safety",
@@ -28,7 +28,7 @@ impl Engine {
         }
     }
 
-    /// What it counts when it says how much it looked at: the name of a [`Count`].
+    /// The name of the [`Count`] that measures how much the engine has explored.
     pub fn unit(self) -> &'static str {
         match self {
             Engine::Safety => "unique",
@@ -38,7 +38,7 @@ impl Engine {
         }
     }
 
-    /// What it looks at.
+    /// A one-line description of the engine.
     pub fn about(self) -> &'static str {
         match self {
             Engine::Safety => "every state within the bounds",
@@ -49,7 +49,7 @@ impl Engine {
     }
 }
 
-/// What one task came to: one configuration of a protocol, seen by one engine.
+/// The result of one task: one configuration of a protocol, checked by one engine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Run {
     /// The protocol.
@@ -58,30 +58,30 @@ pub struct Run {
     pub engine: Engine,
     /// The configuration.
     pub part: String,
-    /// Within which bounds it looked.
+    /// The bounds of the check.
     pub within: Vec<Bound>,
-    /// What it assumed, in words: fairness and timing, where liveness is judged.
+    /// The assumptions of a liveness check, as text: fairness and timing.
     pub assumed: Vec<String>,
-    /// How much it looked at, in the engine's own units.
+    /// The amount explored, in the engine's own units.
     pub counts: Vec<Count>,
     /// Duration.
     pub seconds: f64,
-    /// The process's largest resident memory meanwhile; none if the system does not tell.
+    /// Peak resident memory of the process during the task; `None` if it was not measured.
     pub peak_rss_bytes: Option<u64>,
-    /// What of it was already resident at the beginning.
+    /// Resident memory of the process when the task began.
     pub initial_rss_bytes: Option<u64>,
-    /// Why it ended early, if it did.
+    /// The reason why the task ended early, if it did.
     pub stopped: Option<Stop>,
-    /// What it says of each property.
+    /// The result for each property.
     pub findings: Vec<Finding>,
 }
 
-/// Something that was counted.
+/// A named counter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
-    /// What.
+    /// The counter's name.
     pub name: String,
-    /// How many.
+    /// The counter's value.
     pub value: u64,
 }
 
@@ -94,7 +94,7 @@ impl Count {
     }
 }
 
-/// What is said of one property.
+/// The result for one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The property.
@@ -107,13 +107,13 @@ pub struct Finding {
     pub evidence: Option<Evidence>,
 }
 
-/// Why a verdict is what it is.
+/// The evidence for a verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Evidence {
-    /// Step by step.
+    /// A counterexample or example, step by step.
     Trace(Trace),
-    /// In words.
+    /// An explanation as text.
     Text(String),
 }
 
@@ -135,7 +135,7 @@ impl Evidence {
 }
 
 impl Finding {
-    /// Why the property is violated, if it says so.
+    /// The reason for the violation, if the trace has one.
     pub fn reason(&self) -> Option<&str> {
         match &self.evidence {
             Some(Evidence::Trace(trace)) => trace.reason.as_deref(),
@@ -151,7 +151,7 @@ impl Finding {
 }
 
 impl Run {
-    /// Whether every verdict is as it should be.
+    /// Whether every verdict is the expected one.
     pub fn passed(&self) -> bool {
         let mut findings = self.findings.iter();
         findings.all(|finding| finding.verdict.is_as_it_should_be())
@@ -166,12 +166,12 @@ impl Run {
         })
     }
 
-    /// What is said of `property`.
+    /// The result for `property`.
     pub fn finding(&self, property: &str) -> Option<&Finding> {
         self.findings.iter().find(|one| one.property == property)
     }
 
-    /// How many of `name` were counted.
+    /// The value of the counter `name`.
     pub fn count(&self, name: &str) -> Option<u64> {
         let count = self.counts.iter().find(|count| count.name == name);
         count.map(|count| count.value)
@@ -201,7 +201,7 @@ impl Run {
     }
 }
 
-/// Whether every verdict of every run is as it should be.
+/// Whether every verdict of every run is the expected one.
 pub fn passed(runs: &[Run]) -> bool {
     runs.iter().all(Run::passed)
 }

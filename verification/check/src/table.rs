@@ -1,5 +1,5 @@
-//! What a person reads on a terminal: what each engine looked at, then every property with its verdict,
-//! then what failed, step by step.
+//! Results for a terminal: the configurations that each engine checked, then every property with its verdict, then the
+//! failures, step by step.
 
 use crate::matrix::{grouped, rows};
 use crate::{Count, Engine, Run};

@@ -1,4 +1,4 @@
-//! Undecided properties: what has ended their search, and what decides them.
+//! Undecided properties: why their search stopped, and how to get a verdict.
 
 use crate::matrix::grouped;
 use crate::table::bounds;
@@ -10,7 +10,7 @@ const TUTORIAL: &str = concat!(
     "/blob/HEAD/crates/runtime/quorate/TUTORIAL.md#when-a-search-does-not-end"
 );
 
-/// The undecided properties of each run, with what ended it, how far it came, and what to do about it; empty if there are none.
+/// The undecided properties of each run, with why it stopped, how far it got, and advice; empty if there are none.
 pub fn undecided(runs: &[Run]) -> String {
     let mut text = String::new();
     for run in runs {

@@ -16,9 +16,9 @@ pub fn write_diagrams(runs: &[Run], directory: &Path) -> io::Result<Vec<PathBuf>
     draw(runs, directory, Finding::has_failed)
 }
 
-/// Writes everything there is to say into `directory`: `index.html` with a diagram of every counterexample
-/// and example, `report.json`, `junit.xml`, `table.md`, and each counterexample as a text that
-/// [`replay`](quorate_model::replay()) and the explorer read; returns the page.
+/// Writes the full report into `directory`: `index.html` with a diagram of every counterexample and example,
+/// `report.json`, `junit.xml`, `table.md`, and each counterexample as a text that [`replay`](quorate_model::replay())
+/// and the explorer read; returns the path of `index.html`.
 ///
 /// # Errors
 ///

@@ -1,8 +1,8 @@
-//! `check`: every engine on every protocol, and one table of what they say.
+//! `check`: every engine on every protocol, and one table of the results.
 //!
-//! Tasks run one after another, each with all threads. Progress goes to standard error, as one line that
-//! changes on a terminal and as a line every few seconds elsewhere; the result goes to standard output. An
-//! interrupt ends the task that runs and what is known so far is told.
+//! Tasks run one after another, each with all threads. Progress goes to standard error, as one line that changes on a
+//! terminal and as a line every few seconds elsewhere; the result goes to standard output. An interrupt ends the
+//! running task, and the results so far are printed.
 
 mod designs;
 mod progress;
@@ -87,7 +87,7 @@ pub struct CheckArgs {
     #[arg(long, value_enum, default_value_t)]
     scope: ScopeName,
 
-    /// Only these ways of checking; all of the scope by default.
+    /// Only these engines; by default all that the scope has.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "NAME,...")]
     engine: Vec<EngineName>,
 
@@ -99,7 +99,7 @@ pub struct CheckArgs {
     #[arg(long)]
     list: bool,
 
-    /// Only take the steps of this counterexample again: a file of a report, or one that a test has kept.
+    /// Only replay this counterexample: a file of a report, or one that a test has stored.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["list", "report", "json", "junit", "tables"])]
     replay: Option<PathBuf>,
 
@@ -111,15 +111,15 @@ pub struct CheckArgs {
     #[arg(long)]
     threads: Option<NonZeroUsize>,
 
-    /// In which order states are visited.
+    /// The order in which states are visited.
     #[arg(long, value_enum, default_value_t)]
     search: SearchName,
 
-    /// Give up a configuration after so many seconds; its properties are then undecided.
+    /// Give up a configuration after this many seconds; its properties are then undecided.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     timeout: Option<u64>,
 
-    /// Give up a configuration once the process uses so many MiB.
+    /// Give up a configuration once the process uses this many MiB.
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=16_777_216))]
     max_memory: Option<u64>,
 

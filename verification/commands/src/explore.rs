@@ -23,11 +23,11 @@ pub struct ExploreArgs {
     /// The protocol; needed if there are several.
     protocol: Option<String>,
 
-    /// The scope that the configurations are of.
+    /// The scope to take the configurations from.
     #[arg(long, value_enum, default_value_t)]
     scope: ScopeName,
 
-    /// Begin with the first configuration whose name contains this; with one that shows much by default.
+    /// Begin with the first configuration whose name contains this; by default with a representative one.
     #[arg(long, value_name = "NAME")]
     configuration: Option<String>,
 

@@ -36,7 +36,7 @@ pub(crate) fn without_options(words: impl IntoIterator<Item = String>, known: &C
     line.join(" ")
 }
 
-/// `word` as a shell reads it.
+/// `word`, quoted for a shell if necessary.
 pub fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {

@@ -1,6 +1,6 @@
 //! The commands `check`, `explore` and `simulate`, for any protocols.
 //!
-//! [`command_line`] is a whole program. One with further commands has [`Command`] among its own, as clap's `flatten` does it:
+//! [`command_line`] is a whole program. A program with further commands includes [`Command`] with clap's `flatten`:
 //!
 //! ```
 //! # use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -85,7 +85,7 @@ use quorate_check::Checks;
 use quorate_model::Scope;
 use std::process::ExitCode;
 
-/// The whole program that checks protocols: what `protocols` returns for a scope is what its commands know.
+/// A complete command-line program that checks the protocols that `protocols` returns for a scope.
 ///
 /// Its commands are `check`, which is the default, `explore` and `simulate`; `--help` lists their options. `protocols`
 /// returns the [`Checks`] of one protocol or of several, and may be called more than once.
@@ -99,7 +99,7 @@ pub fn command_line<T: Into<Vec<Checks>>>(protocols: impl Fn(Scope) -> T) -> Exi
 #[derive(Debug, Parser)]
 #[command(after_help = "Without a command, every protocol is checked.")]
 struct Line {
-    /// Say more: the tables of a check.
+    /// Print the tables of a check.
     #[arg(short, long, global = true)]
     verbose: bool,
 
@@ -112,7 +112,7 @@ struct Line {
 pub enum Command {
     /// Check protocols: every state within bounds, every property.
     Check(Box<CheckArgs>),
-    /// Run protocols in virtual time, under faults that seeds draw.
+    /// Run protocols in virtual time, under seeded random faults.
     Simulate(Box<SimulateArgs>),
     /// Walk through the states of a protocol in a browser.
     Explore(ExploreArgs),
@@ -125,7 +125,7 @@ impl Command {
         line.command.expect("the command is in the line")
     }
 
-    /// The command with more output if that is so: the tables of a check.
+    /// Makes `check` print its tables if `verbose` is true; other commands are unchanged.
     #[must_use]
     pub fn verbose(self, verbose: bool) -> Self {
         match self {
@@ -150,7 +150,7 @@ impl Command {
     ///
     /// # Errors
     ///
-    /// If the command comes to no result.
+    /// If the command fails without a result.
     pub fn try_run<T: Into<Vec<Checks>>>(
         self,
         protocols: impl Fn(Scope) -> T,

@@ -1,7 +1,7 @@
 //! Exit statuses of commands, and their failures.
 //!
-//! Whoever runs `check` in a pipeline must tell "your protocol is wrong" from "the port was taken",
-//! so the two never share an exit status.
+//! A pipeline that runs `check` must distinguish "your protocol is wrong" from "the port was taken", so the two never
+//! share an exit status.
 
 use std::fmt::Display;
 use std::io;
@@ -15,16 +15,16 @@ pub enum Outcome {
     Holds = 0,
     /// Done, and something that was checked does not hold.
     Refuted = 1,
-    /// The command line asks for something that cannot be done; clap's own status as well.
+    /// Invalid command line; clap uses the same status.
     Usage = 2,
     /// A cluster cannot be reached or does not behave.
     Cluster = 3,
-    /// This machine failed.
+    /// A failure on the local computer, such as an I/O error.
     Local = 4,
-    /// Interrupted before it was done; what a shell reports of a process that an interrupt ended.
+    /// Interrupted before completion; the status that a shell reports for `SIGINT`.
     Interrupted = 130,
-    /// Whoever reads standard output has seen enough, as `head` does; what a shell reports of a process that is told so
-    /// by a signal. Nothing is wrong, and nothing is said.
+    /// The reader closed standard output, as `head` does; the status that a shell reports for `SIGPIPE`. Not an error,
+    /// so no message is printed.
     Unread = 141,
 }
 
@@ -34,21 +34,21 @@ impl From<Outcome> for ExitCode {
     }
 }
 
-/// Why a command did not come to a result.
+/// The reason why a command has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// A request that can be seen to be wrong only when it is carried out.
+    /// A usage error that is detected only when the command runs.
     #[error("{0}")]
     Usage(String),
-    /// A fault of this machine: what was attempted, and the system's answer.
+    /// A local I/O error, with the operation that was attempted.
     #[error("{attempt}: {source}")]
     Local {
         /// The attempt, such as "writing report.json".
         attempt: String,
-        /// The system's answer.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A fault of this machine that the system has no words for.
+    /// A local failure other than an I/O error.
     #[error("{0}")]
     Fault(String),
 }
@@ -66,7 +66,7 @@ impl Failure {
         }
     }
 
-    /// A fault of this machine while attempting something; for `map_err`.
+    /// Wraps an I/O error with the operation that was attempted; for `map_err`.
     pub fn local(attempt: impl Display) -> impl FnOnce(io::Error) -> Self {
         let attempt = attempt.to_string();
         move |source| Failure::Local { attempt, source }

@@ -8,7 +8,7 @@ use quorate_model::Scope;
 /// All protocols with what is checked of them in a scope.
 pub(crate) type Protocols<'a> = &'a dyn Fn(Scope) -> Vec<Checks>;
 
-/// How much is explored, as a word of the command line.
+/// A scope as a command-line value: how much is explored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ScopeName {
     /// About a minute.

@@ -1,8 +1,7 @@
-//! `simulate`: protocols in virtual time, under faults that seeds draw.
+//! `simulate`: protocols in virtual time, under seeded random faults.
 //!
-//! Progress goes to standard error; the result goes to standard output, as text or as JSON. A failure is told
-//! with its seed, the fewest faults that still show it, the end of its log, and the command that runs it
-//! again.
+//! Progress goes to standard error; the result goes to standard output, as text or as JSON. A failure is reported with
+//! its seed, the fewest faults that still show it, the end of its log, and the command that runs it again.
 
 #[cfg(test)]
 mod tests;
@@ -38,10 +37,10 @@ const MINIMISE_RUNS: usize = 400;
 #[derive(Debug, Args)]
 #[command(after_help = help())]
 pub struct SimulateArgs {
-    /// The protocol; all of them by default, but for those that are broken on purpose.
+    /// The protocol; by default all, except mutants and known-bad designs.
     protocol: Option<String>,
 
-    /// The scope that the simulations are of.
+    /// The scope to take the simulations from.
     #[arg(long, value_enum, default_value_t)]
     scope: ScopeName,
 
@@ -53,7 +52,7 @@ pub struct SimulateArgs {
     #[arg(long, default_value_t = 0)]
     seed: u64,
 
-    /// How many seeds: 100 by default, and 2000 of a protocol whose clients make few requests in a run.
+    /// Number of seeds: 100 by default, or 2000 for a protocol whose clients make few requests in a run.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     runs: Option<u64>,
 
@@ -61,7 +60,7 @@ pub struct SimulateArgs {
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
 
-    /// Begin no run after so many seconds on the wall clock.
+    /// Begin no run after this many seconds on the wall clock.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     timeout: Option<u64>,
 

@@ -27,7 +27,7 @@ pub(crate) type Classify<'m, M, C> =
 
 type OnProgress<'m> = Box<dyn FnMut(Progress) -> ControlFlow<()> + 'm>;
 
-/// What is to be explored: a model, the classes of its actions, and properties.
+/// Builder of an exploration: a model, the classes of its actions, and properties.
 pub struct Explorer<'m, M: Model, C> {
     model: &'m M,
     class: Classify<'m, M, C>,
@@ -36,7 +36,7 @@ pub struct Explorer<'m, M: Model, C> {
     progress: OnProgress<'m>,
 }
 
-/// How far the exploration is.
+/// The progress of an exploration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// States found so far.
@@ -50,7 +50,7 @@ pub struct Progress {
 /// Why a graph cannot be built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExploreError {
-    /// An edge carries the number of its class in 16 bits.
+    /// More than 65535 classes: an edge stores the number of its class in 16 bits.
     #[error("the actions are of more than 65535 classes")]
     TooManyClasses,
 }
@@ -76,8 +76,8 @@ impl<'m, M: Model, C: Clone + Eq + Hash> Explorer<'m, M, C>
 where
     M::State: Hash,
 {
-    /// An exploration of `model`, whose actions belong to classes as `class` says; to an action without
-    /// one nobody need be fair.
+    /// An exploration of `model`, whose actions belong to classes as `class` says; no fairness is assumed for an action
+    /// without a class.
     pub fn new(
         model: &'m M,
         class: impl Fn(&M::State, &M::Action) -> Option<C> + 'm,
@@ -103,19 +103,19 @@ where
         self
     }
 
-    /// Explores no more than so many states, and never more than 2^29.
+    /// Explores at most `states` states, and never more than 2^29.
     pub fn max_states(mut self, states: usize) -> Self {
         self.max_states = states.min(MOST_STATES);
         self
     }
 
-    /// Calls `progress` now and then; the exploration ends early when it breaks.
+    /// Calls `progress` periodically; the exploration ends early if it returns `Break`.
     pub fn progress(mut self, progress: impl FnMut(Progress) -> ControlFlow<()> + 'm) -> Self {
         self.progress = Box::new(progress);
         self
     }
 
-    /// Explores.
+    /// Builds the state graph, breadth first.
     pub fn explore(mut self) -> Result<Explored<'m, M, C>, ExploreError> {
         let start = Instant::now();
         let mut walk = Walk::new(self.model, self.max_states);
@@ -165,7 +165,7 @@ where
 }
 
 impl<M: Model, C> Explored<'_, M, C> {
-    /// How large the graph is.
+    /// The size of the graph.
     pub fn size(&self) -> Size {
         self.size
     }

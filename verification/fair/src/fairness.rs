@@ -1,15 +1,15 @@
-//! What is assumed of a class of actions, and why a cycle satisfies it.
+//! Fairness assumptions for classes of actions, and the reasons why a cycle satisfies them.
 
 use std::fmt;
 
-/// What is assumed of a class of actions.
+/// The fairness assumption for a class of actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Fairness {
-    /// Nothing: it may be left out for ever, however often it is enabled.
+    /// No fairness: the class need never be taken, however often it is enabled.
     None,
-    /// Weak fairness: if it is enabled from some moment on without interruption, it is taken in the end.
+    /// Weak fairness: a class that stays enabled from some moment on is eventually taken.
     Weak,
-    /// Strong fairness: if it is enabled again and again, even with interruptions, it is taken in the end.
+    /// Strong fairness: a class that is enabled infinitely often, even with interruptions, is eventually taken.
     Strong,
 }
 
@@ -28,9 +28,9 @@ impl fmt::Display for Fairness {
 pub struct Argument<C> {
     /// The class.
     pub class: C,
-    /// What is assumed of it.
+    /// The fairness assumed for the class.
     pub fairness: Fairness,
-    /// Why the cycle satisfies that.
+    /// The reason why the cycle satisfies the assumption.
     pub reason: Reason,
 }
 
@@ -38,18 +38,17 @@ pub struct Argument<C> {
 /// which nothing happens any more has no steps, and its only state is the one after the stem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It is taken in this step of the cycle.
+    /// The class is taken in this step of the cycle.
     Taken {
         /// The step.
         step: usize,
     },
-    /// It is not enabled in the state after this step, which comes again and again: enough for weak
-    /// fairness.
+    /// The class is disabled in the state after this step, which recurs infinitely often: enough for weak fairness.
     NotEnabled {
         /// The step; 0 for the initial state.
         after: usize,
     },
-    /// It is enabled nowhere in the cycle.
+    /// The class is enabled nowhere in the cycle.
     NeverEnabled,
 }
 

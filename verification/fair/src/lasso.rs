@@ -1,4 +1,4 @@
-//! Lassos as people read them.
+//! Lassos, the counterexamples to liveness properties, and their text form.
 
 use crate::fairness::Argument;
 use std::fmt;
@@ -6,9 +6,9 @@ use std::fmt;
 /// A behaviour that violates a property: a stem, and a cycle that goes on for ever.
 #[derive(Clone, Debug)]
 pub struct Lasso<S, A, C> {
-    /// The state in which it begins.
+    /// The initial state.
     pub initial: S,
-    /// Its steps, stem and cycle. The last one leads to where the cycle begins.
+    /// The steps of stem and cycle. The last one leads to where the cycle begins.
     pub steps: Vec<LassoStep<S, A, C>>,
     /// How many of the steps are the stem. If that is all of them, nothing happens after them.
     pub stem: usize,
@@ -19,18 +19,18 @@ pub struct Lasso<S, A, C> {
 /// A step of a [`Lasso`].
 #[derive(Clone, Debug)]
 pub struct LassoStep<S, A, C> {
-    /// What is done.
+    /// The action taken.
     pub action: A,
-    /// The same as [`format_action`](stateright::Model::format_action) puts it.
+    /// The action as formatted by [`format_action`](stateright::Model::format_action).
     pub text: String,
     /// The action's class.
     pub class: Option<C>,
-    /// The state to which it leads.
+    /// The state after the step.
     pub state: S,
 }
 
 impl<S, A, C> Lasso<S, A, C> {
-    /// The state after so many steps.
+    /// The state after `steps` steps.
     pub fn state(&self, steps: usize) -> Option<&S> {
         match steps.checked_sub(1) {
             None => Some(&self.initial),
@@ -48,7 +48,7 @@ impl<S, A, C> Lasso<S, A, C> {
         self.steps.get(self.stem..).unwrap_or(&[])
     }
 
-    /// States, each with the action that is taken there, as stateright's paths have them: once round.
+    /// The stem and one round of the cycle as a stateright path: each state with the action taken there.
     pub fn into_path(self) -> Vec<(S, Option<A>)> {
         let mut path = Vec::with_capacity(self.steps.len() + 1);
         let mut at = self.initial;

@@ -10,9 +10,9 @@
 //! unless that is stated. It is stated per class of actions, the user's own partition of them (the
 //! delivery of each kind of message on each link, each timer, the recovery of each node):
 //!
-//! - [`Fairness::Weak`]: what stays enabled is taken in the end;
-//! - [`Fairness::Strong`]: what is enabled again and again is taken in the end;
-//! - [`Fairness::None`]: it may be left out for ever.
+//! - [`Fairness::Weak`]: a class that stays enabled is eventually taken;
+//! - [`Fairness::Strong`]: a class that is enabled infinitely often is eventually taken;
+//! - [`Fairness::None`]: the class need never be taken.
 //!
 //! An [`Explorer`] walks the graph once; [`Explored::check`] then decides every [`Property`] under any
 //! assignment of fairness to the classes, so that one graph tells which assumptions a property needs. A

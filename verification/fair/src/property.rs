@@ -15,13 +15,13 @@ pub struct Property<M: Model> {
 /// The form of a property, with its TLA+.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Form {
-    /// `<>P`: every behaviour comes to a state of P.
+    /// `<>P`: every behaviour reaches a state that satisfies P.
     Eventually,
-    /// `[]<>P`: every behaviour comes to states of P again and again.
+    /// `[]<>P`: in every behaviour, P holds infinitely often.
     AlwaysEventually,
-    /// `P ~> Q`: after every state of P, or in it, comes one of Q.
+    /// `P ~> Q`: whenever P holds, Q holds in the same state or a later one.
     LeadsTo,
-    /// `<>[]P`: every behaviour is at last in P for ever.
+    /// `<>[]P`: in every behaviour, P holds for ever from some state on.
     EventuallyAlways,
 }
 
@@ -75,12 +75,12 @@ impl<M: Model> Property<M> {
         }
     }
 
-    /// Its name.
+    /// The property's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its form.
+    /// The property's temporal form.
     pub fn form(&self) -> Form {
         self.form
     }

@@ -1,4 +1,4 @@
-//! What was found, and the decision of each property.
+//! The result of a check, with the verdict on each property.
 
 use crate::bad::Bad;
 use crate::components::Components;
@@ -14,17 +14,17 @@ use std::fmt;
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
-/// What was found under one assignment of fairness.
+/// The result of a check under one assignment of fairness.
 #[derive(Clone, Debug)]
 pub struct Report<S, A, C> {
-    /// How large the graph is.
+    /// The size of the graph.
     pub size: Size,
     /// Whether states outside of the boundary were left out: what holds then holds of the behaviours
     /// that stay inside.
     pub bounded: bool,
     /// Why the exploration ended early, if it did.
     pub stop: Option<Stop>,
-    /// How long it took.
+    /// Duration of the exploration.
     pub exploration: Duration,
     /// The classes that occur, in order.
     pub classes: Vec<ClassReport<C>>,
@@ -32,7 +32,7 @@ pub struct Report<S, A, C> {
     pub properties: Vec<PropertyReport<S, A, C>>,
 }
 
-/// How large a graph is.
+/// The size of a graph.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     /// Distinct states.
@@ -49,14 +49,14 @@ pub struct Size {
     pub edge_bytes: usize,
 }
 
-/// Why an exploration ended before it had seen all.
+/// The reason why an exploration ended early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// There are more states than were allowed for.
     MaxStates,
     /// There are more than 2^32 edges.
     MaxEdges,
-    /// The one who was told of the progress asked for it.
+    /// The progress callback returned `Break`.
     Interrupted,
 }
 
@@ -65,41 +65,41 @@ pub enum Stop {
 pub struct ClassReport<C> {
     /// The class.
     pub class: C,
-    /// What was assumed of it.
+    /// The fairness assumed for the class.
     pub fairness: Fairness,
-    /// Its edges.
+    /// The number of edges of the class.
     pub edges: usize,
 }
 
-/// The decision of a property.
+/// The result for one property.
 #[derive(Clone, Debug)]
 pub struct PropertyReport<S, A, C> {
-    /// Its name.
+    /// The property's name.
     pub name: String,
-    /// Its form.
+    /// The property's temporal form.
     pub form: Form,
-    /// The decision.
+    /// The verdict.
     pub verdict: Verdict<S, A, C>,
     /// States of the part of the graph where a violation could be.
     pub region: usize,
-    /// Strongly connected components that were judged there, what was left of others included.
+    /// Strongly connected components examined in that region, including subcomponents.
     pub components: usize,
-    /// Of these, those that allow a fair cycle.
+    /// Examined components that allow a fair cycle.
     pub fair_components: usize,
     /// Bytes that the decision needed at most, beside the graph.
     pub bytes: usize,
-    /// How long it took.
+    /// Time taken to decide the property.
     pub time: Duration,
 }
 
 /// Whether a property holds.
 #[derive(Clone, Debug)]
 pub enum Verdict<S, A, C> {
-    /// Of all fair behaviours, within the boundary.
+    /// The property holds for all fair behaviours within the boundary.
     Holds,
-    /// Not of this one.
+    /// This fair behaviour violates the property.
     Violated(Box<Lasso<S, A, C>>),
-    /// Of all that were seen, but not all were ([`Report::stop`]).
+    /// No violation was found, but the exploration ended early ([`Report::stop`]).
     Undecided,
 }
 
@@ -213,7 +213,7 @@ impl<S, A, C> Report<S, A, C> {
 }
 
 impl<S, A, C> Verdict<S, A, C> {
-    /// The violation, if it is one.
+    /// The counterexample, if the property is violated.
     pub fn lasso(&self) -> Option<&Lasso<S, A, C>> {
         match self {
             Verdict::Violated(lasso) => Some(lasso),

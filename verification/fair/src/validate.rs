@@ -7,25 +7,25 @@ use crate::property::{Form, Property};
 use stateright::Model;
 use std::fmt::Debug;
 
-/// Why a lasso is no violation.
+/// The reason why a lasso is not a valid counterexample.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Flaw {
-    /// It begins in a state that is not initial.
+    /// The lasso begins in a state that is not initial.
     #[error("it does not begin in an initial state")]
     NotInitial,
-    /// A step is none of the model's, or leads elsewhere.
+    /// The model has no such step, or the step leads to another state.
     #[error("step {0} is not a step of the model")]
     NotAStep(usize),
-    /// Its stem is longer than it is.
+    /// The stem is longer than the whole lasso.
     #[error("its cycle begins after its end")]
     NoCycle,
-    /// It does not come back to where its cycle begins.
+    /// The last step does not return to the first state of the cycle.
     #[error("its cycle does not close")]
     NotClosed,
-    /// It is unfair to a class.
+    /// The cycle is unfair to this class.
     #[error("it is unfair to {0}")]
     Unfair(String),
-    /// The property holds of it.
+    /// The lasso satisfies the property.
     #[error("the property holds of it")]
     NotViolated,
 }

@@ -35,25 +35,25 @@ pub enum Search {
     Dfs,
 }
 
-/// How to check.
+/// Threads, limits and listeners of a check.
 pub struct Options {
     /// Worker threads.
     pub threads: usize,
-    /// In which order.
+    /// The search order.
     pub search: Search,
-    /// Stop after generating so many states.
+    /// Limit on the number of generated states.
     pub states_max: Option<usize>,
-    /// Stop after so long.
+    /// Time limit of a search.
     pub timeout: Option<Duration>,
-    /// Stop when the process has so much resident memory.
+    /// Limit on the resident memory of the process.
     pub rss_max_bytes: Option<u64>,
     /// States that a second, breadth-first search may generate to shorten a counterexample.
     pub shorten_states_max: usize,
-    /// Set to stop, by a signal handler for example.
+    /// Flag that stops the search; set by a signal handler, for example.
     pub interrupt: Option<Arc<AtomicBool>>,
-    /// Told how it goes, some five times a second and once at the end of each search.
+    /// Called with the progress, about five times a second and once at the end of each search.
     pub progress: Option<ProgressFn>,
-    /// Told of each violated property with its first counterexample, before a search for a shorter one.
+    /// Called for each violated property with its first counterexample, before a search for a shorter one.
     pub violation: Option<ViolationFn>,
 }
 
@@ -79,7 +79,7 @@ impl Default for Options {
     }
 }
 
-/// How a search goes.
+/// The progress of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Progress {
     /// Whether a counterexample is being shortened.
@@ -88,7 +88,7 @@ pub struct Progress {
     pub states: usize,
     /// Distinct states.
     pub unique: usize,
-    /// States generated a second since the progress before.
+    /// States generated per second since the previous progress report.
     pub rate: f64,
     /// Steps on the longest path explored.
     pub depth: usize,
@@ -117,8 +117,8 @@ pub enum CheckError {
 
 /// Explores every state of `protocol` within its bounds.
 ///
-/// A violation ends the search. If it was found depth first, a second search, breadth first and on
-/// one thread, looks for a shortest counterexample, and gives up after
+/// A violation ends the search. If it was found depth first or with several threads, a second search, breadth first and
+/// on one thread, looks for a shortest counterexample, and gives up after
 /// [`shorten_states_max`](Options::shorten_states_max).
 ///
 /// # Errors

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 pub trait Configuration {
     /// See [`Protocol::name`].
     fn title(&self) -> &str;
-    /// The bounds, as [`Report::bounds`] tells them.
+    /// The bounds, as in [`Report::bounds`].
     fn limits(&self) -> Vec<Bound>;
     /// See [`Protocol::about`].
     fn description(&self) -> String {
@@ -116,7 +116,7 @@ impl<C: Configuration> Configuration for Explained<C> {
 pub trait Lively {
     /// See [`Protocol::name`].
     fn title(&self) -> &str;
-    /// The bounds, as [`LivenessReport::bounds`] tells them.
+    /// The bounds, as in [`LivenessReport::bounds`].
     fn limits(&self) -> Vec<Bound>;
     /// See [`check_liveness`].
     ///

@@ -34,7 +34,7 @@ pub struct Counterexample {
     pub steps: Vec<String>,
 }
 
-/// Why a text is no counterexample.
+/// The error from parsing a text that is not a counterexample.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a counterexample: line {line} should begin with `{expected}`")]
 pub struct NoCounterexample {
@@ -84,7 +84,7 @@ impl fmt::Display for Counterexample {
 impl FromStr for Counterexample {
     type Err = NoCounterexample;
 
-    /// Empty lines and those that begin with `#` say nothing.
+    /// Empty lines and those that begin with `#` are ignored.
     fn from_str(text: &str) -> Result<Self, NoCounterexample> {
         let lines = (1..).zip(text.lines().map(str::trim));
         let mut lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));

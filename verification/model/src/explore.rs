@@ -49,7 +49,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Serves a page for `protocol` at `address`, until the process ends: the states, step by step, as one chooses.
 ///
-/// `ready` is told the address once it is bound; with port 0 it is the one that the system chose.
+/// `ready` is called with the address once it is bound; with port 0 it is the one that the system chose.
 ///
 /// # Errors
 ///
@@ -67,7 +67,8 @@ pub fn explore<P: Protocol>(
     explore_all(&name, vec![Explorable::new(protocol)], address, ready)
 }
 
-/// Serves a page for all `configurations` of the protocol called `name`, as [`explore`] does for one. The first comes first.
+/// Serves a page for all `configurations` of the protocol called `name`, as [`explore`] does for one. The page opens
+/// with the first one.
 ///
 /// # Errors
 ///

@@ -1,5 +1,5 @@
-//! The search for one mutant: `cargo xtask mutants` makes them, builds the protocol's own program `hunt-PROTOCOL`
-//! and reads what it says. Small, so that it is built quickly after each bug.
+//! The search for one mutant: `cargo xtask mutants` makes them, builds the protocol's own program `hunt-PROTOCOL` and
+//! reads its output. Small, so that it is built quickly for each mutant.
 //!
 //! ```text
 //! hunt-raft quick elections

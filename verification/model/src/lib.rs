@@ -1,10 +1,9 @@
 //! Model checking of any [`Machine`](quorate_machine::Machine): every order of deliveries, timers,
 //! syncs, crashes and client requests, within stated bounds.
 //!
-//! A [`Protocol`] says who runs a machine, what clients do and what must hold; [`check`] explores
-//! every state of the resulting [`System`] and returns a [`Report`], with a [`Trace`] for each
-//! violated property that reads as a list of steps or as a sequence diagram; [`explore`] serves
-//! a page to walk through the same system.
+//! A [`Protocol`] says which nodes run a machine, what clients do and what must hold; [`check`] explores every state of
+//! the resulting [`System`] and returns a [`Report`], with a [`Trace`] for each violated property that reads as a list
+//! of steps or as a sequence diagram; [`explore`] serves a page to walk through the same system.
 //!
 //! A [`Scenario`] is the short way to a protocol: nodes, scripts of clients, properties, and nothing to
 //! implement. A [`KnownBadDesign`] is a protocol with the property that it must break. The
@@ -16,8 +15,8 @@
 //! [`Gate`](quorate_machine::Gate), and a node's messages to itself are stepped at once. What may
 //! happen, at any moment and in any order, is an [`Action`]:
 //!
-//! - **A client asks.** Clients are one value beside the nodes; they invoke and repeat operations,
-//!   and remember what they were told.
+//! - **A client makes a request.** Clients are one value beside the nodes; they invoke and repeat operations, and
+//!   remember the outputs that they received.
 //! - **A message arrives**, any of those in flight: the network has no order, so every reordering is
 //!   explored. A duplicate arrives and stays in flight.
 //! - **A message is lost** by never arriving; that needs no action, since no property but the
@@ -32,8 +31,9 @@
 //!   with nothing in between.
 //! - **A node crashes**, loses its machine, its timers and its unsynced records, and **recovers**
 //!   from its disk. A crashed node *has* no machine here, so that no property can read a stale one.
-//! - **A disk is lost**, where [`Protocol::lost_disks`] allows it. All others end their connections to its earlier
-//!   life, then it learns from each, one after the other and while everything else goes on, before it starts again ([`Machine::restore`](quorate_machine::Machine::restore)).
+//! - **A disk is lost**, where [`Protocol::lost_disks`] allows it. All other nodes close their connections to the
+//!   node's earlier incarnation. Then it restores its state from each, one after the other and while everything else
+//!   goes on, before it starts again ([`Machine::restore`](quorate_machine::Machine::restore)).
 //!
 //! # Why not stateright's actors
 //!

@@ -5,12 +5,13 @@ use quorate_machine::Machine;
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
 impl<M: Machine> History<M> {
-    /// Whether some order of the requests explains all answers: each request takes effect at one moment between itself and its
-    /// answer, on a single copy of the `object`.
+    /// Whether some order of the requests explains all answers: each request takes effect at one moment between its
+    /// invocation and its answer, on a single copy of the `object`.
     ///
-    /// `execute` does a request to that copy and returns its answer, and `answers` says whether an output is the answer to a
-    /// request; of equal requests it is the oldest one's. A request without an answer may have taken effect or not. The time that
-    /// this takes grows fast with the requests that overlap, so it is for scripts of a few.
+    /// `execute` applies a request to that copy and returns its answer, and `answers` says whether an output is the
+    /// answer to a request; if several open requests match, the oldest is answered. A request without an answer may
+    /// have taken effect or not. The time that this takes grows fast with the requests that overlap, so it is for short
+    /// scripts.
     ///
     /// ```
     /// # use quorate_machine::{Effects, Event, Machine, NodeId};

@@ -1,26 +1,25 @@
-//! Liveness: what must happen in the end, and what has to be assumed for it.
+//! Liveness: properties that must eventually be satisfied, and the assumptions that they need.
 //!
-//! Safety is judged state by state; that something good happens is judged of whole behaviours, which go on
-//! for ever. A counterexample is a **lasso**: some steps, and a cycle that goes round for ever (or a state in
-//! which nothing happens any more), fair to all whom fairness is owed. [`check_liveness`] looks for one in
-//! the whole graph with `quorate-fair`, verifies what it finds by the definitions alone, and draws it as a
-//! [`Trace`](crate::Trace) with its cycle marked.
+//! Safety is judged state by state; that something good happens is judged of whole behaviours, which go on for ever. A
+//! counterexample is a **lasso**: some steps, and a cycle that goes round for ever (or a state in which nothing happens
+//! any more), which satisfies every fairness assumption. [`check_liveness`] looks for one in the whole graph with
+//! `quorate-fair`, verifies what it finds by the definitions alone, and draws it as a [`Trace`](crate::Trace) with its
+//! cycle marked.
 //!
-//! A [`Liveness`] belongs to a [`Protocol`] ([`Protocol::liveness`]), whose machine, nodes, clients and
-//! bounds are those of the check of safety; a [`Scenario`](crate::Scenario) says it in the same breath as its
-//! safety properties.
+//! A [`Liveness`] belongs to a [`Protocol`] ([`Protocol::liveness`]), whose machine, nodes, clients and bounds are
+//! those of the check of safety; a [`Scenario`](crate::Scenario) states it together with its safety properties.
 //!
 //! # What is assumed
 //!
-//! Without any assumption nothing need ever happen. Assumed are, until something else is said:
+//! Without any assumption nothing need ever happen. The defaults are:
 //!
 //! | what | fairness | it means |
 //! |---|---|---|
-//! | deliveries, per link and kind of message | strong | what is sent again and again arrives in the end |
-//! | timers, per node and timer | weak | what stays armed fires |
+//! | deliveries, per link and kind of message | strong | a message sent infinitely often eventually arrives |
+//! | timers, per node and timer | weak | a timer that stays armed fires |
 //! | syncs, per node | weak | a disk that has something to write writes it |
-//! | recoveries, per node | weak | what has crashed comes back |
-//! | requests, per client | none | nobody has to ask |
+//! | recoveries, per node | weak | a crashed node restarts |
+//! | requests, per client | none | no client has to make a request |
 //! | crashes, losses, duplications | – | within the bounds they may happen, and never have to |
 //!
 //! [`Liveness::fair`] changes it for the classes that a [`Pattern`] names. Messages are lost only as often as
@@ -30,25 +29,26 @@
 //! # Bounds
 //!
 //! Runs that leave the [`Bounds`](crate::Bounds), those with more messages in flight included, are cut off:
-//! [`LivenessReport::cut`] tells whether there are any. What is violated is violated all the same, since
-//! what leads outside counts as possible and nothing is fair because of a bound; what holds then holds of the
-//! runs that stay inside. Bounds that nothing comes up against say most: a machine that answers each message
-//! and sends nothing unasked needs none.
+//! [`LivenessReport::cut`] tells whether there are any. A violation is still real, since an action that leads outside
+//! counts as enabled and no cycle is fair because of a bound; a property that holds then holds for the runs that stay
+//! inside. The result is strongest if no run is cut off: a machine that answers each message and sends nothing unasked
+//! needs no bound.
 //!
 //! # Timing
 //!
-//! Many protocols promise progress only when time is on their side: no deterministic protocol reaches
-//! consensus if it never is (Fischer, Lynch and Paterson, 1985). [`Liveness::timely`] says so in the manner of
-//! Dwork, Lynch and Stockmeyer (1988): a timer fires when it is *due*, by a condition on the state such as
-//! that nothing is on its way any more, and only a bounded number of times out of time (which it never has
-//! to: fairness asks for timers that are due). All those times may be spent at the beginning, so the
-//! promise is one for runs that become timely at some unknown moment, whatever state they are in then.
+//! Many protocols promise progress only when time is on their side: no deterministic protocol reaches consensus if it
+//! never is (Fischer, Lynch and Paterson, 1985). [`Liveness::timely`] says so in the manner of Dwork, Lynch and
+//! Stockmeyer (1988): a timer fires when it is *due*, by a condition on the state such as that no message is in flight,
+//! and only a bounded number of times out of time (which it never has to: fairness asks for timers that are due). All
+//! those times may be spent at the beginning, so the promise is one for runs that become timely at some unknown moment,
+//! whatever state they are in then.
 //!
 //! # No assumption without a witness
 //!
-//! An assumption that is not needed is one too many. [`Liveness::without`] names a property and what else to
-//! assume; it must then be violated, and the lasso shows by what. What cannot be dropped on the same graph
-//! (timing, the bound on losses or crashes) is a configuration of its own that [`must fail`](Liveness::must_fail).
+//! Every assumption should be shown to be necessary. [`Liveness::without`] names a property and a replacement
+//! assumption; the property must then be violated, and the lasso shows how. An assumption that cannot be dropped on the
+//! same graph (timing, the bound on losses or crashes) is a configuration of its own that
+//! [`must fail`](Liveness::must_fail).
 
 mod check;
 mod class;
@@ -68,7 +68,7 @@ use quorate_machine::{Machine, NodeId};
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// What must happen in the end in a protocol, and under which assumptions.
+/// The liveness properties of a protocol, and their assumptions.
 pub struct Liveness<P: Protocol> {
     promises: Vec<Promise<P>>,
     assumed: Vec<(Pattern, Fairness)>,
@@ -202,25 +202,25 @@ impl<P: Protocol> Promise<P> {
 }
 
 impl<P: Protocol> Liveness<P> {
-    /// Every behaviour comes to a state of which `p` is true.
+    /// Adds a property: every behaviour reaches a state in which `p` is true.
     #[must_use]
     pub fn eventually(self, name: impl Into<String>, p: impl Of<P>) -> Self {
         self.promise(name, Form::Eventually, Arc::new(p), None)
     }
 
-    /// Every behaviour comes to states of which `p` is true again and again.
+    /// Adds a property: in every behaviour, `p` is true infinitely often.
     #[must_use]
     pub fn always_eventually(self, name: impl Into<String>, p: impl Of<P>) -> Self {
         self.promise(name, Form::AlwaysEventually, Arc::new(p), None)
     }
 
-    /// Of every behaviour `p` is at last true for ever.
+    /// Adds a property: in every behaviour, `p` is true for ever from some state on.
     #[must_use]
     pub fn eventually_always(self, name: impl Into<String>, p: impl Of<P>) -> Self {
         self.promise(name, Form::EventuallyAlways, Arc::new(p), None)
     }
 
-    /// After every state of which `p` is true, or in it, comes one of which `q` is.
+    /// Adds a property: whenever `p` is true, `q` is true in the same state or a later one.
     #[must_use]
     pub fn leads_to(self, name: impl Into<String>, p: impl Of<P>, q: impl Of<P>) -> Self {
         self.promise(name, Form::LeadsTo, Arc::new(p), Some(Arc::new(q)))
@@ -251,8 +251,8 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// `property` must be violated if this is assumed of the pattern's classes instead; `label` says of what
-    /// the run is then without.
+    /// Requires that `property` is violated if `fairness` is assumed for the pattern's classes instead; `label` names
+    /// the dropped assumption.
     #[must_use]
     pub fn without(
         mut self,
@@ -286,7 +286,7 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// Up to so many messages are lost in a run.
+    /// The maximum number of messages lost in a run.
     #[must_use]
     pub fn losses(mut self, losses: u8) -> Self {
         self.losses = losses;
@@ -300,10 +300,9 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// States that differ only in something that makes no difference are one: those of which `essence` is
-    /// the same. It has to be a bisimulation: two such states must offer the same actions by class,
-    /// leading to states that are the same again, and no property may tell them apart. `but_for` names
-    /// what is ignored.
+    /// Treats states with the same `essence` as one state. This has to be a bisimulation: two such states must offer
+    /// the same actions by class, leading to states that are the same again, and no property may tell them apart.
+    /// `but_for` names what is ignored.
     #[must_use]
     pub fn modulo<E: Hash>(
         mut self,
@@ -317,8 +316,8 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// Something that is needed is not assumed: every property must be violated, and by a lasso among the
-    /// first so many states. What is violated there is violated in the whole graph, which may have no end.
+    /// Declares that a necessary assumption is missing: every property must be violated by a lasso within the first
+    /// `states` states. A violation there is also one in the whole graph, which may be infinite.
     #[must_use]
     pub fn must_fail(mut self, states: usize) -> Self {
         self.fails = true;
@@ -326,7 +325,7 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// Whether nothing is promised.
+    /// Whether there are no properties.
     pub fn is_empty(&self) -> bool {
         self.promises.is_empty()
     }
@@ -379,7 +378,7 @@ fn fairness(assumed: &[(Pattern, Fairness)], class: &Class) -> Fairness {
 pub trait Of<P: Protocol>: Fn(&State<P>, &P) -> bool + Send + Sync + 'static {}
 impl<P: Protocol, F: Fn(&State<P>, &P) -> bool + Send + Sync + 'static> Of<P> for F {}
 
-/// 128 bits under fixed seeds: of *n* states two share one with a probability of about *n*² / 2¹²⁹.
+/// A 128-bit hash with fixed seeds: among *n* states, two collide with a probability of about *n*² / 2¹²⁹.
 pub fn digest<T: Hash + ?Sized>(value: &T) -> u128 {
     let half = |seed| RandomState::with_seeds(seed, !seed, seed << 7, 11).hash_one(value);
     u128::from(half(0x517c_c1b7_2722_0a95)) << 64 | u128::from(half(0x9e37_79b9_7f4a_7c15))

@@ -45,15 +45,16 @@ pub(crate) fn slots<P: Protocol>(protocol: &P) -> Vec<Slot<P>> {
         .collect()
 }
 
-/// Every message on the wire is backed by its sender's disk.
+/// Name of the built-in property that every message in flight is backed by its sender's disk.
 pub const BACKED: &str = "a released message is backed by its sender's disk";
-/// No machine panics or talks to itself for ever.
+/// Name of the built-in property that no machine panics, messages itself for ever, or fails `Protocol::stepped`.
 pub const NO_FAILURE: &str = "no step panics or goes on for ever";
-/// A crash can hit unsynced records. The crash itself is the next step, always enabled.
+/// Name of the built-in property that a crash can lose unsynced records. The crash itself is the next step, always
+/// enabled.
 pub const CRASH_LOSES: &str = "a crash loses unsynced records";
-/// A node has come back.
+/// Name of the built-in property that a node can restart after a crash.
 pub const RECOVERS: &str = "a node recovers";
-/// A node has come back without the disk that it had.
+/// Name of the built-in property that a node can restart after losing its disk.
 pub const RESTORED: &str = "a node that has lost its disk returns";
 
 fn built_in<P: Protocol>(protocol: &P) -> Vec<Property<P>> {

@@ -1,14 +1,14 @@
-//! What a protocol supplies to be checked.
+//! The interface that a protocol implements to be model checked.
 
 use crate::explore::fields;
 use crate::{Liveness, State, Up};
 use quorate_machine::{Machine, NodeId, Value};
 use serde::{Deserialize, Serialize};
 
-/// A protocol's model: its machine, who runs it, what its clients do, and what must hold.
+/// A protocol's model: its machine, its nodes, what its clients do, and what must hold.
 ///
-/// Everything else (delivery in any order, loss, duplication, timers, the disk, crashes, recovery) is
-/// the checker's.
+/// Everything else (delivery in any order, loss, duplication, timers, the disk, crashes, recovery) is supplied by the
+/// checker.
 pub trait Protocol: Sized + Send + Sync + 'static {
     /// The machine, the same that runs in production.
     type Machine: Machine;
@@ -25,7 +25,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
     /// The configuration of one of [`Protocol::nodes`].
     fn config(&self, node: NodeId) -> &<Self::Machine as Machine>::Config;
 
-    /// How much is explored.
+    /// The bounds of the search.
     fn bounds(&self) -> &Bounds;
 
     /// Disks that are lost in a run, of all nodes together. Their nodes return by
@@ -34,13 +34,13 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         0
     }
 
-    /// `node` is losing its disk: what its clients and its application must forget with it. `None` if nothing.
+    /// The clients after `node` loses its disk, if they or its application must forget something; otherwise `None`.
     fn disk_lost(&self, _state: &State<Self>, _node: NodeId) -> Option<Self::Clients> {
         None
     }
 
-    /// What the disk of `node` holds at the beginning: nothing, unless a model begins at a state that
-    /// takes long to reach, and that it names.
+    /// The initial durable state of `node`: empty, unless a model begins at a state that takes long to reach, and that
+    /// it names.
     fn disk(&self, _node: NodeId) -> <Self::Machine as Machine>::Durable {
         Default::default()
     }
@@ -50,9 +50,9 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         true
     }
 
-    /// Whether delivering `message` to a node with this disk has no effect, now or ever: an answer to a
-    /// question of an earlier term, say. Such a message is forgotten, so that states that differ in
-    /// nothing but dead messages are one. It must follow from the disk, which no crash takes back.
+    /// Whether delivering `message` to a node with this disk has no effect, now or ever: a response to a request of an
+    /// earlier term, say. Such a message is forgotten, so that states that differ in nothing but dead messages are one.
+    /// It must follow from the disk, which no crash takes back.
     fn is_dead(
         &self,
         _message: &<Self::Machine as Machine>::Message,
@@ -69,10 +69,10 @@ pub trait Protocol: Sized + Send + Sync + 'static {
     /// The order must be the same for equal states. Requests to nodes that are not up are ignored.
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Self::Machine>>);
 
-    /// `request` is being made: a client has invoked its operation.
+    /// Records in `clients` that a client has made `request`.
     fn requested(&self, clients: &mut Self::Clients, request: &Request<Self::Machine>);
 
-    /// `from` told the application `output`.
+    /// Records in `clients` an output of node `from` to the application.
     fn output(
         &self,
         clients: &mut Self::Clients,
@@ -80,13 +80,12 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         output: &<Self::Machine as Machine>::Output,
     );
 
-    /// Judges what an event did to a node, its own messages due meanwhile included: a property of
-    /// steps, as TLA+'s `[][A]_v`, violated with the reason. May note something in the clients' value
-    /// for properties that look back; `None` leaves it as it is.
+    /// Checks a node's step, including the messages to itself that it handled: a property of steps, like TLA+'s
+    /// `[][A]_v`. May return updated clients, to record history for other properties; `None` leaves them unchanged.
     ///
     /// # Errors
     ///
-    /// What the step must not do.
+    /// The reason why the step is not allowed.
     fn stepped(
         &self,
         _clients: &Self::Clients,
@@ -114,9 +113,9 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         false
     }
 
-    /// Equal messages from one node to another that can be in flight together. With 1, one that is sent again while it is in
-    /// flight is the same message: that it arrives twice is what [`Bounds::duplications`] are for. Protocols that repeat
-    /// questions have far fewer states so; one that counts arrivals needs more.
+    /// Equal messages from one node to another that can be in flight together. With 1, one that is sent again while it
+    /// is in flight is the same message: that it arrives twice is what [`Bounds::duplications`] are for. Protocols that
+    /// repeat requests have far fewer states this way; one that counts arrivals needs more.
     fn copies(&self) -> usize {
         1
     }
@@ -128,16 +127,16 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         true
     }
 
-    /// What must hold, and what must be reachable.
+    /// The invariants and the reachability (`sometimes`) properties.
     fn properties(&self) -> Vec<Property<Self>>;
 
-    /// What must happen in the end, and what is assumed for it; nothing by default. The nodes, the clients
-    /// and the bounds are the same as for the properties of states.
+    /// The liveness properties and their assumptions; no properties by default. The nodes, the clients and the bounds
+    /// are the same as for the properties of states.
     fn liveness(&self) -> Liveness<Self> {
         Liveness::default()
     }
 
-    /// A machine in a line, for counterexamples and the explorer: the fields that hold something by default.
+    /// A one-line summary of a machine, for counterexamples and the explorer; by default its non-empty fields.
     fn glance(&self, machine: &Self::Machine) -> String {
         fields(&format!("{machine:?}"))
     }
@@ -166,7 +165,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         None
     }
 
-    /// All clients in a line, for the explorer: the fields that hold something by default.
+    /// A one-line summary of all clients, for the explorer; by default the non-empty fields.
     fn glance_clients(&self, clients: &Self::Clients) -> String {
         fields(&format!("{clients:?}"))
     }
@@ -190,11 +189,11 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 /// A client's command to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Request<M: Machine> {
-    /// Which client.
+    /// The client's number.
     pub client: u8,
-    /// Whom it asks.
+    /// The node that receives the request.
     pub node: NodeId,
-    /// What it asks.
+    /// The command.
     pub command: M::Command,
 }
 
@@ -218,7 +217,7 @@ pub struct Bounds {
 /// One bound as it is printed beside a result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bound {
-    /// What is bounded.
+    /// The name of the bounded quantity.
     pub name: String,
     /// The largest value explored.
     pub limit: u64,
@@ -352,7 +351,7 @@ impl<P: Protocol> Property<P> {
         self.name
     }
 
-    /// Whether it must hold in every state or in one.
+    /// Whether the property must hold in every state or in at least one.
     pub fn expectation(&self) -> Expectation {
         self.expectation
     }

@@ -1,8 +1,8 @@
 //! Replay of a [`Counterexample`].
 //!
-//! A step is found by its text. If its values have changed (a field more, another number), the offer of the same kind that
-//! is most like it stands in. Where a step is not offered any more, the protocol does something else now; so the states
-//! around the path are searched before the counterexample counts as refuted.
+//! A step is found by its text. If its values have changed (a field more, another number), the most similar enabled
+//! action of the same kind is taken instead. Where a step is not enabled any more, the protocol does something else
+//! now; so the states around the path are searched before the counterexample counts as refuted.
 
 use crate::counterexample::line;
 use crate::erased::{Erased, Part};
@@ -48,7 +48,7 @@ pub enum Misfit {
     Step {
         /// The step, numbered from 1.
         number: usize,
-        /// Its text.
+        /// The step's text.
         step: String,
         /// The number of states that were searched for a similar one.
         states: usize,
@@ -58,7 +58,7 @@ pub enum Misfit {
     Bounds {
         /// The step, numbered from 1.
         number: usize,
-        /// Its text.
+        /// The step's text.
         step: String,
     },
 }
@@ -139,7 +139,7 @@ impl fmt::Display for Replay {
 ///
 /// # Errors
 ///
-/// A [`Misfit`] if the counterexample says nothing about this protocol, or not any more.
+/// A [`Misfit`] if the counterexample does not apply to this protocol, or no longer does.
 ///
 /// # Panics
 ///

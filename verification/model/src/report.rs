@@ -4,7 +4,7 @@ use crate::Trace;
 use crate::protocol::{Bound, Expectation};
 use serde::{Deserialize, Serialize};
 
-/// What a check found.
+/// The result of a safety check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     /// The protocol.
@@ -22,9 +22,9 @@ pub struct Report {
     pub depth: usize,
     /// Duration of the search.
     pub seconds: f64,
-    /// The process's largest resident memory during the search; none if the system does not tell.
+    /// Peak resident memory of the process during the search; `None` if the system does not report it.
     pub peak_rss_bytes: Option<u64>,
-    /// What of it was already resident when the search began.
+    /// Resident memory of the process when the search began.
     pub initial_rss_bytes: Option<u64>,
     /// Why the search ended before the whole bounded space was explored, if it did.
     pub stopped: Option<Stop>,
@@ -44,12 +44,12 @@ pub enum Stop {
     Time,
     /// The limit of memory was reached.
     Memory,
-    /// It was told to stop.
+    /// The interrupt flag was set.
     Interrupted,
 }
 
 impl Stop {
-    /// In words.
+    /// The reason as text.
     pub fn text(self) -> &'static str {
         match self {
             Stop::Violation => "a property is violated",
@@ -66,7 +66,7 @@ impl Stop {
 pub struct PropertyReport {
     /// The property's name.
     pub name: String,
-    /// Whether it must hold always or sometimes.
+    /// Whether the property must hold always or sometimes.
     pub expectation: Expectation,
     /// The verdict.
     pub verdict: Verdict,
@@ -76,11 +76,11 @@ pub struct PropertyReport {
     pub trace: Option<Trace>,
 }
 
-/// What a search says of a property.
+/// The verdict of a search on a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// It holds in every state within the bounds.
+    /// The property holds in every state within the bounds.
     Holds,
     /// There is a counterexample.
     Violated,
@@ -88,7 +88,7 @@ pub enum Verdict {
     Found,
     /// There is no example within the bounds: the model does not do what it was made to explore.
     NotFound,
-    /// The search ended before it could tell.
+    /// The search ended before the property was decided.
     Undecided,
     /// There is a counterexample, and there must be one: the protocol is a known-bad design.
     Refuted,
@@ -97,7 +97,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// In words.
+    /// The verdict as text.
     pub fn text(self) -> &'static str {
         match self {
             Verdict::Holds => "holds",
@@ -112,7 +112,7 @@ impl Verdict {
 }
 
 impl Verdict {
-    /// Whether it is the verdict that a property should get.
+    /// Whether this is an expected verdict: `Holds`, `Found` or `Refuted`.
     pub fn is_as_it_should_be(self) -> bool {
         matches!(self, Verdict::Holds | Verdict::Found | Verdict::Refuted)
     }

@@ -1,4 +1,4 @@
-//! The short way to a [`Protocol`]: nodes, what their clients ask, what must hold.
+//! A builder for a [`Protocol`]: nodes, client requests and properties.
 
 use crate::{Bounds, Fairness, Liveness, Pattern, Property, Protocol};
 use crate::{Request, State, Up};
@@ -19,10 +19,9 @@ const SEEN_SHOWN_MAX: usize = 5;
 /// A [`client`](Scenario::client) makes its requests in order, each to any node and at any moment; all choices are
 /// explored. A [`client_fn`](Scenario::client_fn) waits for answers and decides by them. [`History::is_linearizable`] judges their answers.
 ///
-/// What must hold in every state ([`always`](Scenario::always)) and in the end
-/// ([`leads_to`](Scenario::leads_to)) is said side by side; [`check`](crate::check()) decides the one,
-/// [`check_liveness`](crate::check_liveness) the other. Clients remember everything that they were told, so
-/// a machine that tells something for ever needs a [`bound`](Scenario::bound) on it.
+/// Invariants ([`always`](Scenario::always)) and liveness properties ([`leads_to`](Scenario::leads_to)) are stated side
+/// by side; [`check`](crate::check()) decides the one, [`check_liveness`](crate::check_liveness) the other. Clients
+/// remember every output, so a machine that produces outputs for ever needs a [`bound`](Scenario::bound) on them.
 ///
 /// ```
 /// # use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -101,7 +100,7 @@ enum Named<M: Machine> {
     Sometimes(&'static str, Condition<M>),
 }
 
-/// What the clients of a [`Scenario`] have asked and were told, in the order in which it happened.
+/// The client requests and node outputs of a [`Scenario`], in the order in which they happened.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History<M: Machine> {
     /// The number of requests of its script that each client has made.
@@ -109,29 +108,29 @@ pub struct History<M: Machine> {
     seen: Vec<Seen<M>>,
 }
 
-/// Something that a client asked or was told.
+/// An event of a history: a client request or a node's output.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Seen<M: Machine> {
-    /// A client asked a node.
+    /// A client's request to a node.
     Asked {
         /// The client, numbered from 0.
         client: u8,
         /// The node.
         node: NodeId,
-        /// What it asked.
+        /// The command.
         command: M::Command,
     },
-    /// A node told its application something.
+    /// A node's output to its application.
     Told {
         /// The node.
         node: NodeId,
-        /// What it told.
+        /// The output.
         output: M::Output,
     },
 }
 
 impl<M: Machine> History<M> {
-    /// Everything, oldest first.
+    /// All requests and outputs, oldest first.
     pub fn seen(&self) -> &[Seen<M>] {
         &self.seen
     }
@@ -189,8 +188,8 @@ impl<'a, M: Machine> ClientView<'a, M> {
 }
 
 impl<M: Machine> Scenario<M> {
-    /// Nodes 1 to `nodes`, each with what `config` makes of its id and all ids; within
-    /// [`Bounds::default`], without clients and without properties but the built-in ones.
+    /// Nodes 1 to `nodes`, each configured by `config` from its id and all ids; within [`Bounds::default`], without
+    /// clients and without properties but the built-in ones.
     pub fn new(
         name: impl Into<String>,
         nodes: u32,
@@ -214,22 +213,23 @@ impl<M: Machine> Scenario<M> {
         .copies(COPIES_MAX)
     }
 
-    /// How much is explored.
+    /// Sets the bounds of the search.
     pub fn bounds(mut self, mut bounds: Bounds) -> Self {
         bounds.own.append(&mut self.bounds.own);
         self.bounds = bounds;
         self
     }
 
-    /// A node with so many promises that wait for its disk, 2 unless this is called, takes no event before the disk has done more:
-    /// one that answers the same question again and again would have no end of states. A single step may make any number.
+    /// Limits the promises (messages and outputs that wait for a sync) of a node; 2 by default. At the limit it takes
+    /// no event until a sync releases some: otherwise a node that keeps answering the same request would have
+    /// infinitely many states. A single step may make any number.
     pub fn promises(mut self, limit: usize) -> Self {
         self.promises_max = limit.max(1);
         self.named("waiting promises before a step", limit)
     }
 
-    /// So many equal messages from one node to another can be in flight together, 2 unless this is called. With 1, one that is
-    /// sent again while it is in flight is the same message, which spares a protocol that repeats its questions many states.
+    /// Limits the equal messages in flight from one node to another; 2 by default. With 1, a message that is sent again
+    /// while it is in flight is the same message, which saves many states if a protocol repeats its requests.
     pub fn copies(mut self, limit: usize) -> Self {
         self.copies_max = limit.max(1);
         self.named("equal messages in flight", limit)
@@ -367,7 +367,7 @@ impl<M: Machine> Scenario<M> {
         self.lively(|liveness| liveness.eventually(name, move |state, _| condition(state)))
     }
 
-    /// Every behaviour must come to such states again and again.
+    /// In every behaviour, `condition` must be true infinitely often.
     pub fn always_eventually(
         self,
         name: &'static str,
@@ -376,7 +376,7 @@ impl<M: Machine> Scenario<M> {
         self.lively(|liveness| liveness.always_eventually(name, move |state, _| condition(state)))
     }
 
-    /// Every behaviour must at last stay in such states.
+    /// In every behaviour, `condition` must be true for ever from some state on.
     pub fn eventually_always(
         self,
         name: &'static str,
@@ -385,7 +385,7 @@ impl<M: Machine> Scenario<M> {
         self.lively(|liveness| liveness.eventually_always(name, move |state, _| condition(state)))
     }
 
-    /// After every state of which `cause` is true, or in it, must come one of which `effect` is.
+    /// Whenever `cause` is true, `effect` must be true in the same state or a later one.
     pub fn leads_to(
         self,
         name: &'static str,
@@ -401,17 +401,17 @@ impl<M: Machine> Scenario<M> {
         })
     }
 
-    /// Assumes this fairness of what the pattern names; [`Liveness`] lists what is assumed anyway.
+    /// Assumes this fairness for the classes that `pattern` matches; see [`Liveness`] for the defaults.
     pub fn fair(self, pattern: Pattern, fairness: Fairness) -> Self {
         self.lively(|liveness| liveness.fair(pattern, fairness))
     }
 
-    /// Up to so many messages may be lost in a run of which liveness is asked.
+    /// The maximum number of messages lost in a run of the liveness check.
     pub fn losses(self, losses: u8) -> Self {
         self.lively(|liveness| liveness.losses(losses))
     }
 
-    /// Changes what is asked of whole behaviours in any other way.
+    /// Applies any other change to the liveness properties and their assumptions.
     pub fn lively(self, change: impl FnOnce(Liveness<Self>) -> Liveness<Self>) -> Self {
         Scenario {
             liveness: change(self.liveness),

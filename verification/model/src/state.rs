@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// The nodes, the messages in flight, the clients, and what is spent of the bounds.
+/// The nodes, the messages in flight, the clients, and the fault counts so far.
 ///
 /// Small, since a search holds many: one pointer per node and message, and everything that a step
 /// leaves alone is shared with the state before.
@@ -24,43 +24,43 @@ pub struct State<P: Protocol> {
 /// A node of the system.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Node<M: Machine> {
-    /// It runs.
+    /// A running node.
     Up(Up<M>),
-    /// It has crashed: only its disk is left, so no property can read a stale machine.
+    /// A crashed node: only its disk is left, so no property can read a stale machine.
     Down {
-        /// What its disk holds.
+        /// The durable state on its disk.
         durable: Cached<M::Durable>,
     },
-    /// It has lost its disk, and asks all others twice before it may start again: first to hear nothing more of its
-    /// earlier life, then for what they know.
+    /// A node that has lost its disk. Before it may restart, it asks all others twice: first to drop the messages of
+    /// its earlier incarnation, then for their durable state.
     Lost {
         /// The contents of its new disk: all that it has learned so far.
         durable: Cached<M::Durable>,
-        /// Whether all have been asked once.
+        /// Whether the first round is complete, so that the node is restoring its state.
         learns: bool,
-        /// Who has answered this time, by position.
+        /// The indices of the nodes that have answered in this round.
         answered: Vec<u8>,
     },
-    /// It broke a rule of [`Machine`] or of its protocol's steps: it panicked, its messages to itself
-    /// never ended, or [`Protocol::stepped`] refused what it did. A state
-    /// with such a node violates a built-in property and has no successors.
+    /// A node that broke a rule of [`Machine`] or of its protocol's steps: it panicked, its messages to itself never
+    /// ended, or [`Protocol::stepped`] refused what it did. A state with such a node violates a built-in property and
+    /// has no successors.
     Failed {
-        /// What its disk held before the step.
+        /// The durable state before the step.
         durable: Cached<M::Durable>,
-        /// What happened.
+        /// The reason for the failure.
         reason: Arc<str>,
     },
 }
 
-/// What a running node holds: its [`Host`], with the machine, and what is around it.
+/// A running node: its [`Host`] with the machine, its unsynced records, timers and disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Up<M: Machine> {
     pub(crate) host: Host<M>,
     /// The records of its steps that are not durable yet, oldest step first.
     pub unsynced: VecDeque<Vec<M::Record>>,
-    /// Its armed timers, sorted by hash (a timer has no order of its own).
+    /// The armed timers, sorted by hash (a timer has no order of its own).
     pub timers: Vec<M::Timer>,
-    /// What its disk holds.
+    /// The durable state on the node's disk.
     pub durable: Cached<M::Durable>,
 }
 
@@ -75,15 +75,15 @@ impl<M: Machine> Deref for Up<M> {
 /// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope<M: Machine> {
-    /// Who sent it.
+    /// The sender.
     pub from: NodeId,
-    /// To whom.
+    /// The receiver.
     pub to: NodeId,
-    /// What it says.
+    /// The message.
     pub message: M::Message,
 }
 
-/// What a run has spent of its [bounds](crate::Bounds).
+/// The faults of a run so far, which count against its [bounds](crate::Bounds).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Spent {
     /// Crashes so far.
@@ -95,7 +95,7 @@ pub struct Spent {
 }
 
 impl<M: Machine> Node<M> {
-    /// A node as another engine has it: running with these records on their way to the disk, or down.
+    /// A node built from another engine's state: running with these unsynced records, or down if there is no `host`.
     pub fn seen(host: Option<&Host<M>>, unsynced: Vec<M::Record>, durable: &M::Durable) -> Self {
         let durable = Cached::unhashed(durable.clone());
         match host {
@@ -109,7 +109,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// A node that has lost its disk, as another engine has it.
+    /// A node that has lost its disk, for use by another engine.
     pub fn seen_lost() -> Self {
         Node::Lost {
             durable: Cached::unhashed(Default::default()),
@@ -118,7 +118,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// The same node with these timers armed, if it runs.
+    /// Sets the armed timers, if the node is running.
     #[must_use]
     pub fn with_timers(mut self, timers: impl IntoIterator<Item = M::Timer>) -> Self {
         if let Node::Up(up) = &mut self {
@@ -127,7 +127,7 @@ impl<M: Machine> Node<M> {
         self
     }
 
-    /// What the node's disk holds, whether it runs or not.
+    /// The node's durable state, whether it is running or not.
     pub fn durable(&self) -> &M::Durable {
         match self {
             Node::Up(up) => &up.durable,
@@ -154,7 +154,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Whether its disk is lost, and it has not learned everything again.
+    /// Whether the node has lost its disk and is not fully restored yet.
     pub fn is_lost(&self) -> bool {
         matches!(self, Node::Lost { .. })
     }
@@ -171,7 +171,7 @@ impl<M: Machine> Node<M> {
 }
 
 impl<P: Protocol> State<P> {
-    /// A state as another engine has it, to be judged and not to be searched: it has no hashes, and no
+    /// A state built by another engine, for evaluating properties and not for searching: it has no hashes, and no
     /// messages are in flight.
     pub fn seen(nodes: Vec<Node<P::Machine>>, clients: P::Clients) -> Self {
         State {
@@ -182,7 +182,7 @@ impl<P: Protocol> State<P> {
         }
     }
 
-    /// Replaces the node in this place.
+    /// Replaces the node at index `place`.
     pub fn set_node(&mut self, place: usize, node: Node<P::Machine>) {
         self.nodes[place] = Cached::unhashed(node);
     }
@@ -239,7 +239,7 @@ impl<P: Protocol> State<P> {
         &self.clients
     }
 
-    /// The nodes with their hashes, for an abstraction that keeps what it has made of each.
+    /// The nodes with their hashes, for an abstraction that caches its result for each.
     pub fn hashed_nodes(&self) -> &[Cached<Node<P::Machine>>] {
         &self.nodes
     }
@@ -254,7 +254,7 @@ impl<P: Protocol> State<P> {
         &self.clients
     }
 
-    /// What the run so far has spent of its bounds.
+    /// The faults of the run so far, which count against its bounds.
     pub fn spent(&self) -> Spent {
         self.spent
     }

@@ -15,10 +15,10 @@ use std::sync::Arc;
 /// keep a production node busy for ever.
 const SELF_MESSAGES_MAX: usize = 256;
 
-/// What may happen next. Nodes are given by their index in [`Protocol::nodes`].
+/// A transition of the system. Nodes are given by their index in [`Protocol::nodes`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action<M: Machine> {
-    /// A client asks.
+    /// A client makes a request.
     Request(Request<M>),
     /// A message arrives.
     Deliver(Cached<Envelope<M>>),
@@ -36,19 +36,19 @@ pub enum Action<M: Machine> {
     Recover(usize),
     /// The node stops, and its disk is lost with everything on it.
     LoseDisk(usize),
-    /// Another node ends its connections to the earlier life of one that has lost its disk.
+    /// A peer closes its connections to the earlier incarnation of a node that has lost its disk.
     Readmit {
-        /// The one without memory.
+        /// The node that has lost its disk.
         node: usize,
-        /// The other.
+        /// The peer that readmits it.
         by: usize,
     },
-    /// A node that has lost its disk learns what another has, once all others have readmitted it. When it has learned
-    /// from all, it may start again.
+    /// A node that has lost its disk restores state from a peer, once all peers have readmitted it. When it has done so
+    /// from all, it may restart.
     Restore {
-        /// The one without memory.
+        /// The node that has lost its disk.
         node: usize,
-        /// The other.
+        /// The peer whose durable state is read.
         from: usize,
     },
 }

@@ -1,4 +1,4 @@
-//! What happened on a path, step by step, in terms that need no types: for text, diagrams and JSON.
+//! The steps of a path, independent of the protocol's types: for text, diagrams and JSON.
 
 mod record;
 
@@ -10,12 +10,12 @@ use std::fmt::{self, Write};
 /// The end of a delivery's line if the network keeps the message.
 pub(crate) const COPY: &str = " (a copy stays in flight)";
 
-/// A path from the initial state, told step by step.
+/// A path from the initial state, step by step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
     /// The nodes, in the order of their lanes.
     pub nodes: Vec<String>,
-    /// Why the property is violated after the last step, if it says so.
+    /// The reason for the violation after the last step, if the property gives one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The steps, numbered from 1.
@@ -23,7 +23,7 @@ pub struct Trace {
     /// The messages that are in flight after the last step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub in_flight: Vec<Underway>,
-    /// Where it goes on for ever, if it is a lasso.
+    /// The cycle, if the trace is a lasso.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cycle: Option<Cycle>,
 }
@@ -31,41 +31,42 @@ pub struct Trace {
 /// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Underway {
-    /// Who sent it.
+    /// The sender.
     pub from: String,
-    /// To whom.
+    /// The receiver.
     pub to: String,
-    /// What it says.
+    /// The message as text.
     pub message: String,
     /// The step in which it was sent; 0 if when the nodes started.
     pub sent_in: usize,
 }
 
-/// How a [`Trace`] goes on for ever: the steps after the first so many are taken again and again, or, if
-/// there are none, nothing happens any more.
+/// The cycle of a [`Trace`]: all but the first `after` steps repeat for ever. If there are no such steps, nothing
+/// happens any more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cycle {
-    /// The steps before it.
+    /// The number of steps before the cycle.
     pub after: usize,
-    /// What the states at its two ends may differ in.
+    /// The part of the state that may differ between the two ends of the cycle.
     pub but_for: Option<String>,
-    /// For each class of actions that fairness is owed why the cycle is fair to it.
+    /// The reasons why the cycle is fair to each class of actions with a fairness assumption.
     pub fairness: Vec<String>,
 }
 
 /// One step of a [`Trace`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceStep {
-    /// When, if the trace has a clock.
+    /// The time of the step, if the trace has a clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
-    /// The node that it happens to.
+    /// The node at which the step happens.
     pub node: String,
-    /// What happens.
+    /// The event.
     pub what: What,
-    /// What the node does about it, in order.
+    /// The node's effects, in order.
     pub effects: Vec<Effect>,
-    /// The places in `effects` of outputs that no client hears of: notices to the application on the node, such as who leads.
+    /// The indices in `effects` of outputs that no client sees: notifications to the node's application, such as a
+    /// change of leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<usize>,
     /// The node in a line after the step, if that has changed.
@@ -89,22 +90,22 @@ pub struct ApplicationStep {
     pub machine: Option<String>,
 }
 
-/// What happens in a step.
+/// The event of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum What {
-    /// A client asks the node.
+    /// A client sends a request to the node.
     Request {
-        /// Which client.
+        /// The client's number.
         client: u8,
-        /// What.
+        /// The request as text.
         label: String,
     },
     /// A message arrives at the node.
     Deliver {
-        /// Who sent it.
+        /// The sender.
         from: String,
-        /// What it says.
+        /// The message as text.
         message: String,
         /// The step in which it was sent; 0 if when the nodes started.
         sent_in: usize,
@@ -113,16 +114,16 @@ pub enum What {
     },
     /// The network loses a message to the node.
     Lose {
-        /// Who sent it.
+        /// The sender.
         from: String,
-        /// What it says.
+        /// The message as text.
         message: String,
         /// The step in which it was sent; 0 if when the nodes started.
         sent_in: usize,
     },
     /// A timer of the node fires.
     Timeout {
-        /// Which timer.
+        /// The timer as text.
         timer: String,
     },
     /// The node's oldest unsynced records become durable.
@@ -136,14 +137,14 @@ pub enum What {
     Recover,
     /// The node stops, and its disk is lost.
     LoseDisk,
-    /// Another hears nothing more of the earlier life of the node, which has lost its disk.
+    /// A peer drops the messages of the earlier incarnation of the node, which has lost its disk.
     Readmit {
-        /// The other.
+        /// The peer.
         by: String,
     },
-    /// The node, which has lost its disk, learns what another has.
+    /// The node, which has lost its disk, restores state from a peer.
     Restore {
-        /// The other.
+        /// The peer.
         from: String,
     },
 }
@@ -152,24 +153,24 @@ pub enum What {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind", content = "value")]
 pub enum Effect {
-    /// It receives a message that it sent to itself.
+    /// The node receives a message that it sent to itself.
     ReceivedOwn(String),
-    /// It hands a record to its disk; not durable yet.
+    /// The node writes a record, which is not durable yet.
     Persisted(String),
-    /// It arms a timer.
+    /// The node arms a timer.
     Armed(String),
-    /// It releases a message.
+    /// The node releases a message.
     Sent {
-        /// To whom.
+        /// The receiver.
         to: String,
-        /// What it says.
+        /// The message as text.
         message: String,
     },
-    /// It tells the application.
+    /// The node releases an output to the application.
     Told(String),
     /// A record has become durable.
     Durable(String),
-    /// It breaks a rule of machines.
+    /// The node fails: it panics, messages itself for ever, or breaks a rule of its protocol.
     Failed(String),
 }
 
@@ -196,7 +197,7 @@ impl TraceStep {
         }
     }
 
-    /// What happens, in a line.
+    /// The step's event in one line.
     pub fn headline(&self) -> String {
         let node = &self.node;
         match &self.what {
@@ -394,7 +395,8 @@ impl Trace {
 }
 
 impl Cycle {
-    /// How a trace of so many steps comes back.
+    /// The closing line for a trace of `steps` steps: the state that the cycle returns to, or that nothing more
+    /// happens.
     pub fn closing(&self, steps: usize) -> String {
         let home = match self.after {
             0 => "the initial state".to_owned(),

@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// What many runs came to.
+/// The combined result of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Campaign {
     /// Runs that came to their end or to a failure.
     pub runs: u64,
     /// Virtual time of all runs.
     pub lasted: Time,
-    /// How long they took.
+    /// Wall-clock time of the campaign.
     pub wall: Duration,
     /// Steps of all machines.
     pub steps: u64,
-    /// What happened.
+    /// Fault and message counters of all runs.
     pub counts: Counts,
-    /// What of interest happened, as the protocol counts it.
+    /// The protocol's own coverage counters, summed over all runs.
     pub coverage: BTreeMap<&'static str, u64>,
     /// The failures, by seed.
     pub failures: Vec<RunReport>,
@@ -32,21 +32,21 @@ pub struct Campaign {
 pub struct Limits<'a> {
     /// The first seed.
     pub seed: u64,
-    /// How many seeds.
+    /// The number of seeds.
     pub runs: u64,
     /// How long faults are injected in each, in virtual seconds.
     pub seconds: u64,
-    /// How long it may take in all; the runs under way come to their end.
+    /// Wall-clock time limit of the campaign; runs in progress are completed.
     pub wall: Option<Duration>,
     /// Threads, each with a run of its own.
     pub threads: usize,
     /// Whether to go on after a failure.
     pub go_on: bool,
-    /// Set from outside to end it.
+    /// Flag that ends the campaign when it is set.
     pub stop: &'a AtomicBool,
 }
 
-/// Runs seed after seed, and tells `progress` how many runs are done.
+/// Runs consecutive seeds. After each run, calls `progress` with that run's number, counted from 1.
 pub fn campaign(runner: &Runner, limits: Limits<'_>, progress: &(dyn Fn(u64) + Sync)) -> Campaign {
     let begun = Instant::now();
     let next = AtomicU64::new(0);
@@ -113,7 +113,7 @@ impl Campaign {
         self.failures.extend(part.failures);
     }
 
-    /// Virtual seconds in a second.
+    /// Virtual seconds per wall-clock second.
     pub fn speed(&self) -> f64 {
         self.lasted.as_seconds() / self.wall.as_secs_f64().max(1e-9)
     }

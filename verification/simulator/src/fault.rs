@@ -1,12 +1,12 @@
-//! What goes wrong, and when: drawn from the seed before the run begins.
+//! Faults and their schedule, drawn from the seed before the run begins.
 //!
-//! Every fault is an item of a list, with a beginning and an end. The list is part of what a seed means;
-//! a run that leaves out some of its items is as deterministic as the whole, which is what makes a failure
-//! small ([`minimise`](crate::minimise)).
+//! Every fault is an item of a list, with a beginning and an end. The list is part of what a seed means; a run that
+//! leaves out some of its items is as deterministic as the whole, so a failure can be minimised
+//! ([`minimise`](crate::minimise)).
 //!
-//! Each run has only some of the kinds, at rates of its own ("swarm testing", Groce et al., ISSTA 2012): a
-//! fault that is everywhere hides what needs its absence, as when constant loss keeps any leader from ever
-//! having a log that a crash could hurt.
+//! Each run has only some of the kinds, at rates of its own ("swarm testing", Groce et al., ISSTA 2012): a fault that
+//! is everywhere hides the bugs that need its absence, as when constant loss keeps any leader from ever having a log
+//! that a crash could hurt.
 
 use crate::{Random, Time};
 use serde::Serialize;
@@ -20,17 +20,17 @@ pub enum Kind {
     Loss,
     /// Messages arrive twice.
     Duplication,
-    /// Messages are late, a few of them very, and overtake each other.
+    /// Messages are delayed, a few of them for very long, and reordered.
     Delay,
     /// Old messages arrive again.
     Replay,
-    /// Two halves do not hear each other.
+    /// The network splits into two sides that cannot reach each other.
     Partition,
-    /// A node is not heard, or does not hear.
+    /// All messages from a node are lost, or all messages to it.
     OneWay,
-    /// Every node hears only its neighbours in a ring: majorities overlap in single nodes.
+    /// Every node reaches only its neighbours in a ring: majorities overlap in single nodes.
     Ring,
-    /// A link holds everything back until the end.
+    /// A link holds back all messages until the fault ends.
     Clog,
     /// A link is slow.
     SlowLink,
@@ -40,7 +40,7 @@ pub enum Kind {
     SyncError,
     /// Syncs take long.
     SlowDisk,
-    /// Syncs do not end.
+    /// Syncs do not complete until the fault ends.
     StalledDisk,
     /// A process stands still, and goes on as if nothing had happened.
     Pause,
@@ -48,7 +48,7 @@ pub enum Kind {
     Drift,
     /// A clock jumps.
     Jump,
-    /// A disk is lost. Its node returns when it has learned from all others; at most one does at a time.
+    /// A disk is lost. Its node returns when it has restored its state from all others; at most one does at a time.
     LostDisk,
 }
 
@@ -103,28 +103,28 @@ impl Kind {
     }
 }
 
-/// A fault, with what it hits; nodes by their position.
+/// A fault with its parameters; nodes are given by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Of every link, so many messages in a hundred.
+    /// The percentage of messages lost, on every link.
     Loss(u64),
-    /// Of every link, so many messages in a hundred.
+    /// The percentage of messages duplicated, on every link.
     Duplication(u64),
-    /// Of every link: how long half of the delays are at most.
+    /// The scale of the added delay, on every link: at least half of the delays are shorter.
     Delay(Time),
     /// One message in a hundred is kept, and arrives again when the fault ends.
     Replay,
     /// True for the nodes of one side.
     Partition(Vec<bool>),
-    /// The node, and whether it is deaf (or else mute).
+    /// The node, and whether its incoming (`true`) or outgoing (`false`) messages are lost.
     OneWay(usize, bool),
     /// The order of the ring.
     Ring(Vec<usize>),
-    /// From, to.
+    /// Sender and receiver of the link.
     Clog(usize, usize),
-    /// From, to, how long a message takes at least.
+    /// Sender and receiver of the link, and the delay added to each message.
     SlowLink(usize, usize, Time),
-    /// The node; of a hundred parts of what is unsynced, how many the disk has all the same.
+    /// The node, and the percentage of its unsynced steps whose records survive.
     Crash(usize, u64),
     /// The node.
     SyncError(usize),
@@ -134,16 +134,16 @@ pub enum Fault {
     StalledDisk(usize),
     /// The node.
     Pause(usize),
-    /// The node, and how long a thousandth of a tick takes: above 1000 the clock is slow.
+    /// The node, and the length of its ticks in thousandths of the normal length: above 1000 the clock is slow.
     Drift(usize, u64),
-    /// The node, and how far forwards; backwards if it is negative.
+    /// The node, and the jump in microseconds; backwards if negative.
     Jump(usize, i64),
     /// The node.
     LostDisk(usize),
 }
 
 impl Fault {
-    /// Of which kind it is.
+    /// The fault's kind.
     pub fn kind(&self) -> Kind {
         match self {
             Fault::Loss(_) => Kind::Loss,
@@ -234,13 +234,13 @@ impl fmt::Display for Fault {
 /// A fault and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Injected {
-    /// Its place in what the seed draws: its name when a run leaves out others.
+    /// The fault's index in the seed's full schedule; unchanged when a run leaves out other faults.
     pub number: usize,
-    /// When it begins.
+    /// The start time.
     pub from: Time,
-    /// When it ends.
+    /// The end time.
     pub until: Time,
-    /// What it is.
+    /// The fault.
     pub fault: Fault,
 }
 

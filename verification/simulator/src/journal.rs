@@ -12,7 +12,7 @@ pub enum Keep {
     /// Nothing is written: the fastest.
     #[default]
     Nothing,
-    /// The last so many lines.
+    /// At most this many of the latest lines.
     Last(usize),
     /// Everything.
     All,

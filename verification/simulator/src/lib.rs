@@ -1,28 +1,27 @@
-//! Deterministic simulation of any [`Machine`](quorate_machine::Machine): thousands of virtual seconds in a
-//! second, with everything going wrong that a seed can think of.
+//! Deterministic simulation of any [`Machine`](quorate_machine::Machine): thousands of virtual seconds in a second,
+//! under random faults drawn from a seed.
 //!
-//! The model checker sees every interleaving of a few events; this sees a few interleavings of very many.
-//! It runs the machine that production runs, through the same [`Gate`](quorate_machine::Gate), in turns by
-//! the rules of the production driver, in one thread and in virtual time. All chance comes from one seed:
-//! the same seed gives the same run, event by event.
+//! The model checker sees every interleaving of a few events; this sees a few interleavings of very many. It runs the
+//! machine that production runs, through the same [`Gate`](quorate_machine::Gate), in turns by the rules of the
+//! production driver, in one thread and in virtual time. All randomness comes from one seed: the same seed gives the
+//! same run, event by event.
 //!
 //! # A run
 //!
 //! Like the simulator of TigerBeetle (VOPR), a run has two phases.
 //!
-//! 1. **Safety under fire.** Clients work, and faults of [`fault`] are injected: a network that loses,
-//!    repeats, delays, splits; disks that are slow, stall, fail; processes that crash and lose what they had
-//!    not synced, or stand still; clocks that drift and jump. Every invariant is checked after every step.
-//! 2. **Liveness of a healed core.** Faults end, and some nodes, enough for progress, are up for good; the
-//!    others stay down. What clients have asked must be answered, and the nodes of the core must agree,
-//!    within a stated virtual time.
+//! 1. **Safety under faults.** Clients work, and faults of [`fault`] are injected: a network that loses, repeats,
+//!    delays, splits; disks that are slow, stall, fail; processes that crash and lose what they had not synced, or
+//!    stand still; clocks that drift and jump. Every invariant is checked after every step.
+//! 2. **Liveness of a healed core.** Faults end, and some nodes, enough for progress, are up for good; the others stay
+//!    down. Client requests must be answered, and the nodes of the core must agree, within a stated virtual time.
 //!
-//! Faults are a list drawn from the seed before the run begins, so that a failing run can be made small:
-//! [`minimise()`] leaves out faults while it still fails, and [`Plan::only`] runs what is left.
+//! Faults are a list drawn from the seed before the run begins, so that a failing run can be minimised: [`minimise()`]
+//! leaves out faults while it still fails, and [`Plan::only`] runs what is left.
 //!
 //! # A machine of your own
 //!
-//! Implement [`Subject`]: who runs the machine, what clients do, what must hold, when everything is done.
+//! Implement [`Subject`]: which nodes run the machine, what clients do, what must hold, when everything is done.
 //! [`Scenario`] does it for nodes whose clients work off commands, without a line of implementation:
 //!
 //! ```
@@ -70,9 +69,9 @@
 //!
 //! # What it does not do
 //!
-//! Machines have no clock to read, so clocks show in timers alone. A torn write is a lost one: the record
-//! log finds it by its checksum, and so it is for corrupted messages. A disk that is wiped or damaged
-//! in the middle is refused by the record log, and its node does not come back.
+//! Machines have no clock to read, so clocks show in timers alone. A torn write is a lost one: the record log finds it
+//! by its checksum, and so it is for corrupted messages. A disk that is wiped or damaged in the middle is refused by
+//! the record log, and its node does not restart from it.
 
 mod campaign;
 pub mod fault;

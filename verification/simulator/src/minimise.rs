@@ -1,4 +1,4 @@
-//! Makes a failure small: the fewest faults that still show it.
+//! Minimises a failure: the fewest faults that still reproduce it.
 //!
 //! First whole kinds of faults are taken out, then ever smaller parts of the list ("delta debugging",
 //! Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002), then the time at
@@ -14,16 +14,16 @@ use crate::run::{Plan, Runner};
 /// A failure with as few faults as were found to be needed.
 #[derive(Clone, Debug)]
 pub struct Minimal {
-    /// What shows it.
+    /// The plan that reproduces the failure.
     pub plan: Plan,
     /// The run of that plan, with the end of its log.
     pub report: RunReport,
-    /// How many runs it took to find.
+    /// The number of runs that minimising took.
     pub runs: usize,
 }
 
-/// Runs `found` again and again with fewer faults, at most `budget` times; the log of what is left has
-/// `lines` lines. `None` if the plan does not fail.
+/// Runs `found` again and again with fewer faults, at most `budget` times; the log of the result has at most `lines`
+/// lines. `None` if the plan does not fail.
 pub fn minimise(runner: &Runner, found: &Plan, budget: usize, lines: usize) -> Option<Minimal> {
     let plan = Plan {
         keep: Keep::Nothing,

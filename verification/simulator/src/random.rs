@@ -1,4 +1,4 @@
-//! Chance, from a seed.
+//! Seeded random numbers.
 //!
 //! The words come from ChaCha8, a published cipher, and every draw is made of them here, so that a seed
 //! that found something years ago finds it still. Each part of a simulation draws from a stream of its
@@ -32,24 +32,25 @@ impl Random {
         start + self.below(end.saturating_sub(start).saturating_add(1))
     }
 
-    /// True so many times in a hundred.
+    /// True with a probability of `percent` in 100.
     pub fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// A number of which half are below `scale`, a quarter above twice that, and so on: few are very large.
+    /// A heavy-tailed number: uniform below `scale`, then doubled repeatedly, each time with probability 1/2 and at
+    /// most 12 times.
     pub fn heavy_tail(&mut self, scale: u64) -> u64 {
         let doublings = u64::from(self.0.next_u64().leading_zeros()).min(12);
         self.below(scale.max(1)) << doublings
     }
 
-    /// One of `all`, which is not empty.
+    /// A random element of `all`; `None` if it is empty.
     pub fn pick<T: Copy>(&mut self, all: &[T]) -> Option<T> {
         let at = usize::try_from(self.below(all.len() as u64)).unwrap_or_default();
         all.get(at).copied()
     }
 
-    /// `all` in a random order.
+    /// Shuffles `all` in place.
     pub fn shuffle<T>(&mut self, all: &mut [T]) {
         for last in (1..all.len()).rev() {
             let other = self.below(last as u64 + 1) as usize;

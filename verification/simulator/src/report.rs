@@ -1,4 +1,4 @@
-//! What a run, and many runs, came to.
+//! The results of one run or of many.
 
 use crate::fault::{Injected, Kind};
 use crate::journal::LoggedEvent;
@@ -6,22 +6,22 @@ use crate::{Time, Violation};
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 
-/// What happened in a run, or in many.
+/// Fault and message counters of one run or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Faults that began, by kind.
     pub faults: BTreeMap<Kind, u64>,
-    /// Nodes that lost their memory.
+    /// Node crashes.
     pub crashes: u64,
-    /// Nodes that returned without the disk that they had.
+    /// Nodes restored after losing their disk.
     pub restored: u64,
-    /// Steps whose records a crash took.
+    /// Steps whose unsynced records were lost in a crash.
     pub lost_writes: u64,
     /// Messages sent.
     pub messages: u64,
     /// Messages lost by chance.
     pub lost: u64,
-    /// Messages lost because there was no way.
+    /// Messages dropped by a partition, one-way or ring fault.
     pub cut: u64,
     /// Messages that came twice.
     pub duplicated: u64,
@@ -29,7 +29,7 @@ pub struct Counts {
     pub replayed: u64,
     /// Messages and requests for a node that was down or full.
     pub undelivered: u64,
-    /// How long it took, once faults were over, until everything was done; of many runs, the longest.
+    /// Time from the end of faults until the run settled; for many runs, the longest.
     pub settled: Time,
 }
 
@@ -39,7 +39,7 @@ impl Counts {
         self.faults.values().sum()
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Counts) {
         for (kind, count) in &other.faults {
             *self.faults.entry(*kind).or_default() += count;
@@ -57,22 +57,22 @@ impl Counts {
     }
 }
 
-/// One run.
+/// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunReport {
-    /// Its seed.
+    /// The run's seed.
     pub seed: u64,
-    /// How many nodes there were.
+    /// The number of nodes.
     pub nodes: usize,
     /// The nodes.
     pub ids: Vec<NodeId>,
-    /// How long it lasted, in virtual time.
+    /// The run's duration in virtual time.
     pub lasted: Time,
-    /// How many steps machines made.
+    /// The number of steps of all machines.
     pub steps: u64,
-    /// What happened.
+    /// Fault and message counters.
     pub counts: Counts,
-    /// What of interest happened, as the protocol counts it.
+    /// The protocol's own coverage counters.
     pub coverage: Vec<(&'static str, u64)>,
     /// The faults that were to be injected.
     pub faults: Vec<Injected>,
@@ -82,12 +82,12 @@ pub struct RunReport {
     pub events: Vec<LoggedEvent>,
     /// The digest of the whole log, if there was one.
     pub digest: Option<u64>,
-    /// What did not hold.
+    /// The violation that ended the run, if any.
     pub failure: Option<Failure>,
 }
 
 impl RunReport {
-    /// How it ended, in a line.
+    /// The run's outcome in one line.
     pub fn outcome(&self) -> String {
         let RunReport { seed, steps, .. } = self;
         match &self.failure {
@@ -104,13 +104,13 @@ impl RunReport {
     }
 }
 
-/// What did not hold, and when.
+/// A violation, with its step and time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// Which property, and how it was violated.
     pub violation: Violation,
-    /// After how many steps.
+    /// The number of steps up to the violation.
     pub step: u64,
-    /// When.
+    /// The virtual time of the violation.
     pub at: Time,
 }

@@ -9,10 +9,10 @@ use crate::{Random, Time};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// What is run.
+/// The parameters of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Decides everything.
+    /// The seed of every random choice.
     pub seed: u64,
     /// How long faults are injected, in virtual seconds.
     pub seconds: u64,
@@ -20,7 +20,7 @@ pub struct Plan {
     pub only: Option<Vec<usize>>,
     /// Faults end here, if that is before [`Plan::seconds`].
     pub until: Option<Time>,
-    /// What is kept of the log.
+    /// The part of the log that is kept.
     pub keep: Keep,
 }
 

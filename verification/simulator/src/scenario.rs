@@ -1,4 +1,4 @@
-//! The short way to a [`Subject`]: nodes, commands of clients, what must hold.
+//! A builder for a [`Subject`]: nodes, client commands and properties.
 
 use crate::subject::{Happened, Subject, View, Violation, Wake};
 use crate::{Random, Time};
@@ -10,10 +10,10 @@ type Reasoned<M> =
     Box<dyn Fn(View<'_, M>, &[(usize, <M as Machine>::Output)]) -> Result<(), Option<String>>>;
 type Chooser<M> = Box<dyn Fn(&mut Random) -> <M as Machine>::Command>;
 
-/// Nodes that run a machine, clients that ask random ones of them, and conditions over what is there and
-/// what was told.
+/// Nodes that run a machine, clients that send commands to random nodes, and conditions over the nodes' states and
+/// outputs.
 ///
-/// There is nothing that clients wait for; progress is what [`Scenario::eventually`] says it is.
+/// Clients do not wait for answers; [`Scenario::eventually`] defines progress.
 pub struct Scenario<M: Machine> {
     ids: Vec<NodeId>,
     configs: Vec<M::Config>,
@@ -30,7 +30,7 @@ pub struct Scenario<M: Machine> {
 }
 
 impl<M: Machine> Scenario<M> {
-    /// Nodes 1 to `nodes`, each with what `config` makes of its id and all ids.
+    /// Nodes 1 to `nodes`, each configured by `config` from its id and all ids.
     pub fn new(nodes: u32, config: impl Fn(NodeId, &[NodeId]) -> M::Config) -> Self {
         let ids: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         Scenario {
@@ -48,13 +48,13 @@ impl<M: Machine> Scenario<M> {
         }
     }
 
-    /// One more client, which asks for what `choose` draws.
+    /// Adds a client that sends the commands that `choose` draws.
     pub fn client(mut self, choose: impl Fn(&mut Random) -> M::Command + 'static) -> Self {
         self.clients.push(Box::new(choose));
         self
     }
 
-    /// One more client, which asks for any of these.
+    /// Adds a client that sends commands drawn from `commands`.
     pub fn commands(self, commands: impl IntoIterator<Item = M::Command>) -> Self {
         let commands: Vec<M::Command> = commands.into_iter().collect();
         assert!(!commands.is_empty(), "a client needs something to ask for");
@@ -70,13 +70,13 @@ impl<M: Machine> Scenario<M> {
         self
     }
 
-    /// Within which time after the last fault everything of [`Scenario::eventually`] must hold.
+    /// The time after the last fault within which all conditions of [`Scenario::eventually`] must hold.
     pub fn patience(mut self, time: Time) -> Self {
         self.patience = time;
         self
     }
 
-    /// `condition` must hold after every step, of the nodes and of what was told so far by which.
+    /// `condition` must hold after every step. It gets the nodes and all outputs so far, each with its node's index.
     pub fn always(
         mut self,
         name: &'static str,

@@ -6,12 +6,12 @@ use crate::run::Plan;
 /// A simulation with a name.
 #[derive(Clone, Copy)]
 pub struct Simulated {
-    /// Its name on the command line.
+    /// The simulation's name on the command line.
     pub name: &'static str,
     /// One line on the nodes and clients.
     pub about: &'static str,
-    /// Whether it is a mutant: a simulator that finds nothing in it is no good.
+    /// Whether this is a mutant, in which the simulator must find a violation.
     pub canary: bool,
-    /// One run.
+    /// The function that executes one run.
     pub run: fn(&Plan) -> RunReport,
 }

@@ -1,13 +1,13 @@
-//! What a protocol supplies to be simulated.
+//! The interface that a protocol implements to be simulated.
 
 use crate::node::Node;
 use crate::{Random, Time};
 use quorate_machine::{Host, Machine, NodeId};
 
-/// A protocol in one run: its machine, who runs it, what its clients do, and what must hold.
+/// A protocol in one run: its machine, its nodes, what its clients do, and what must hold.
 ///
-/// One value lives as long as the run. It sees all nodes at once, remembers what it likes, and is no part of
-/// what crashes: it is the clients, and the judge.
+/// One value lives as long as the run. It sees all nodes at once, may keep any history, and is not affected by crashes:
+/// it plays the clients and checks the properties.
 pub trait Subject {
     /// The machine, the same that runs in production.
     type Machine: Machine;
@@ -18,22 +18,22 @@ pub trait Subject {
     /// The configuration of one of [`Subject::nodes`], by its position.
     fn config(&self, node: usize) -> &<Self::Machine as Machine>::Config;
 
-    /// How long a tick of the timers is.
+    /// The length of a timer tick.
     fn tick(&self) -> Time {
         Time::millis(10)
     }
 
-    /// How many clients there are.
+    /// The number of clients.
     fn clients(&self) -> usize;
 
-    /// Client number `client` is awake.
+    /// Called when client number `client` wakes up; returns its next action.
     fn wake(&mut self, client: usize, now: Time, random: &mut Random) -> Wake<Self::Machine>;
 
-    /// The application of node `node` is told something.
+    /// Called for each output of `node` to its application.
     ///
     /// # Errors
     ///
-    /// What it must never be told.
+    /// The violation, if the output is not allowed.
     fn told(
         &mut self,
         node: usize,
@@ -41,11 +41,11 @@ pub trait Subject {
         output: &<Self::Machine as Machine>::Output,
     ) -> Result<(), Violation>;
 
-    /// Something has happened to `node`: every invariant.
+    /// Checks every invariant after an event at `node`.
     ///
     /// # Errors
     ///
-    /// The one that does not hold.
+    /// The invariant that does not hold.
     fn check(
         &mut self,
         view: View<'_, Self::Machine>,
@@ -53,12 +53,13 @@ pub trait Subject {
         what: Happened,
     ) -> Result<(), Violation>;
 
-    /// A message leaves `node`, at the end of its turn.
+    /// Called when `node` releases a message, which enters the network at the end of the node's turn.
     fn sent(&mut self, node: usize, to: NodeId, message: &<Self::Machine as Machine>::Message) {
         let _ = (node, to, message);
     }
 
-    /// An event of `node` is over: what it has released was [sent](Subject::sent) and [told](Subject::told).
+    /// Called after an event of `node`, once its released messages and outputs were passed to [`sent`](Subject::sent)
+    /// and [`told`](Subject::told).
     ///
     /// # Errors
     ///
@@ -68,7 +69,7 @@ pub trait Subject {
         Ok(())
     }
 
-    /// The turn of `node` is over: all that was due has left it.
+    /// Called at the end of a turn of `node`, after its released messages were sent.
     ///
     /// # Errors
     ///
@@ -78,42 +79,41 @@ pub trait Subject {
         Ok(())
     }
 
-    /// Faults are over, and some nodes stay down for ever: the nodes that are enough for progress, drawn
-    /// anew in every run.
+    /// The nodes that are up once faults are over: enough for progress, drawn anew in every run. The others stay down.
     fn core(&self, random: &mut Random) -> Vec<usize> {
         let _ = random;
         (0..self.nodes().len()).collect()
     }
 
-    /// Faults are over: from now on the clients should come to an end.
+    /// Called when faults are over: from now on the clients should finish their work.
     fn calm(&mut self, now: Time);
 
-    /// Within which time after that everything must be done.
+    /// The time after the end of faults within which `settled` must succeed.
     fn patience(&self) -> Time;
 
-    /// Whether everything is done that was asked, and the nodes of the core agree.
+    /// Checks that all requests are done and the nodes of the core agree.
     ///
     /// # Errors
     ///
-    /// What is still missing.
+    /// A description of the condition that is not met yet.
     fn settled(&self, view: View<'_, Self::Machine>) -> Result<(), String>;
 
-    /// What of interest happened, by name, to show that the run was no idle one.
+    /// Named counters of interesting events, to show that the run was not idle.
     fn coverage(&self) -> Vec<(&'static str, u64)>;
 
     /// Whether disks are lost for good. A node stays out unless its machine can [restore](Machine::restore) it. The
-    /// judge has to bear that an application forgets ([`Happened::LostDisk`]).
+    /// checks must tolerate that an application loses its state ([`Happened::LostDisk`]).
     fn loses_disks(&self) -> bool {
         false
     }
 
-    /// Whether clocks jump. They drift in any case. What production reads never jumps, and few protocols rest on that.
+    /// Whether clocks jump. They drift in any case. The production clock never jumps, and few protocols rely on that.
     fn clocks_jump(&self) -> bool {
         true
     }
 
-    /// What a node finds on its disk when it starts. Anything but what is there is a fault that no protocol
-    /// survives: it is for proving that the simulator would notice.
+    /// The durable state that a node reads when it starts. Anything but `durable` is a fault that no protocol survives:
+    /// it is for proving that the simulator would notice.
     fn recovered(
         &self,
         durable: <Self::Machine as Machine>::Durable,
@@ -121,37 +121,37 @@ pub trait Subject {
         durable
     }
 
-    /// Whether disks say that they have what they do not have yet; for the same purpose. What messages
-    /// claim about disks is then not checked, so that the harm itself must be found.
+    /// Whether disks report records as durable too early, to prove that the simulator would notice. `Machine::backed`
+    /// is then not checked, so that the harm itself must be found.
     fn disks_lie(&self) -> bool {
         false
     }
 }
 
-/// What a client does when it is awake.
+/// The action of a client that wakes up.
 pub struct Wake<M: Machine> {
-    /// What it asks of which node, by its position.
+    /// The request, if any: the node's index and the command.
     pub ask: Option<(usize, M::Command)>,
-    /// When it wakes up again.
+    /// The delay until the client wakes up again; `None` for never.
     pub again: Option<Time>,
 }
 
-/// What happened to a node.
+/// The kind of event at a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Happened {
-    /// It started from its disk.
+    /// The node started from its disk.
     Started,
-    /// Its machine made a step.
+    /// The node's machine made a step.
     Stepped,
-    /// Its disk has more than before.
+    /// A sync completed: more records are durable.
     Synced,
-    /// It lost its memory.
+    /// The node crashed and lost its memory.
     Crashed,
-    /// It lost its memory and its disk.
+    /// The node lost its memory and its disk.
     LostDisk,
 }
 
-/// Something that must not happen has happened.
+/// A violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The property.
@@ -187,7 +187,7 @@ impl Violation {
     }
 }
 
-/// All nodes, to be looked at; by their positions.
+/// A read-only view of all nodes, by index.
 pub struct View<'a, M: Machine>(pub(crate) &'a [Node<M>]);
 
 impl<M: Machine> Clone for View<'_, M> {
@@ -205,7 +205,7 @@ impl<'a, M: Machine> View<'a, M> {
         Some(&up.host.machine)
     }
 
-    /// A node that is up, with its promises that wait for the disk.
+    /// The host of a node that is up, with the messages and outputs that wait for a sync.
     pub fn host(self, node: usize) -> Option<&'a Host<M>> {
         let up = self.0.get(node)?.up.as_ref()?;
         Some(&up.host)
@@ -217,17 +217,17 @@ impl<'a, M: Machine> View<'a, M> {
         nodes.filter_map(|(at, node)| Some((at, &node.up.as_ref()?.host.machine)))
     }
 
-    /// What the disk of a node has.
+    /// The durable state of a node.
     pub fn durable(self, node: usize) -> Option<&'a M::Durable> {
         Some(&self.0.get(node)?.disk.durable)
     }
 
-    /// Whether a node has lost its disk, and not learned everything again.
+    /// Whether any node has lost its disk and is not fully restored yet.
     pub fn is_disk_lost(self) -> bool {
         self.0.iter().any(|node| node.returning.is_some())
     }
 
-    /// What every disk has.
+    /// The durable state of every node.
     pub fn disks(self) -> impl Iterator<Item = &'a M::Durable> {
         self.0.iter().map(|node| &node.disk.durable)
     }
@@ -250,7 +250,8 @@ impl<'a, M: Machine> View<'a, M> {
         up.into_iter().flat_map(|up| up.turn.timers.armed())
     }
 
-    /// Whether a message of a node to itself waits, or an event that it has not stepped.
+    /// Whether a node has pending work: an event, a message to itself, a timer of zero ticks, or a message or output
+    /// that waits for a sync.
     pub fn is_busy(self, node: usize) -> bool {
         let up = self.0.get(node).and_then(|node| node.up.as_ref());
         up.is_some_and(|up| up.host.gate().waiting().len() > 0 || up.has_work())

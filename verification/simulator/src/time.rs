@@ -8,12 +8,12 @@ use std::ops::{Add, Sub};
 pub struct Time(pub u64);
 
 impl Time {
-    /// So many milliseconds.
+    /// A time given in milliseconds.
     pub const fn millis(millis: u64) -> Time {
         Time(millis.saturating_mul(1_000))
     }
 
-    /// So many seconds.
+    /// A time given in seconds.
     pub const fn seconds(seconds: u64) -> Time {
         Time(seconds.saturating_mul(1_000_000))
     }

@@ -29,12 +29,12 @@ pub enum LivenessError {
     /// The graph cannot be judged.
     #[error(transparent)]
     Judgement(#[from] quorate_fair::CheckError),
-    /// What was found to violate a property does not: two states that were taken for one differ.
+    /// A lasso that the search found failed validation: two states that were treated as equal differ.
     #[error("the lasso against \"{property}\" is none: {flaw}")]
     NotALasso {
         /// The property.
         property: String,
-        /// What is wrong with it.
+        /// The defect of the lasso.
         flaw: Flaw,
     },
     /// [`Liveness::without`](crate::Liveness::without) names a property that is not there.
@@ -48,9 +48,9 @@ type LiveGraph<'m, P> = Explored<'m, Live<P>, Class>;
 type LiveLasso<P> = Lasso<LiveState<P>, Action<<P as Protocol>::Machine>, Class>;
 type LiveReport<P> = PropertyReport<LiveState<P>, Action<<P as Protocol>::Machine>, Class>;
 
-/// Decides what [`Protocol::liveness`] promises, on the whole graph of `protocol` within its bounds.
+/// Decides the properties of [`Protocol::liveness`] on the whole graph of `protocol` within its bounds.
 ///
-/// Of the options the limits, the interrupt and the progress count; the search has one thread.
+/// Only the limits, `interrupt` and `progress` of `options` apply; the search has one thread.
 ///
 /// # Errors
 ///

@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::fmt::{self, Debug};
 use std::sync::Arc;
 
-/// A class of actions: fairness to it asks that one of its actions be taken in the end. Crashes, losses
-/// and duplications belong to none, so nobody is ever owed one.
+/// A class of actions: fairness requires that one of its actions is eventually taken. Crashes, losses and duplications
+/// belong to no class, so they never have to happen.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Class {
     /// A message of a kind arrives over a link.
@@ -37,7 +37,7 @@ pub enum Class {
         /// The node.
         node: NodeId,
     },
-    /// A client asks, whomever and whatever.
+    /// A client makes any request to any node.
     Request {
         /// The client.
         client: u8,
@@ -64,7 +64,7 @@ impl Debug for Class {
     }
 }
 
-/// Names classes: all deliveries, the timers of one kind, what happens at one node.
+/// A selection of classes, such as all deliveries, the timers of one kind, or the syncs of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern {
     what: What,
@@ -134,7 +134,7 @@ impl Pattern {
         Pattern::new(What::Request)
     }
 
-    /// Only what this node sent.
+    /// Restricts the pattern to messages that this node sent.
     #[must_use]
     pub fn from(self, node: NodeId) -> Self {
         Pattern {
@@ -143,7 +143,7 @@ impl Pattern {
         }
     }
 
-    /// Only what happens at this node: it receives, its timer fires, its disk syncs, it recovers.
+    /// Restricts the pattern to actions at this node: deliveries to it, its timers, syncs and recoveries.
     #[must_use]
     pub fn at(self, node: NodeId) -> Self {
         Pattern {

@@ -1,17 +1,17 @@
-//! Promises along one run, for engines that see some runs and not all.
+//! Liveness properties tracked along one run, for engines that see only some runs.
 
 use super::{Liveness, Promise};
 use crate::{Protocol, State};
 use quorate_fair::Form;
 
-/// The promises of a [`Liveness`] along a run that ends in calm: what has to happen in the end has happened by then.
+/// The properties of a [`Liveness`], tracked along a run that ends without faults: all must be satisfied by its end.
 pub struct Followed<P: Protocol> {
     /// Each with whether it is open: what it waits for has not come yet.
     promises: Vec<(Promise<P>, bool)>,
 }
 
 impl<P: Protocol> Followed<P> {
-    /// All promises, before the first state. A configuration that is there to break them has none.
+    /// Tracks all properties, starting before the first state; none if the configuration must fail.
     pub fn new(liveness: &Liveness<P>) -> Self {
         let promises = liveness.promises.iter().filter(|_| !liveness.fails);
         let open = |promise: &Promise<P>| (promise.cloned(), promise.form != Form::LeadsTo);
@@ -20,7 +20,7 @@ impl<P: Protocol> Followed<P> {
         }
     }
 
-    /// The run comes to `state`.
+    /// Updates the properties with the run's next state.
     pub fn see(&mut self, state: &State<P>, protocol: &P) {
         for (promise, open) in &mut self.promises {
             let p = (promise.p)(state, protocol);
@@ -32,7 +32,7 @@ impl<P: Protocol> Followed<P> {
         }
     }
 
-    /// A promise that is open.
+    /// The name of a property that is not satisfied yet, if any.
     pub fn open(&self) -> Option<&str> {
         let mut promises = self.promises.iter();
         let (promise, _) = promises.find(|(_, open)| *open)?;

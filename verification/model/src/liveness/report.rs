@@ -1,16 +1,16 @@
-//! What a check of liveness found.
+//! The result of a liveness check.
 
 use crate::{Bound, Stop, Trace, Verdict};
 use serde::{Deserialize, Serialize};
 
-/// What a check of liveness found.
+/// The result of a liveness check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LivenessReport {
     /// The protocol.
     pub protocol: String,
     /// The bounds within which behaviours were explored.
     pub bounds: Vec<Bound>,
-    /// What was assumed, in words: fairness, timing, losses.
+    /// The assumptions as text: fairness, timing, losses.
     pub assumptions: Vec<String>,
     /// Distinct states.
     pub states: usize,
@@ -18,37 +18,37 @@ pub struct LivenessReport {
     pub edges: usize,
     /// States on the longest of the shortest paths.
     pub depth: usize,
-    /// Whether behaviours that leave the bounds were cut off. What holds then holds of those that do not;
-    /// what is violated is violated all the same.
+    /// Whether behaviours that leave the bounds were cut off. A property then holds only for the behaviours that stay
+    /// inside; a violation is still real.
     pub cut: bool,
-    /// Duration, of the judgements too.
+    /// Duration of exploring the graph and deciding the properties.
     pub seconds: f64,
-    /// The process's largest resident memory during the search; none if the system does not tell.
+    /// Peak resident memory of the process during the search; `None` if the system does not report it.
     pub peak_rss_bytes: Option<u64>,
-    /// What of it was already resident when the search began.
+    /// Resident memory of the process when the search began.
     pub initial_rss_bytes: Option<u64>,
     /// Why the search ended early, if it did.
     pub stopped: Option<Stop>,
-    /// The properties, each as assumed and then without what it is claimed to need.
+    /// The results for the properties: first under all assumptions, then without those that they are claimed to need.
     pub properties: Vec<LivenessFinding>,
 }
 
-/// What is said of one property.
+/// The result for one liveness property.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LivenessFinding {
     /// The property.
     pub name: String,
-    /// Its form: *eventually*, *always eventually*, *leads to*, *eventually always*.
+    /// The temporal form: *eventually*, *always eventually*, *leads to*, *eventually always*.
     pub form: String,
-    /// The assumption that it was judged without, if any: it must then be violated.
+    /// The assumption that was dropped, if any: the property must then be violated.
     pub without: Option<String>,
-    /// The verdict. Where something is missing it is [`Verdict::Refuted`] or [`Verdict::Survived`].
+    /// The verdict. If an assumption was dropped, a decided verdict is [`Verdict::Refuted`] or [`Verdict::Survived`].
     pub verdict: Verdict,
     /// States of the part of the graph in which a violation could be.
     pub region: usize,
     /// Strongly connected components that were judged there.
     pub components: usize,
-    /// Duration of the judgement.
+    /// Time taken to decide the property.
     pub seconds: f64,
     /// Steps of the lasso, its cycle gone through once.
     pub length: Option<usize>,
@@ -57,7 +57,7 @@ pub struct LivenessFinding {
 }
 
 impl LivenessFinding {
-    /// The property, with what it is judged without.
+    /// The property's name, with the dropped assumption if there is one.
     pub fn title(&self) -> String {
         match &self.without {
             Some(without) => format!("{}, without {without}", self.name),
@@ -67,7 +67,7 @@ impl LivenessFinding {
 }
 
 impl LivenessReport {
-    /// Whether all that must happen does, and nothing that was assumed is superfluous.
+    /// Whether every verdict is the expected one: properties hold, and fail where an assumption was dropped.
     pub fn passed(&self) -> bool {
         let mut findings = self.properties.iter();
         findings.all(|finding| finding.verdict.is_as_it_should_be())
@@ -78,13 +78,13 @@ impl LivenessReport {
         self.stopped.is_none()
     }
 
-    /// What is said of a property under all assumptions.
+    /// The result for a property under all assumptions.
     pub fn property(&self, name: &str) -> Option<&LivenessFinding> {
         let mut findings = self.properties.iter();
         findings.find(|finding| finding.name == name && finding.without.is_none())
     }
 
-    /// What is said of whatever was judged without that assumption.
+    /// The first result for which the assumption `label` was dropped.
     pub fn without(&self, label: &str) -> Option<&LivenessFinding> {
         let mut findings = self.properties.iter();
         findings.find(|finding| finding.without.as_deref() == Some(label))
