@@ -1,27 +1,27 @@
-//! What could have caused what, within a trace and across traces.
+//! Causal order of spans, within a trace and across traces.
 //!
 //! # Happens-before between spans
 //!
-//! A span stands for its begin. Span a happens before span b if
+//! A span is ordered by its start. Span a happens before span b if
 //!
 //! - a leads to b over a chain of edges: from a parent to its child, from the target of a link to the span
 //!   that has the link (also if the two are of different traces), and likewise over a link that is marked
 //!   as *follows-from*; or
 //! - both carry a vector clock, in attributes `vc.<process>`, and a's is less than b's.
 //!
-//! Each says that the begin of a could have influenced b; nothing says that a had ended. Spans of which
-//! neither happens before the other are concurrent. Chains that would mix edges and clocks are not
-//! followed: a process that carries a vector clock merges what it receives, so its clocks are complete.
+//! Both mean that the start of a could have influenced b; neither means that a had ended. Two spans are
+//! concurrent if neither happens before the other. Chains that would mix edges and clocks are not followed: a
+//! process that carries a vector clock merges the clocks it receives, so its clocks are complete.
 //!
 //! # Cost
 //!
-//! The index takes O((n + m) log n) for n spans and m links. A question about two spans looks both up
-//! (O(log n)), compares their clocks if both have one (O(processes)), and then asks intervals over the
-//! forest of parents (O(1)) and the links' labels (O(log² m)). A history costs what it yields, and the number of
-//! spans with clocks in addition if the span has one.
+//! Building the index takes O((n + m) log n) for n spans and m links. A query about two spans looks both up
+//! (O(log n)), compares their clocks if both have one (O(processes)), and then checks intervals over the forest
+//! of parents (O(1)) and the links' labels (O(log² m)). A history costs time in proportion to the spans it
+//! yields, plus the number of spans with clocks if the span has one.
 //!
-//! Links come from outside and may close circles. Those that do are left out and reported, as are
-//! edges that vector clocks contradict.
+//! Links are untrusted input and may form cycles. Such links are left out and reported. Edges that vector
+//! clocks contradict are reported too.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -40,9 +40,9 @@ use crate::vector_clock::VectorClocks;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SpanRef {
-    /// Its trace.
+    /// The trace id.
     pub trace_id: TraceId,
-    /// Itself.
+    /// The span id.
     pub span_id: SpanId,
 }
 
@@ -54,7 +54,7 @@ pub enum EdgeKind {
     Parent,
     /// The effect has a link to the cause.
     Link,
-    /// The effect has a link to the cause that says that the cause did not wait for it.
+    /// The effect has a follows-from link to the cause: the cause did not wait for it.
     FollowsFrom,
 }
 
@@ -66,13 +66,13 @@ pub enum Relation {
     Before,
     /// The second happens before the first.
     After,
-    /// They are the same.
+    /// Both are the same span.
     Equal,
     /// Neither can have influenced the other, as far as is known.
     Concurrent,
 }
 
-/// A cause and its effect, which is of the trace at hand.
+/// A causal edge whose effect is in the analysed trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Edge {
@@ -80,9 +80,9 @@ pub struct Edge {
     pub from: SpanId,
     /// The effect.
     pub to: SpanId,
-    /// Why.
+    /// The kind of relationship.
     pub kind: EdgeKind,
-    /// The trace of the cause, if it is another.
+    /// The trace of the cause, if it differs from that of the effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceId>,
 }
@@ -134,7 +134,7 @@ pub fn edges(graph: &Graph<'_, '_>) -> Vec<Edge> {
     edges
 }
 
-/// Other traces that the spans' links name, each once, those named first first.
+/// Up to `limit` other traces that the spans link to, without duplicates, in order of first appearance.
 pub fn linked_traces(spans: &[Span<'_>], limit: usize) -> Vec<TraceId> {
     let mut found: Vec<TraceId> = Vec::new();
     for span in spans {
@@ -162,7 +162,7 @@ pub struct CausalityBuilder {
 }
 
 impl CausalityBuilder {
-    /// Adds a trace. Of a span that was added before nothing new is learnt.
+    /// Adds a trace. A span that was added before keeps its first parent and vector clock.
     pub fn add(&mut self, graph: &Graph<'_, '_>) {
         // Copies are left out, so positions change.
         let mut place = vec![NONE; graph.spans().len()];
@@ -203,7 +203,7 @@ impl CausalityBuilder {
         self.add(&Graph::new(spans));
     }
 
-    /// The index over all that was added.
+    /// Builds the index over all added traces.
     pub fn build(self) -> Causality {
         let mut ids: Vec<(SpanRef, u32)> = self.spans.iter().copied().zip(0..).collect();
         ids.sort_unstable();
@@ -248,12 +248,12 @@ pub struct Causality {
 }
 
 impl Causality {
-    /// Traces are added to what this returns.
+    /// An empty builder, for an index over several traces.
     pub fn builder() -> CausalityBuilder {
         CausalityBuilder::default()
     }
 
-    /// Of one trace alone.
+    /// Builds the index of a single trace.
     pub fn of(graph: &Graph<'_, '_>) -> Self {
         let mut builder = Self::builder();
         builder.add(graph);
@@ -304,8 +304,8 @@ impl Causality {
         causes.map(|(cause, kind)| (self.spans[cause as usize], kind))
     }
 
-    /// Everything that happens before a span, the direct causes first; after what edges tell, what only
-    /// vector clocks do.
+    /// All spans that happen before a span: the direct causes first, then the others that edges lead to, then
+    /// those that only vector clocks order before it.
     pub fn history(&self, span: SpanRef) -> Causes<'_> {
         let node = self.find(span);
         let mut seen = vec![false; self.spans.len()];
@@ -322,7 +322,7 @@ impl Causality {
         }
     }
 
-    /// Links that close a circle, and edges that vector clocks contradict.
+    /// Links that form a cycle, and edges that vector clocks contradict.
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         let mut listed = Listed::new(&mut problems, ProblemKind::Contradiction);

@@ -1,7 +1,7 @@
-//! How far the clocks of a trace's services are apart.
+//! Estimation of the clock skew between the services of a trace.
 //!
-//! A call that is waited for tells, as an exchange of NTP does (RFC 5905, section 8): the callee cannot
-//! have begun before the caller sent, nor ended after the caller had its answer. With o added to the
+//! A synchronous call bounds the offset, as an NTP exchange does (RFC 5905, section 8): the callee cannot have
+//! begun before the caller sent, nor ended after the caller had its answer. With o added to the
 //! callee's clock,
 //!
 //! ```text

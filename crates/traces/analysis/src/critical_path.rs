@@ -1,12 +1,12 @@
-//! The critical path: what the trace's duration consists of.
+//! The critical path: the parts of spans that determine the trace's duration.
 //!
-//! The walk goes backwards in time. A span was busy with itself since the last of its children ended;
-//! before that with that child, down to where it began; before that with the child that had ended last by
-//! then; and so on. Shortening anything else does not shorten the trace. (Zhang et al., "CRISP: Critical
-//! Path Analysis of Large-Scale Microservice Architectures", USENIX ATC 2022.)
+//! The walk goes backwards in time. The time after a span's last child ended is the span's self time; the time
+//! before belongs to that child, back to its start; before that to the child that had ended last by then; and
+//! so on. Shortening anything else does not shorten the trace. (Zhang et al., "CRISP: Critical Path Analysis of
+//! Large-Scale Microservice Architectures", USENIX ATC 2022.)
 //!
-//! What nobody waited for is not on the path: messages' consumers, and children that go on after their
-//! parent has ended.
+//! Asynchronous work is not on the path: consumers of messages, and children that continue after their parent
+//! has ended.
 
 use quorate_trace::SpanId;
 use quorate_trace::wire::{Span, SpanKind};
@@ -20,12 +20,12 @@ use crate::{Graph, Timeline};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Segment {
-    /// Position of the span that was busy with itself.
+    /// Position of the span whose self time this segment is.
     #[serde(skip)]
     pub span: u32,
-    /// Its id.
+    /// The id of that span.
     pub span_id: SpanId,
-    /// Begin, in nanoseconds since 1970.
+    /// Start, in nanoseconds since 1970.
     #[serde(rename = "fromNs", serialize_with = "as_text")]
     pub from: u64,
     /// End, in nanoseconds since 1970.
@@ -34,14 +34,14 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Its length in nanoseconds.
+    /// The length in nanoseconds.
     pub fn duration(&self) -> u64 {
         self.to - self.from
     }
 }
 
-/// The critical path of the trace's longest root (of its longest tree, if it has no root), in the order
-/// of time. The segments touch each other and cover the root from its begin to its end.
+/// The critical path of the trace's longest root (of its longest tree, if it has no root), in time order. The
+/// segments are contiguous and cover the root from its start to its end.
 pub fn critical_path(graph: &Graph<'_, '_>, timeline: &Timeline) -> Vec<Segment> {
     let length = |at: &u32| {
         let (start, end) = timeline.adjusted[*at as usize];
@@ -72,7 +72,7 @@ struct Visit {
     span: u32,
     /// Where the path entered it: it counts from here on.
     from: u64,
-    /// What is not explained yet ends here.
+    /// End of the part of this span that is not attributed yet.
     until: u64,
     /// Where the path left it.
     end: u64,

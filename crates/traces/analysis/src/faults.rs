@@ -1,8 +1,8 @@
-//! What went wrong in a trace.
+//! Fault detection in a trace.
 //!
-//! Most traces are healthy, so that is what must be cheap to find out: one pass over the spans, without a
-//! graph and without memory, looks for anything suspicious. Only if there is something, the graph is asked
-//! which errors were merely passed on, which reached the top, and which calls were repeated.
+//! Most traces are healthy, so that case must be cheap: one pass over the spans, without a graph and without
+//! allocation, looks for anything suspicious. Only if it finds something is the graph used, to see which errors
+//! were only propagated, which reached the top, and which calls were retried.
 
 use quorate_trace::SpanId;
 use quorate_trace::wire::{Span, SpanKind, StatusCode, Value};
@@ -12,10 +12,10 @@ use crate::graph_report::named;
 use crate::report::{Nanos, Severity, quoted};
 use crate::{Graph, History, Patterns, times};
 
-/// Faults of one trace that are reported: the worst.
+/// Maximum number of faults reported per trace; the worst are kept.
 pub const FAULTS_MAX: usize = 256;
 
-/// What kind of fault it is.
+/// The kind of a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FaultKind {
     /// A span's status is an error.
@@ -24,14 +24,14 @@ pub enum FaultKind {
     Latency,
     /// A span took much longer than its operation usually does.
     UnusualLatency,
-    /// A call was repeated again and again as it failed.
+    /// A failing call was retried many times.
     RetryStorm,
-    /// A pattern of the configuration, by its name.
+    /// A custom pattern with this name matched.
     Custom(String),
 }
 
 impl FaultKind {
-    /// As in JSON.
+    /// The name used in JSON.
     pub fn name(&self) -> &str {
         match self {
             FaultKind::Error => "error",
@@ -49,49 +49,49 @@ impl Serialize for FaultKind {
     }
 }
 
-/// The figures that a fault rests on.
+/// The measurements behind a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Evidence {
-    /// Of an error.
+    /// A span has the status error.
     Error {
-        /// Whether a span below it failed too.
+        /// Whether the error was propagated: a child failed too, other than one that was only sent a message.
         passed_on: bool,
         /// Whether all spans above it failed too.
         reached_top: bool,
     },
-    /// Of too long a duration.
+    /// A span exceeded a latency limit.
     Latency {
-        /// In nanoseconds.
+        /// The span's duration in nanoseconds.
         duration_ns: u64,
-        /// What the configuration allows.
+        /// The configured limit in nanoseconds.
         max_ns: u64,
     },
-    /// Of an unusually long duration.
+    /// A span was unusually slow for its operation.
     UnusualLatency {
-        /// In nanoseconds.
+        /// The span's duration in nanoseconds.
         duration_ns: u64,
         /// The 99th percentile of the operation.
         p99_ns: u64,
     },
-    /// Of a retry storm.
+    /// A span retried a failing call many times.
     RetryStorm {
         /// Position of the first call.
         #[serde(skip)]
         first: u32,
-        /// How many there were.
+        /// Number of calls.
         calls: u32,
-        /// How many failed.
+        /// Number of failed calls.
         failed: u32,
-        /// From the begin of the first to that of the last.
+        /// Nanoseconds from the start of the first call to the start of the last.
         within_ns: u64,
     },
-    /// Of a pattern of the configuration.
+    /// A custom pattern matched.
     Custom {
         /// Position of the pattern.
         #[serde(skip)]
         pattern: u32,
-        /// Spans of the trace that match, this one included if they are one fault.
+        /// Number of matching spans that this fault covers: 1 unless the pattern's `min_count` is above 1.
         spans: u32,
     },
 }
@@ -100,22 +100,22 @@ pub enum Evidence {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Fault {
-    /// What.
+    /// The kind of fault.
     pub kind: FaultKind,
-    /// How bad it is.
+    /// The fault's severity.
     pub severity: Severity,
     /// Position of the span.
     #[serde(skip)]
     pub span: u32,
     /// The span.
     pub span_id: SpanId,
-    /// Its service.
+    /// The span's service.
     pub service: String,
-    /// Its name.
+    /// The span's name.
     pub operation: String,
-    /// One sentence for a person.
+    /// A human-readable description in one sentence.
     pub message: String,
-    /// The figures that it rests on.
+    /// The measurements behind the fault.
     pub evidence: Evidence,
 }
 

@@ -1,10 +1,9 @@
 //! The spans of one trace as a forest.
 //!
-//! Whatever arrives becomes a forest in which every walk ends. Copies of a span are set aside, and where
-//! several spans have one id the [index](SpanIndex) says which is whose child. A parent that is not there
-//! makes its child an orphan, which is the top of a tree as a root is. Of spans that are each other's
-//! parents, the one that begins first is cut off from its parent and becomes a top too. What was cut or set
-//! aside is in the [report](crate::GraphReport).
+//! Any input becomes a forest in which every walk terminates. Duplicates of a span are excluded, and where
+//! several spans have one id the [index](SpanIndex) resolves the parents. A span whose parent is missing is an
+//! orphan, which is the top of a tree like a root. In a cycle of parents, the span that starts first is cut off
+//! from its parent and becomes a top too. The [report](crate::GraphReport) lists cycles and duplicates.
 //!
 //! The index takes n log n, all else is linear, and nothing recurses.
 
@@ -34,7 +33,7 @@ pub struct Graph<'t, 's> {
 }
 
 impl<'t, 's> Graph<'t, 's> {
-    /// Of the spans of one trace, fewer than `u32::MAX` of them.
+    /// Builds the forest from the spans of one trace, which must be fewer than `u32::MAX`.
     pub fn new(spans: &'t [Span<'s>]) -> Self {
         debug_assert!(spans.len() < NONE as usize);
         let mut graph = Graph {
@@ -65,7 +64,7 @@ impl<'t, 's> Graph<'t, 's> {
         &self.spans[at as usize]
     }
 
-    /// The span of this id; of the two sides of a call the caller.
+    /// Position of the span with this id; the caller's, if both sides of a call share the id.
     pub fn find(&self, id: SpanId) -> Option<u32> {
         self.index.find(id)
     }
@@ -81,7 +80,7 @@ impl<'t, 's> Graph<'t, 's> {
         (parent != NONE).then_some(parent)
     }
 
-    /// The children, ordered by their begin.
+    /// The children, ordered by start time.
     pub fn children(&self, at: u32) -> &[u32] {
         let (from, to) = (
             self.first_child[at as usize],
@@ -90,7 +89,7 @@ impl<'t, 's> Graph<'t, 's> {
         &self.children[from as usize..to as usize]
     }
 
-    /// The span and those above it, itself first.
+    /// The span, then its ancestors from the nearest up.
     pub fn and_above(&self, at: u32) -> impl Iterator<Item = u32> + '_ {
         std::iter::successors(Some(at), |at| self.parent(*at))
     }
@@ -100,17 +99,17 @@ impl<'t, 's> Graph<'t, 's> {
         &self.roots
     }
 
-    /// Spans whose parent is not there.
+    /// Spans whose parent is missing.
     pub fn orphans(&self) -> &[u32] {
         &self.orphans
     }
 
-    /// Spans that are each other's parents, each cycle from the span at which it was cut, upwards.
+    /// Cycles of parent references, each listed upwards from the span at which it was cut.
     pub fn cycles(&self) -> &[Vec<u32>] {
         &self.cycles
     }
 
-    /// Copies that were set aside, each with the span that counts.
+    /// Excluded duplicates, each paired with the span that is kept.
     pub fn duplicates(&self) -> &[(u32, u32)] {
         self.index.copies()
     }

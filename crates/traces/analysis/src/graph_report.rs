@@ -1,4 +1,4 @@
-//! What is wrong with the structure of a trace, in words.
+//! A report on the structural problems of a trace.
 
 use quorate_trace::SpanId;
 use quorate_trace::wire::{Span, SpanKind};
@@ -7,9 +7,9 @@ use serde::Serialize;
 use crate::Graph;
 use crate::report::{Listed, Problem, ProblemKind, Severity, counted, quoted};
 
-/// Spans that each list of a [`GraphReport`] names at most.
+/// Maximum length of each list in a [`GraphReport`].
 pub const LISTED_MAX: usize = 1000;
-/// Children that a [`Missing`] names at most.
+/// Maximum number of children listed in a [`Missing`].
 pub const MISSING_CHILDREN_MAX: usize = 16;
 /// Services that a [`Missing`] names at most.
 const SERVICES_MAX: usize = 8;
@@ -18,51 +18,51 @@ const HAS_IS_REMOTE: u32 = 0x100;
 /// Bit of OTLP's span flags: the parent is of another process.
 const IS_REMOTE: u32 = 0x200;
 
-/// The structure of a trace. Each list is limited to [`LISTED_MAX`]; the numbers are of all.
+/// The structure of a trace. Each list is limited to [`LISTED_MAX`]; the counts are not limited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GraphReport {
-    /// Distinct spans.
+    /// Number of distinct spans.
     pub spans: usize,
     /// Spans without a parent, in the order of the trace.
     pub roots: Vec<SpanId>,
-    /// Roots, listed or not.
+    /// Number of roots, listed or not.
     pub root_count: usize,
-    /// Spans whose parent is not there, in the order of the trace.
+    /// Spans whose parent is missing, in the order of the trace.
     pub orphans: Vec<SpanId>,
-    /// Orphans, listed or not.
+    /// Number of orphans, listed or not.
     pub orphan_count: usize,
-    /// Parents that are not there, by id.
+    /// Missing parents, sorted by id.
     pub missing: Vec<Missing>,
-    /// Missing parents, listed or not.
+    /// Number of missing parents, listed or not.
     pub missing_count: usize,
-    /// Spans that are each other's parents; each begins with its earliest span and goes up from there.
+    /// Cycles of parent references; each begins with its earliest span and goes up from there.
     pub cycles: Vec<Vec<SpanId>>,
-    /// Cycles, listed or not.
+    /// Number of cycles, listed or not.
     pub cycle_count: usize,
     /// Spans that arrived more than once.
     pub duplicates: Vec<Duplicate>,
-    /// Copies that were set aside, of listed spans or not.
+    /// Number of excluded copies, whether their spans are listed or not.
     pub duplicate_count: usize,
-    /// All of this as sentences.
+    /// The findings above, with human-readable messages.
     pub problems: Vec<Problem>,
 }
 
-/// A span that others name as their parent and that is not there.
+/// A missing span that other spans name as their parent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Missing {
-    /// Its id.
+    /// The id of the missing span.
     pub span_id: SpanId,
-    /// Those that name it; [`MISSING_CHILDREN_MAX`] at most.
+    /// Children of the missing span; [`MISSING_CHILDREN_MAX`] at most.
     pub children: Vec<SpanId>,
-    /// Those that name it, listed or not.
+    /// Number of children, listed or not.
     pub child_count: usize,
-    /// Services of those that name it.
+    /// Services of the children.
     pub named_by: Vec<String>,
-    /// The service that it must be of, where that follows from those that name it.
+    /// The service of the missing span, if it can be inferred from the children.
     pub service: Option<String>,
-    /// One sentence for a person.
+    /// A human-readable description in one sentence.
     pub message: String,
 }
 
@@ -70,16 +70,16 @@ pub struct Missing {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Duplicate {
-    /// Its id.
+    /// The span id.
     pub span_id: SpanId,
-    /// Copies that were set aside.
+    /// Number of excluded copies.
     pub copies: usize,
-    /// Whether all copies are the same; if not, the one that ended last counts.
+    /// Whether all copies are identical; if not, the one that ended last is kept.
     pub identical: bool,
 }
 
 impl GraphReport {
-    /// Of this trace.
+    /// Builds the report for a trace.
     pub fn new(graph: &Graph<'_, '_>) -> Self {
         let id = |at: &u32| graph.span(*at).span_id;
         let ids = |list: &[u32]| list.iter().take(LISTED_MAX).map(id).collect();

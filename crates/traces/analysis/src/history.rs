@@ -1,12 +1,11 @@
-//! How long operations usually take.
+//! Latency history: the usual durations of operations.
 //!
-//! Of every operation (service, span name, kind) there is a histogram with logarithmic buckets, four to a
-//! doubling, so that a percentile is off by 9 % at most. When a histogram has counted
-//! [`DECAY_AT`] spans all its counts are halved: an operation's own recent past weighs more than the time
-//! before, without any clock.
+//! Every operation (service, span name, kind) has a histogram with logarithmic buckets, four per doubling, so
+//! that a percentile is off by 9 % at most. When a histogram has counted [`DECAY_AT`] spans all its counts are
+//! halved: recent spans weigh more than older ones, and no clock is needed.
 //!
-//! Names come from outside, so the number of operations is limited, and so is the length of names. What
-//! does not fit is counted in one histogram for all others.
+//! Names are untrusted input, so the number of operations is limited, and so is the length of names. Operations
+//! beyond these limits share one overflow histogram.
 
 use hashbrown::{Equivalent, HashMap};
 use quorate_trace::wire::{Span, SpanKind};
@@ -15,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use crate::patterns::Unusual as Rule;
 use crate::times;
 
-/// Operations that a [`History`] has by default at most; they take 600 bytes each.
+/// Default maximum number of operations in a [`History`]; they take 600 bytes each.
 pub const OPERATIONS_MAX: usize = 8192;
-/// Spans after which a histogram halves its counts.
+/// Number of spans at which a histogram halves its counts.
 pub const DECAY_AT: u32 = 1 << 14;
 /// Bytes of a service's name and of a span's that an operation may have.
 const NAME_MAX: usize = 512;
@@ -34,11 +33,11 @@ const REFRESH: u32 = 32;
 pub struct Unusual {
     /// The operation's 99th percentile, in nanoseconds.
     pub p99: u64,
-    /// The span's duration in multiples of it.
+    /// The span's duration divided by `p99`.
     pub ratio: f64,
 }
 
-/// How long operations usually take. See the [module](self).
+/// Latency histograms per operation. See the [module](self).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "Saved", into = "Saved")]
 pub struct History {
@@ -111,7 +110,7 @@ impl Default for History {
 }
 
 impl History {
-    /// With room for this many operations.
+    /// An empty history with room for `max` operations.
     pub fn new(max: usize) -> Self {
         History {
             operations: HashMap::default(),
@@ -120,7 +119,7 @@ impl History {
         }
     }
 
-    /// Operations that have a histogram of their own.
+    /// Number of operations that have a histogram of their own.
     pub fn operations(&self) -> usize {
         self.operations.len()
     }
@@ -147,8 +146,9 @@ impl History {
         histogram.observe(duration);
     }
 
-    /// Whether a span took much longer than its operation usually does; not, as long as too few of its
-    /// kind were seen. Operations without a histogram of their own are judged by that of all others.
+    /// Checks whether a span took much longer than its operation usually does; `None` if not, or while there
+    /// are too few observations. Operations without a histogram of their own are compared with the overflow
+    /// histogram.
     pub fn judge(&self, span: &Span<'_>, rule: &Rule) -> Option<Unusual> {
         let duration = times::measured(span)?;
         if duration < rule.min_duration.nanos {
@@ -182,7 +182,7 @@ impl History {
         Some(histogram.percentile(percentile))
     }
 
-    /// Adds what another history has counted.
+    /// Adds the counts of another history.
     pub fn merge(&mut self, other: &History) {
         let mut others: Vec<_> = other.operations.iter().collect();
         // Which operations get the last free places does not depend on the order in the map.

@@ -1,6 +1,6 @@
-//! Which span of a trace an id stands for.
+//! Resolution of span ids within a trace.
 //!
-//! An id should stand for one span. Three other things are met:
+//! An id should identify one span. There are three exceptions in practice:
 //!
 //! - **Copies.** A span arrived again, as it was or with more in it: some programs export a span at its start
 //!   and once more at its end. The finished one counts, whichever arrived first; the others are set aside.
@@ -24,8 +24,7 @@ const CANDIDATES_MAX: usize = 8;
 /// Finds the spans of one trace by their ids, and the parent of each. Spans are named by their position in
 /// the slice.
 ///
-/// Ids come from outside, so they are matched by sorting rather than by hashing: n log n at worst, whatever
-/// the ids.
+/// Ids are untrusted input, so they are matched by sorting rather than by hashing: n log n at worst, whatever the ids.
 #[derive(Clone, Debug, Default)]
 pub struct SpanIndex {
     /// Ids with the spans that have them, copies left out. Sorted; callers come before their callees.
@@ -36,19 +35,19 @@ pub struct SpanIndex {
     copies: Vec<(u32, u32)>,
 }
 
-/// What is known about the parent of a span.
+/// The result of looking up a span's parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parent {
     /// The span is a root: it has no parent.
     Root,
-    /// The span names a parent that is not there.
+    /// The span names a parent that is not in the trace.
     Missing,
     /// The position of its parent.
     At(u32),
 }
 
 impl SpanIndex {
-    /// Of the spans of one trace, fewer than `u32::MAX` of them.
+    /// Indexes the spans of one trace, which must be fewer than `u32::MAX`.
     pub fn new(spans: &[Span<'_>]) -> Self {
         let numbered = (0..).zip(spans);
         let mut ids: Vec<(u64, u32)> = numbered.map(|(at, s)| (number(s.span_id), at)).collect();
@@ -70,12 +69,12 @@ impl SpanIndex {
         index
     }
 
-    /// The span of this id; of the two sides of a call the caller.
+    /// Position of the span with this id; the caller's, if both sides of a call share the id.
     pub fn find(&self, id: SpanId) -> Option<u32> {
         self.candidates(id).first().map(|(_, at)| *at)
     }
 
-    /// The parent of the span at this position in `spans`, of which the index is.
+    /// The parent of the span at position `at`. `spans` must be the slice that the index was built from.
     pub fn parent(&self, spans: &[Span<'_>], at: u32) -> Parent {
         if let Ok(call) = self.calls.binary_search_by_key(&at, |(callee, _)| *callee) {
             return Parent::At(self.calls[call].1);
@@ -91,12 +90,12 @@ impl SpanIndex {
         }
     }
 
-    /// Copies that were set aside, each with the span that counts.
+    /// Excluded duplicates, each paired with the span that is kept.
     pub fn copies(&self) -> &[(u32, u32)] {
         &self.copies
     }
 
-    /// Whether the span counts, as it is no copy of another.
+    /// Whether the span is kept, that is, not excluded as a duplicate.
     pub fn contains(&self, at: u32) -> bool {
         // Copies are rare and few.
         let found = self.copies.binary_search_by_key(&at, |(copy, _)| *copy);

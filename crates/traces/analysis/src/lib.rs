@@ -1,22 +1,21 @@
-//! What is wrong with a trace, and why.
+//! Trace analysis: structure, clock skew, critical path, faults and root causes.
 //!
 //! Everything here reads the spans of one trace (`&[Span]`, views of the bytes that were received) and is a
-//! pure function of them: no clock, no I/O, no threads, and the same answer every time. Traces come from
-//! outside, so nothing recurses, every list of a report is limited, and all of it takes linear time
-//! but for sorting.
+//! pure function of them: no clock, no I/O, no threads, and the same result every time. Traces are untrusted
+//! input, so nothing recurses, every list of a report is limited, and everything except sorting takes linear
+//! time.
 //!
 //! - [`SpanIndex`] says which span an id stands for, if a span arrived twice or caller and callee share an id.
-//! - [`Graph`] makes a forest of whatever arrived; [`GraphReport`] says what did not fit: missing
+//! - [`Graph`] makes a forest of any set of spans; [`GraphReport`] lists the structural problems: missing
 //!   parents, cycles, several roots, duplicates.
-//! - [`Timeline`] estimates how far the clocks of the services are apart and has corrected times beside
-//!   the raw ones.
-//! - [`critical_path`] is what the duration of the trace consists of.
+//! - [`Timeline`] estimates the clock skew between the services and has corrected times beside the raw ones.
+//! - [`critical_path`] finds the parts of spans that determine the duration of the trace.
 //! - [`Causality`] answers which span could have influenced which, across traces too.
 //! - [`detect`] finds faults by the configured [`Patterns`] and each operation's [`History`].
 //! - [`root_causes`] ranks the spans that explain the faults.
 //!
-//! [`analyse`] does all of that for somebody who looks at a trace. [`faults_of`] does what every trace
-//! needs when it is sealed, and next to nothing for a healthy one.
+//! [`analyse`] does all of that, for a user who views a trace. [`faults_of`] does the part that every trace
+//! needs when it is sealed, and costs almost nothing for a healthy one.
 //!
 //! ```
 //! use quorate_analysis::{History, Patterns, analyse};
@@ -68,36 +67,36 @@ use faults::Suspicions;
 use quorate_trace::wire::Span;
 use serde::Serialize;
 
-/// Everything that is known about one trace.
+/// The full analysis of one trace.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Analysis {
-    /// Its structure. Its problems are among [`Analysis::problems`].
+    /// The trace's structure. The report's problems are also in [`Analysis::problems`].
     pub graph: GraphReport,
-    /// What is wrong with structure, times and causes.
+    /// Problems of structure, timing and causality.
     pub problems: Vec<Problem>,
-    /// Clocks that are wrong.
+    /// Services with clock skew.
     pub skew: Vec<ServiceSkew>,
-    /// Corrected begin and end of every span, in the order of the trace.
+    /// Corrected start and end of every span, in the order of the trace.
     #[serde(skip)]
     pub adjusted: Vec<(u64, u64)>,
-    /// What its duration consists of.
+    /// The segments that determine the trace's duration, in time order.
     pub critical_path: Vec<Segment>,
-    /// What went wrong, the worst first.
+    /// Detected faults, the worst first.
     pub faults: Vec<Fault>,
-    /// What explains that, the best explanation first.
+    /// Root causes of the faults, highest score first.
     pub root_causes: Vec<RootCause>,
-    /// Causes and effects.
+    /// Causal edges: parent references and links.
     pub edges: Vec<Edge>,
 }
 
-/// Everything about one trace.
+/// Runs the full analysis of one trace.
 pub fn analyse(spans: &[Span<'_>], patterns: &Patterns, history: &History) -> Analysis {
     analyse_linked(spans, &[], patterns, history)
 }
 
-/// Everything about one trace, with root causes in traces that it is linked with (see
-/// [`linked_traces`]); each slice has the spans of one trace.
+/// Runs the full analysis of one trace, and looks for root causes in linked traces too (see [`linked_traces`]).
+/// Each slice in `linked` has the spans of one trace.
 pub fn analyse_linked(
     spans: &[Span<'_>],
     linked: &[&[Span<'_>]],
@@ -186,18 +185,18 @@ fn has_causes_of_its_own(span: &Span<'_>) -> bool {
             .any(|(key, value)| vector_clock::component(key, &value).is_some())
 }
 
-/// The faults of a trace and what explains them.
+/// The faults of a trace and their root cause.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Faults {
-    /// What went wrong, the worst first.
+    /// Detected faults, the worst first.
     pub faults: Vec<Fault>,
-    /// What explains that best.
+    /// The root cause with the highest score.
     pub root_cause: Option<RootCause>,
 }
 
-/// What went wrong in a trace. For a trace that is healthy this is one pass over its spans; only for
-/// others it looks at structure and times.
+/// Finds the faults of a trace and their root cause. A healthy trace costs one pass over its spans; structure
+/// and times are analysed only for other traces.
 pub fn faults_of(spans: &[Span<'_>], patterns: &Patterns, history: &History) -> Faults {
     let suspicions = Suspicions::scan(spans, patterns, history);
     if suspicions.is_empty() {

@@ -1,13 +1,13 @@
-//! Texts of a configuration that select spans: globs, regular expressions, durations, kinds.
+//! Configuration values that select spans: globs, regular expressions, durations, kinds.
 //!
-//! Each is checked when the configuration is read, so that a mistake is told with its place.
+//! Each is validated when the configuration is read, so that an error is reported with its location.
 
 use std::fmt;
 
 use quorate_trace::wire::{SpanKind, StatusCode};
 use serde::{Deserialize, Serialize};
 
-/// Why a text of the configuration is not what it should be.
+/// An invalid configuration value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPattern {
     /// Not a number with a unit.
@@ -26,7 +26,7 @@ pub enum InvalidPattern {
     Expression(String),
 }
 
-/// A text with `*` for any characters and `?` for one.
+/// A pattern with `*` for any characters and `?` for one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct Glob(String);
@@ -140,12 +140,12 @@ impl Expression {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Duration {
-    /// In nanoseconds.
+    /// The length in nanoseconds.
     pub nanos: u64,
 }
 
 impl Duration {
-    /// Of milliseconds.
+    /// A duration of `millis` milliseconds.
     pub const fn from_millis(millis: u64) -> Self {
         Duration {
             nanos: millis * 1_000_000,

@@ -1,4 +1,4 @@
-//! What counts as a fault: the part of the configuration that says so.
+//! Configuration of fault detection.
 //!
 //! ```toml
 //! [errors]
@@ -30,31 +30,31 @@ use crate::matching::{Duration, Expression, Glob, Kind, Status};
 use crate::report::Severity;
 use crate::times;
 
-/// What counts as a fault. By default errors, spans that are slow for their operation, and retry storms.
+/// The fault detection rules. By default: errors, spans that are slow for their operation, and retry storms.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Patterns {
     /// Spans whose status is an error.
     pub errors: Errors,
-    /// Limits for the duration of spans; of several that match a span the first counts.
+    /// Limits for the duration of spans; the first that matches a span applies.
     pub latency: Vec<LatencyLimit>,
     /// Spans that are slow for their operation.
     pub history: Unusual,
     /// Calls that are repeated because they fail.
     pub retry_storm: RetryStorm,
-    /// What the user of this collector wants to be told.
+    /// User-defined patterns.
     pub custom: Vec<Custom>,
 }
 
-/// Spans whose status is an error. Spans that only pass on the error of a child are information.
+/// The rule for spans whose status is an error. A span that only propagates a child's error gets severity `info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Errors {
-    /// Whether they are faults.
+    /// Whether errors are reported as faults.
     pub enabled: bool,
-    /// Of an error that reached the top of its trace.
+    /// Severity of an error that reached the top of its trace.
     pub severity: Severity,
-    /// Of an error from which a span above recovered.
+    /// Severity of an error that an ancestor handled.
     pub handled: Severity,
 }
 
@@ -72,24 +72,24 @@ impl Default for Errors {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LatencyLimit {
-    /// Services it is for.
+    /// Services that the limit applies to.
     #[serde(default)]
     pub service: Glob,
-    /// Names of spans it is for.
+    /// Span names that the limit applies to.
     #[serde(default)]
     pub operation: Glob,
-    /// Kind of spans it is for; any if there is none.
+    /// Span kind that the limit applies to; any kind if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,
-    /// Longer is a fault.
+    /// The maximum duration; a longer span is a fault.
     pub max: Duration,
-    /// Of what is longer.
+    /// Severity of exceeding the limit.
     #[serde(default)]
     pub severity: Severity,
 }
 
 impl LatencyLimit {
-    /// Whether it is for this span.
+    /// Whether the limit applies to this span.
     pub fn is_for(&self, span: &Span<'_>) -> bool {
         self.kind.is_none_or(|kind| kind.0 == span.kind)
             && self.service.matches(span.service)
@@ -97,19 +97,19 @@ impl LatencyLimit {
     }
 }
 
-/// Spans that are slow for their operation.
+/// The rule for spans that are slow for their operation.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Unusual {
-    /// Whether they are faults.
+    /// Whether such spans are reported as faults.
     pub enabled: bool,
-    /// Longer than this many times the operation's 99th percentile is a fault.
+    /// A span is a fault if it takes longer than this factor times the operation's 99th percentile.
     pub factor: f64,
-    /// Spans that must have been seen of an operation before it is judged.
+    /// Minimum number of observed spans of an operation before the rule applies to it.
     pub min_observations: u32,
-    /// What is shorter is never a fault.
+    /// Spans shorter than this are never reported by this rule.
     pub min_duration: Duration,
-    /// Of what is longer.
+    /// Severity of an unusually slow span.
     pub severity: Severity,
 }
 
@@ -125,17 +125,17 @@ impl Default for Unusual {
     }
 }
 
-/// Calls of one span to the same operation, at least half of which failed.
+/// The rule for retry storms: calls from one span to the same operation, at least half of which failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RetryStorm {
-    /// Whether it is a fault.
+    /// Whether retry storms are reported as faults.
     pub enabled: bool,
-    /// Calls that make a storm.
+    /// Minimum number of calls in a storm.
     pub calls: u32,
-    /// The time within which they begin.
+    /// The time window in which the calls must start.
     pub within: Duration,
-    /// Of a storm.
+    /// Severity of a storm.
     pub severity: Severity,
 }
 
@@ -150,16 +150,16 @@ impl Default for RetryStorm {
     }
 }
 
-/// What the user of this collector wants to be told.
+/// A user-defined fault pattern.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Custom {
-    /// What it is called; the kind of the faults it finds.
+    /// The pattern's name, used as the kind of the faults it finds.
     pub name: String,
-    /// Of what it finds.
+    /// Severity of a match.
     #[serde(default)]
     pub severity: Severity,
-    /// Which spans it is about.
+    /// Conditions that a span must meet.
     pub when: When,
 }
 
@@ -167,31 +167,31 @@ pub struct Custom {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct When {
-    /// Its service.
+    /// Pattern for the span's service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<Glob>,
-    /// Its name.
+    /// Pattern for the span's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<Glob>,
-    /// Its kind.
+    /// The required span kind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,
-    /// Its status.
+    /// The required status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<Status>,
-    /// The least duration.
+    /// The minimum duration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_duration: Option<Duration>,
-    /// One of its attributes, or of its resource's if it has none of this key.
+    /// A condition on an attribute of the span, or of its resource if the span has none with this key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attribute: Option<AttributeTest>,
-    /// Spans of a trace that must match for it to be a fault.
+    /// Minimum number of matching spans in a trace for a fault to be reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_count: Option<u32>,
 }
 
 impl When {
-    /// Whether the conditions hold of this span; the cheap ones are asked first.
+    /// Whether the span meets the conditions; the cheap ones are checked first.
     pub fn matches(&self, span: &Span<'_>) -> bool {
         self.kind.is_none_or(|kind| kind.0 == span.kind)
             && self.status.is_none_or(|status| status.0 == span.status)
@@ -213,19 +213,19 @@ impl When {
     }
 }
 
-/// A condition on an attribute. Without any of the comparisons it must only be there.
+/// A condition on an attribute. If no comparison is set, the attribute only has to exist.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttributeTest {
-    /// The attribute.
+    /// The attribute's key.
     pub key: String,
-    /// Its value is this.
+    /// The value must equal this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equals: Option<Scalar>,
-    /// Its value, as text, contains a match of this regular expression.
+    /// The value, as text, must contain a match of this regular expression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matches: Option<Expression>,
-    /// It is a number, or the text of one, and greater than this.
+    /// The value must be a number, or a numeric string, greater than this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub greater: Option<f64>,
 }
@@ -234,13 +234,13 @@ pub struct AttributeTest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Scalar {
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
     /// A floating-point number.
     Double(f64),
-    /// A text.
+    /// A string.
     Text(String),
 }
 

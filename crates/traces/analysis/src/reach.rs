@@ -1,15 +1,15 @@
-//! Who can be reached from whom, in a forest with additional edges, in less than linear time.
+//! Reachability queries in a forest with additional edges, in less than linear time.
 //!
 //! The nodes of the forest are numbered in depth-first order, so that everything below a node is one
-//! interval of numbers: within the forest a question is two comparisons. Of every additional edge (a
+//! interval of numbers: within the forest a query is two comparisons. For every additional edge (a
 //! link) the index knows what its target reaches, as sorted disjoint intervals, and a segment tree over the links,
 //! ordered by the numbers of their sources, has the unions of these. What a node reaches is then its own
-//! interval, and what the links from that interval reach: O(log² links) for a question. (The intervals
+//! interval, and what the links from that interval reach: O(log² links) per query. (The intervals
 //! are those of Agrawal, Borgida and Jagadish, "Efficient Management of Transitive Relationships in Large
 //! Data and Knowledge Bases", SIGMOD 1989, kept at the links only.)
 //!
 //! Links that cross each other in large numbers could make the intervals quadratic. Beyond
-//! [`INTERVALS_MAX`] they are given up, and a question walks the links, at worst all of them once.
+//! [`INTERVALS_MAX`] they are given up, and a query walks the links, at worst all of them once.
 
 use crate::graph::NONE;
 

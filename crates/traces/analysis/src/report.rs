@@ -1,4 +1,4 @@
-//! What the reports of this crate have in common: severities, problems, and how figures are written.
+//! Shared parts of this crate's reports: severities, problems, and number formatting.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -6,23 +6,23 @@ use std::fmt;
 use quorate_trace::SpanId;
 use serde::{Deserialize, Serialize, Serializer};
 
-/// How bad something is. Ordered: the worst is the greatest.
+/// The severity of a fault or problem. Ordered: the worst is the greatest.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Good to know.
+    /// For information only.
     Info,
     /// Something is wrong, and its effect stayed limited.
     #[default]
     Warning,
-    /// Somebody who waits for the result of this trace is affected.
+    /// The caller that waits for the result of this trace is affected.
     Critical,
 }
 
 impl Severity {
-    /// Lowercase, as in JSON.
+    /// The lowercase name, as in JSON.
     pub const fn name(self) -> &'static str {
         match self {
             Severity::Info => "info",
@@ -32,35 +32,35 @@ impl Severity {
     }
 }
 
-/// What can be wrong with the structure or the times of a trace.
+/// The kind of a problem with the structure or the times of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProblemKind {
-    /// No span is without a parent.
+    /// The trace has no root: every span names a parent.
     NoRoot,
     /// More than one span is without a parent.
     SeveralRoots,
-    /// A span that others name as their parent is not there.
+    /// A span that others name as their parent is missing.
     MissingParent,
-    /// Spans are, over others or directly, their own parents.
+    /// Parent references form a cycle: a span is its own ancestor.
     Cycle,
-    /// The same span arrived more than once.
+    /// A span arrived more than once.
     Duplicate,
     /// Different spans have the same id.
     DuplicateId,
-    /// A span says nothing about when it began.
+    /// A span has no start time.
     NoTime,
     /// A span ends before it begins.
     EndBeforeStart,
-    /// A span begins before the one that caused it.
+    /// A span starts before its parent.
     StartsBeforeParent,
-    /// A span ends after the one that waits for it.
+    /// A span ends after a parent that should have waited for it.
     OutlivesParent,
     /// The clocks of two hosts differ.
     ClockSkew,
-    /// Links or vector clocks say of two spans that each was before the other.
+    /// Links or vector clocks order each of two spans before the other.
     Contradiction,
-    /// More is wrong than is listed.
+    /// Further problems of one kind exist but are not listed.
     More,
 }
 
@@ -68,17 +68,17 @@ pub enum ProblemKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Problem {
-    /// What.
+    /// The kind of problem.
     pub kind: ProblemKind,
-    /// How bad it is.
+    /// The problem's severity.
     pub severity: Severity,
-    /// Where; none if it is about the whole trace.
+    /// The affected span; `None` if the problem concerns the whole trace.
     pub span_id: Option<SpanId>,
-    /// One sentence for a person.
+    /// A human-readable description in one sentence.
     pub message: String,
 }
 
-/// Problems of one kind that are listed one by one; of the rest there is the number.
+/// Maximum number of problems of one kind that are listed; the rest are only counted.
 pub const PROBLEMS_PER_KIND_MAX: usize = 50;
 
 /// Collects problems of one kind up to [`PROBLEMS_PER_KIND_MAX`] and counts the rest.

@@ -1,4 +1,4 @@
-//! Where the faults of a trace come from.
+//! Root cause analysis for the faults of a trace.
 //!
 //! Every fault is a symptom that is followed down to its origin:
 //!
@@ -8,9 +8,9 @@
 //!   the time itself;
 //! - a retry storm to the error of what was called.
 //!
-//! Where an origin was itself set off over a link (a consumer by a message), the span that the link names is
-//! looked at: if it or one above it has a fault, the origin of that fault is the cause of this one, in
-//! whatever trace it is. What the origins explain makes their scores.
+//! If an origin was itself triggered through a link (a consumer by a message), the link's target is examined:
+//! if it or an ancestor has a fault, the origin of that fault is the cause of this one, even in another trace.
+//! Origins are scored by the faults that they explain.
 
 use quorate_trace::wire::{SpanKind, Value};
 use quorate_trace::{SpanId, TraceId};
@@ -22,25 +22,25 @@ use crate::graph_report::named;
 use crate::report::{Nanos, Severity, counted, quoted};
 use crate::{Causality, Graph, Segment, SpanRef, Timeline};
 
-/// Causes that are reported at most.
+/// Maximum number of root causes reported.
 pub const ROOT_CAUSES_MAX: usize = 10;
-/// Spans of a path that are named; of longer ones the middle is left out.
+/// Maximum number of spans listed in a path; the middle of a longer path is left out.
 pub const PATH_MAX: usize = 64;
 /// Sentences of its own faults that a cause quotes.
 const OWN_FAULTS_MAX: usize = 3;
 /// What is left of the score of an origin that was set off by another.
 const SET_OFF: f64 = 0.5;
 
-/// A trace and what was found in it.
+/// A trace with its analysis results: the input of root cause analysis.
 #[derive(Clone, Copy, Debug)]
 pub struct TraceFaults<'a, 't, 's> {
-    /// Its structure.
+    /// The trace's structure.
     pub graph: &'a Graph<'t, 's>,
-    /// Its times.
+    /// The corrected times.
     pub timeline: &'a Timeline,
-    /// Its critical path.
+    /// The critical path.
     pub critical_path: &'a [Segment],
-    /// Its faults.
+    /// The detected faults.
     pub faults: &'a [Fault],
 }
 
@@ -50,22 +50,22 @@ pub struct TraceFaults<'a, 't, 's> {
 pub struct RootCause {
     /// The span.
     pub span_id: SpanId,
-    /// Its trace.
+    /// The span's trace.
     pub trace_id: TraceId,
-    /// Its service.
+    /// The span's service.
     pub service: String,
-    /// Its name.
+    /// The span's name.
     pub operation: String,
-    /// From 0 to 1: how much it explains.
+    /// Score from 0 to 1: how well the span explains the faults.
     pub score: f64,
-    /// Sentences that say why.
+    /// Human-readable reasons why the span is a root cause.
     pub reasons: Vec<String>,
-    /// From the outermost symptom to this span; [`PATH_MAX`] spans at most.
+    /// The path from the outermost symptom to this span; [`PATH_MAX`] spans at most.
     pub path: Vec<SpanId>,
 }
 
 impl RootCause {
-    /// All in one sentence.
+    /// A one-sentence summary: the first reason, or a generic sentence if there is none.
     pub fn sentence(&self) -> String {
         let name = format!("`{}` of {}", self.operation, self.service);
         match self.reasons.first() {
@@ -75,8 +75,8 @@ impl RootCause {
     }
 }
 
-/// What explains the faults of the first trace, the best explanation first. The others are traces that it
-/// is linked with; the index is of all of them.
+/// The root causes of the faults of the first trace, highest score first. The other traces are those linked
+/// with it; `causality` must cover all of them.
 pub fn root_causes(traces: &[TraceFaults<'_, '_, '_>], causality: &Causality) -> Vec<RootCause> {
     let Some(first) = traces.first().filter(|trace| !trace.faults.is_empty()) else {
         return Vec::new();

@@ -1,9 +1,9 @@
-//! The times of a trace, as told by one clock.
+//! The times of a trace, corrected to one clock.
 //!
-//! The spans keep the times that their hosts told; a [`Timeline`] has the corrected ones beside them, and
-//! what the correction was. What still does not fit is a problem: a span that ends before it begins, a
-//! child that begins before its parent, a child that is waited for and ends after its parent. A span that
-//! lacks its start or its end has no duration, and is where its other time is.
+//! The spans keep the times that their hosts reported; a [`Timeline`] has the corrected times and the offsets
+//! applied. Remaining inconsistencies are problems: a span that ends before it starts, a child that starts
+//! before its parent, an awaited child that ends after its parent. A span that lacks its start or its end has
+//! no duration, and is placed at the time that it does have.
 
 use quorate_trace::wire::{Span, SpanKind};
 use serde::Serialize;
@@ -13,7 +13,7 @@ use crate::graph_report::named;
 use crate::report::{Listed, Nanos, Problem, ProblemKind, Severity, counted, quoted};
 use crate::{Graph, times};
 
-/// Clocks that are listed; of a trace with more of them the rest are corrected all the same.
+/// Maximum number of skewed clocks listed; further clocks are still corrected.
 pub const SKEW_MAX: usize = 200;
 
 /// Many clocks of programs tell microseconds.
@@ -25,29 +25,29 @@ pub(crate) const TOLERANCE_NS: u64 = 1_000;
 pub struct ServiceSkew {
     /// The service.
     pub service: String,
-    /// Its host or instance, if its resource names one.
+    /// The host or instance, if the service's resource names one.
     pub instance: Option<String>,
     /// Nanoseconds to add to its times; negative if its clock is ahead.
     pub offset_ns: i64,
-    /// By how many nanoseconds the offset may be wrong.
+    /// Maximum error of the offset, in nanoseconds.
     pub uncertainty_ns: u64,
-    /// Calls that agree on it.
+    /// Number of calls that agree on the offset.
     pub samples: u32,
 }
 
-/// The times of a trace's spans by the clock of its root, and what is wrong with them.
+/// The times of a trace's spans by the clock of its root, and the timing problems.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline {
-    /// Clocks that must be wrong, largest correction first; those that may be right are not listed.
+    /// Clocks that are certainly skewed, largest correction first; clocks that may be right are not listed.
     pub skew: Vec<ServiceSkew>,
-    /// Corrected begin and end of every span, in the order of the trace.
+    /// Corrected start and end of every span, in the order of the trace.
     pub adjusted: Vec<(u64, u64)>,
-    /// What is wrong.
+    /// Clock skew, and times that are missing or inconsistent.
     pub problems: Vec<Problem>,
 }
 
 impl Timeline {
-    /// Of this trace.
+    /// Estimates the clock skew in a trace and corrects its times.
     pub fn new(graph: &Graph<'_, '_>) -> Self {
         let clocks = Clocks::new(graph);
         let adjusted = graph.spans().iter().zip(&clocks.of_span);
@@ -65,7 +65,7 @@ impl Timeline {
         timeline
     }
 
-    /// Corrected nanoseconds from the first begin to the last end.
+    /// Nanoseconds from the first start to the last end, in corrected time.
     pub fn extent(&self) -> u64 {
         let timed = || self.adjusted.iter().filter(|(start, _)| *start > 0);
         let first = timed().map(|(start, _)| *start).min().unwrap_or(0);

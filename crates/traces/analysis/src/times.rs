@@ -1,5 +1,5 @@
-//! The times of a span, which may lack its start or its end. OTLP has zero for what is not set, and zero is
-//! no time: taken for one, it makes a span of half a century.
+//! The times of a span, which may lack its start or its end. OTLP uses zero for an unset time; read as a
+//! timestamp, it would make the span half a century long.
 
 use quorate_trace::wire::Span;
 
@@ -27,12 +27,12 @@ pub fn measured(span: &Span<'_>) -> Option<u64> {
     span.end.checked_sub(span.start).filter(|_| is_timed)
 }
 
-/// Nanoseconds that a span took; zero if it does not say.
+/// Nanoseconds that a span took; zero if it lacks a time, or ends before it begins.
 pub fn duration(span: &Span<'_>) -> u64 {
     measured(span).unwrap_or(0)
 }
 
-/// The earliest begin of some spans, in nanoseconds since 1970, and the nanoseconds from there to the latest
+/// The earliest start of some spans, in nanoseconds since 1970, and the nanoseconds from there to the latest
 /// end. None if no span has a time.
 pub fn extent<'s>(spans: impl IntoIterator<Item = &'s Span<'s>>) -> Option<(u64, u64)> {
     let timed = spans.into_iter().filter(|span| begin(span) > 0);

@@ -1,12 +1,11 @@
-//! What must hold of assembly, defined by what is on the disk and without regard to how it got there.
+//! Invariants of assembly, defined on the disk's contents and independent of the implementation.
 
 use quorate_trace::{SpanId, SpanKey, TraceId, Verdict};
 
 use crate::Phase;
 use crate::machine::{Assembler, Durable, Fragment, Offered};
 
-/// Whether the disk has this span, in the log or in the store. It must, from the moment at which its
-/// sender was told so.
+/// Whether this span is on disk, in the log or in the store. Must hold from the moment the span is acknowledged.
 pub fn is_durable(span: &Offered, disk: &Durable) -> bool {
     disk.log.contains(span) || is_stored(span, disk)
 }
@@ -16,7 +15,7 @@ pub fn is_stored(span: &Offered, disk: &Durable) -> bool {
     occurrences(span, disk) > 0
 }
 
-/// In how many places of the store this span is.
+/// Number of times this span occurs in the store.
 pub fn occurrences(span: &Offered, disk: &Durable) -> usize {
     let stored = disk.store.get(&span.trace).into_iter().flatten();
     let stored = stored.flat_map(|fragment| &fragment.spans);
@@ -24,13 +23,13 @@ pub fn occurrences(span: &Offered, disk: &Durable) -> usize {
 }
 
 /// Accepted spans are never lost: the running node holds this span in an open trace, or the store has
-/// it. The log alone is not enough, since nobody reads it before the next start.
+/// it. The log alone is not enough, since it is not read before the next start.
 pub fn is_kept(span: &Offered, node: &Assembler, disk: &Durable) -> bool {
     node.holds(span) || is_stored(span, disk)
 }
 
-/// Sealed exactly once per revision: revisions count up from one, each brings something, and no span is
-/// in two of them.
+/// Sealed exactly once per revision: revisions count up from one, each has at least one span, and no span is in
+/// two of them.
 pub fn sealed_once(disk: &Durable) -> bool {
     disk.store.values().all(|fragments| {
         let mut spans: Vec<SpanKey> = Vec::new();
@@ -49,8 +48,8 @@ pub fn sealed_once(disk: &Durable) -> bool {
     })
 }
 
-/// Complete only when complete: over all that is stored up to a revision, its verdict says what is
-/// there, names what is missing, and says "complete" only if there is a root and nothing is missing.
+/// Verdicts are correct: each revision's verdict counts the spans stored up to that revision, names the missing
+/// parents, and is "complete" only if there is a root and no parent is missing.
 pub fn judged_rightly(disk: &Durable) -> bool {
     let mut traces = disk.store.values();
     traces.all(|fragments| (1..=fragments.len()).all(|last| right(&fragments[..last])))
@@ -81,12 +80,12 @@ pub fn revisions<'a>(trace: &TraceId, disk: &'a Durable) -> &'a [Fragment] {
     disk.store.get(trace).map_or(&[], Vec::as_slice)
 }
 
-/// What a single step must not do, seen from before and after it. Completeness takes quiet, of which the
-/// disk knows nothing.
+/// Checks a single step by comparing the states before and after it. A complete trace must have been quiet,
+/// which the disk does not record.
 ///
 /// # Errors
 ///
-/// What it did.
+/// A description of the violation.
 pub fn step(before: &Assembler, after: &Assembler) -> Result<(), &'static str> {
     for trace in after.traces() {
         let ripens = before.phase(&trace) != Some(Phase::Sealing)

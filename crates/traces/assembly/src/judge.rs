@@ -1,11 +1,10 @@
-//! The judgement: is this trace whole, and what of it is new?
+//! The completeness check: whether a trace is complete, and which of its spans are new.
 //!
-//! It looks at the spans that are stored and those that are new as one graph, and sorts twice instead
-//! of hashing: spans by identifier, and the parents they name. One walk over both finds every parent
-//! that is not there, in order and once each.
+//! The check treats stored and new spans as one graph, and sorts twice instead of hashing: spans by identifier,
+//! and the parents they name. One walk over both finds every missing parent, in order and once each.
 //!
-//! Of a trace that has grown large the store gives an [`Outline`] instead: what there is to know about the new spans.
-//! The verdict is the same, and costs no more than they do.
+//! For a large trace the store provides an [`Outline`] instead: only the facts that concern the new spans. The
+//! verdict is the same, and its cost depends on the new spans, not on the size of the trace.
 
 use quorate_trace::{Completeness, SpanId, SpanKey, Verdict};
 
@@ -14,34 +13,34 @@ use crate::{Base, OpenSpan, Outline};
 /// Why a trace is judged now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// Nothing new came for the quiet window.
+    /// No new span arrived during the quiet window.
     Quiet,
-    /// It is open for as long as a trace may be.
+    /// The trace reached its deadline.
     Deadline,
-    /// Its memory is needed.
+    /// The trace is evicted to free memory, or drained at shutdown.
     Evicted,
 }
 
-/// What becomes of a trace that was judged.
+/// The next action for a trace that was judged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Its new spans are sealed as the next revision.
+    /// Seal the new spans as the next revision.
     Seal {
         /// The verdict on the whole trace, stored spans included.
         completeness: Completeness,
-        /// Which of the open spans the store does not have, by position; `None` if that is all of them.
+        /// Positions of the open spans that are not stored yet; `None` if that is all of them.
         new: Option<Vec<u32>>,
     },
-    /// Something is missing and there is time.
+    /// Keep the trace open: the root or a parent is missing, and the deadline has not passed.
     Wait,
-    /// The store has all of it.
+    /// All open spans are already stored.
     Known,
 }
 
-/// Judges the `open` spans of a trace over what the store has.
+/// Judges the `open` spans of a trace together with its stored spans.
 ///
-/// `quiet` tells whether nothing new came for the window: without it no trace is complete, since more
-/// may be on its way even if no span says so.
+/// `quiet` is whether the quiet window passed without a new span. Otherwise no trace is complete, since more
+/// spans may be in flight even if no span refers to them.
 pub fn decide<S>(open: &[OpenSpan<S>], base: Option<&Base>, cause: Cause, quiet: bool) -> Decision {
     let stored = base.map_or(&[][..], |base| &base.spans[..]);
     let mut keys: Vec<SpanKey> = stored.iter().map(|(span, _)| *span).collect();
@@ -65,7 +64,7 @@ pub fn decide<S>(open: &[OpenSpan<S>], base: Option<&Base>, cause: Cause, quiet:
     conclude(examine(keys, parents), new, cause, quiet)
 }
 
-/// As [`decide`], of a trace of which the store gives an outline.
+/// Like [`decide`], for a trace of which the store provides only an outline.
 pub fn decide_late<S>(
     open: &[OpenSpan<S>],
     outline: &Outline,

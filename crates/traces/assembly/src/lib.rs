@@ -1,18 +1,18 @@
 //! Assembly: from spans that arrive in any order, late, twice or never, to traces with a verdict on
-//! whether they are whole.
+//! whether they are complete.
 //!
 //! # When a trace is complete
 //!
-//! It has a root, every parent that a span names is there, and nothing new came for the quiet window
-//! ([`Config::quiet_ms`]). No one of the three is enough. A trace with all its parents is not finished:
-//! the next child may be on its way, and no span says how many there are. A quiet trace is not whole: a
+//! A trace is complete if it has a root, no parent is missing, and no new span arrived during the quiet window
+//! ([`Config::quiet_ms`]). None of the three is enough alone. A trace with all its parents may be unfinished:
+//! the next child may be in flight, and no span says how many there are. A quiet trace may be incomplete: a
 //! parent ends, and is sent, after its children, and a slow service sends late.
 //!
-//! A quiet trace of which something is missing waits for more, until its deadline
+//! A quiet trace that lacks its root or a parent waits for more spans, until its deadline
 //! ([`Config::deadline_ms`]); then it is sealed as incomplete, with the missing spans named. When memory
 //! is short the oldest traces are sealed early, as evicted. Whatever the verdict, **a span is never
 //! dropped**: one that comes late opens its trace again, and a further revision is sealed, judged over
-//! all that is stored and all that is new.
+//! all stored and new spans.
 //!
 //! # From arrival to store
 //!
@@ -22,18 +22,18 @@
 //!                                             └── waits, refused, more came ◀──┘
 //! ```
 //!
-//! The log holds what was accepted, the store holds what was sealed. A span is inserted when the log has
-//! it, and leaves memory when the store has it. So a crash needs no bookkeeping: offer the whole log
-//! again, and what the store has already collapses with it, at the latest when its trace is judged.
+//! The log holds accepted spans, the store holds sealed ones. A span is inserted when the log has it, and
+//! leaves memory when the store has it. So crash recovery needs no bookkeeping: replay the whole log, and spans
+//! that are already stored are deduplicated, at the latest when their trace is judged.
 //!
 //! # Parts
 //!
 //! - [`lifecycle`]: one open trace, as a pure state machine, and [`judge`]: the verdict. They know no
 //!   clock and no threads.
 //! - [`Assembly`]: the concurrent shell of production, checked with loom.
-//! - [`machine`]: one node with log and store as a deterministic [`Machine`](quorate_machine::Machine)
-//!   around the same lifecycle, for the model checker, and [`invariants`]: what must hold, defined
-//!   without regard to how it is done.
+//! - [`machine`]: one node with log and store as a deterministic [`Machine`](quorate_machine::Machine) around
+//!   the same lifecycle, for the model checker, and [`invariants`]: the properties to check, defined
+//!   independently of the implementation.
 //!
 //! ```
 //! use quorate_assembly::{Arrival, Assembly, Config, Judgement, Millis};

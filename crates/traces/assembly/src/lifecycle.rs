@@ -1,4 +1,4 @@
-//! The life of one open trace, as a pure state machine: no clock, no lock, no I/O.
+//! The lifecycle of one open trace, as a pure state machine: no clock, no lock, no I/O.
 //!
 //! ```text
 //!            first span            quiet, and whole
@@ -11,12 +11,12 @@
 //!
 //! A trace is [`Phase::Active`] while its spans arrive, and [`Phase::Collecting`] once it was quiet for
 //! the window and a root or a parent is still missing. In [`Phase::Sealing`] its spans are with the
-//! sealer, which asks the store what it has, judges, and stores. Spans that arrive meanwhile wait in the
+//! sealer, which reads the stored spans, judges, and stores. Spans that arrive meanwhile wait in the
 //! same lifecycle, so that one trace never has two seals in flight; once the sealer is done, they are
 //! the beginning of the next revision. Nothing leaves a lifecycle before the store has it.
 //!
-//! The machine that is model-checked and the concurrent shell of production run this code. Which moment
-//! it is, they say: the model any, the shell what the clock shows.
+//! The model-checked machine and the concurrent shell of production both run this code. The caller supplies the
+//! time: the model an arbitrary one, the shell that of its clock.
 
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
@@ -30,18 +30,18 @@ use crate::{Config, Millis, OpenSpan};
 /// Spans up to which looking at each is quicker than keeping an index, and smaller.
 const LINEAR_SPANS_MAX: usize = 32;
 
-/// Where an open trace is in its life.
+/// The phase of an open trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     /// Spans arrive, or the quiet window is not over yet.
     Active,
-    /// It was quiet; a root or a parent is missing, and there is time.
+    /// The quiet window has passed, a root or a parent is missing, and the deadline is not reached.
     Collecting,
-    /// Its spans are with the sealer.
+    /// The sealer holds the trace's spans.
     Sealing,
 }
 
-/// Spans that are shared with whoever seals or reads them.
+/// Spans shared with the sealer or with readers.
 pub type Shared<S> = Arc<Vec<OpenSpan<S>>>;
 
 /// An open trace. See the [module's introduction](self).
@@ -76,7 +76,7 @@ impl<S> Lifecycle<S> {
         }
     }
 
-    /// A span arrived. Whether it is new: one that is known collapses with the first.
+    /// Inserts a span. Returns whether it is new; a duplicate is discarded.
     pub fn insert(&mut self, now: Millis, span: OpenSpan<S>) -> bool {
         if !self.learn(span.span) {
             return false;
@@ -110,7 +110,7 @@ impl<S> Lifecycle<S> {
         &mut self.open
     }
 
-    /// Where it is in its life.
+    /// The current phase.
     pub fn phase(&self) -> Phase {
         if self.sealing.is_some() {
             Phase::Sealing
@@ -133,9 +133,9 @@ impl<S> Lifecycle<S> {
         Some(spans)
     }
 
-    /// The sealer needs its spans no longer: the store has them. They are handed back so that they are
-    /// freed where the caller wants. What waited is the beginning of the next revision; if nothing did,
-    /// the lifecycle is empty and its trace no longer open.
+    /// Ends the seal, once the store has the sealer's spans. Returns them, so that the caller chooses where
+    /// they are freed. Waiting spans begin the next revision; if there are none, the lifecycle is empty and its
+    /// trace no longer open.
     pub fn sealed(&mut self) -> Option<Shared<S>> {
         let spans = self.sealing.take()?;
         let waited = self.open.iter().map(|span| span.span);
@@ -144,7 +144,7 @@ impl<S> Lifecycle<S> {
         Some(spans)
     }
 
-    /// Nothing was missing: whether it has no spans and is not open any more.
+    /// Whether the trace has no spans, and so is not open.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty() && self.sealing.is_none()
     }
@@ -160,7 +160,7 @@ impl<S> Lifecycle<S> {
         sealing.chain(&self.open)
     }
 
-    /// How many spans it has.
+    /// Number of spans, including those that the sealer has.
     pub fn len(&self) -> usize {
         self.open.len() + self.sealing.as_ref().map_or(0, |spans| spans.len())
     }
@@ -170,22 +170,22 @@ impl<S> Lifecycle<S> {
         self.bytes
     }
 
-    /// When the first of its spans arrived that the sealer does not have.
+    /// Arrival time of the first span that the sealer does not have.
     pub fn began(&self) -> Millis {
         self.began
     }
 
-    /// Whether nothing new came for the window.
+    /// Whether the quiet window has passed since the last new span.
     pub fn is_quiet(&self, now: Millis, config: &Config) -> bool {
         now >= self.touched.after(config.quiet_ms)
     }
 
-    /// Whether its time is up.
+    /// Whether the deadline has passed.
     pub fn is_overdue(&self, now: Millis, config: &Config) -> bool {
         now >= self.began.after(config.deadline_ms)
     }
 
-    /// When there is something to do if nothing else happens.
+    /// The time at which the trace is next due to be judged, if no more spans arrive.
     pub fn due(&self, config: &Config) -> Millis {
         let deadline = self.began.after(config.deadline_ms);
         match self.phase() {
@@ -197,8 +197,9 @@ impl<S> Lifecycle<S> {
 }
 
 impl<S: Clone> Lifecycle<S> {
-    /// The spans come back from the sealer, unsealed, and those that waited join them. `began` is when
-    /// the first of them arrived. If the trace was `judged` and nothing came meanwhile, it is collecting.
+    /// Takes the spans back from the sealer, unsealed, and appends the waiting spans. `began` is when the first
+    /// of them arrived. If the trace was `judged` and no span arrived meanwhile, its phase becomes
+    /// `Collecting`.
     pub fn resume(&mut self, began: Millis, judged: bool) {
         let Some(spans) = self.sealing.take() else {
             return;

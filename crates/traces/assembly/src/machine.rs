@@ -2,14 +2,13 @@
 //! [`Machine`]: a durable log, a durable store, and between them the same
 //! [`Lifecycle`] and the same [`decide`] that production runs.
 //!
-//! An offered span is written to the log; once it is there it enters its trace and its sender is told.
-//! A quiet trace, or one whose time is up or whose memory is needed, is sealed: in one step its spans go
-//! to the sealer, in a later one it is judged and stored, and in a third, when the store has it, it
-//! leaves memory and the log may forget it. Between any two of them everything else can happen: more
-//! spans, another trace, a crash.
+//! An offered span is written to the log; once it is durable it enters its trace and is acknowledged. A trace
+//! that is quiet, past its deadline or evicted is sealed: in one step its spans go to the sealer, in a later
+//! one it is judged and stored, and in a third, when the store has it, it is released from memory and from the
+//! log. Between any two steps anything else can happen: more spans, another trace, a crash.
 //!
-//! A start after a crash offers all that the log holds. What the store has already collapses with it
-//! when the trace is judged, and is released from the log a second time.
+//! Recovery after a crash replays the whole log. Spans that are already stored are deduplicated when the trace
+//! is judged, and are released from the log a second time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +19,10 @@ use crate::judge::{Cause, Decision, decide};
 use crate::lifecycle::{Lifecycle, Phase, Shared};
 use crate::{Base, Millis, OpenSpan};
 
-/// What does not change while the node runs.
+/// The static configuration of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Its own id.
+    /// The node's id.
     pub id: NodeId,
     /// The quiet window.
     pub quiet: Ticks,
@@ -31,18 +30,18 @@ pub struct NodeConfig {
     pub deadline: Ticks,
 }
 
-/// A span as far as assembly cares.
+/// The fields of a span that assembly needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Offered {
-    /// Its trace.
+    /// The trace id.
     pub trace: TraceId,
     /// The span.
     pub span: SpanKey,
-    /// Its parent, unless it is a root.
+    /// The parent's id; `None` for a root.
     pub parent: Option<SpanId>,
 }
 
-/// What a local client asks.
+/// A request from a local client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
     /// Take this span.
@@ -51,7 +50,7 @@ pub enum Command {
     Evict(TraceId),
 }
 
-/// What the node tells itself once its disk has it.
+/// A message that the node sends to itself once a write is durable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     /// The log has this span.
@@ -60,7 +59,7 @@ pub enum Message {
     Stored {
         /// The trace.
         trace: TraceId,
-        /// Its revision.
+        /// The revision number.
         revision: u32,
     },
 }
@@ -70,27 +69,27 @@ pub enum Message {
 pub enum Timer {
     /// A trace's quiet window is over.
     Quiet(TraceId),
-    /// A trace's time is up.
+    /// A trace's deadline has passed.
     Deadline(TraceId),
-    /// The store has answered what it has of a trace: judge it.
+    /// The lookup of a trace's stored spans has finished: judge the trace.
     Judge(TraceId),
 }
 
 /// One durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
-    /// To the log: a span.
+    /// Adds a span to the log.
     Accepted(Offered),
-    /// To the store: a revision.
+    /// Adds a revision to the store.
     Stored(TraceId, Fragment),
-    /// To the log: these spans of a trace are not needed any more.
+    /// Removes these spans of a trace from the log.
     Released(TraceId, Vec<SpanKey>),
 }
 
 /// A revision of a trace in the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Fragment {
-    /// Counted from 1.
+    /// The revision number, counted from 1.
     pub revision: u32,
     /// The verdict on the trace up to this revision.
     pub completeness: Completeness,
@@ -98,7 +97,7 @@ pub struct Fragment {
     pub spans: Vec<(SpanKey, Option<SpanId>)>,
 }
 
-/// What a crash leaves.
+/// The state that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Durable {
     /// Spans that were accepted and not released.
@@ -107,7 +106,7 @@ pub struct Durable {
     pub store: BTreeMap<TraceId, Vec<Fragment>>,
 }
 
-/// What the application is told.
+/// An output to the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
     /// This span is accepted: acknowledge it.
@@ -348,7 +347,7 @@ impl Assembler {
         base.spans.extend_from_slice(spans);
     }
 
-    /// Where an open trace is in its life.
+    /// The phase of a trace; `None` if it is not open.
     pub fn phase(&self, trace: &TraceId) -> Option<Phase> {
         self.open.get(trace).map(|open| open.life.phase())
     }
@@ -377,7 +376,7 @@ impl Assembler {
         }
     }
 
-    /// The verdict with which a trace is on its way to the store.
+    /// The verdict of the trace's revision that is in flight to the store, if any.
     pub fn verdict(&self, trace: &TraceId) -> Option<Verdict> {
         match self.open.get(trace)?.seal.as_ref()? {
             Seal::Asked { .. } => None,

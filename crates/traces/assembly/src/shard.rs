@@ -1,5 +1,4 @@
-//! One shard: the open traces of a part of the identifiers, and when to look at them. No lock: whoever
-//! calls holds it.
+//! One shard: the open traces for a subset of the trace ids, and their timers. The caller holds the lock.
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;

@@ -1,7 +1,7 @@
 //! The concurrent shell: open traces in shards by the hash of their identifier, each behind a lock of
-//! its own. Many threads insert; the sealer takes what is ripe and says what became of it.
+//! its own. Many threads insert; the sealer takes the traces that are due and reports the outcome.
 //!
-//! A trace changes only under its shard's lock, and what takes long happens without: asking the store,
+//! A trace changes only under its shard's lock, and slow work is done without it: reading the store,
 //! judging, storing, freeing. While the sealer has a trace, [`Ripe`] and then [`Sealing`] stand for it:
 //! tokens that are not copied and are used up by the next step, so that no trace is sealed twice at once.
 
@@ -26,12 +26,12 @@ pub struct Assembly<S> {
     turn: AtomicU64,
 }
 
-/// What became of spans that were inserted.
+/// The result of inserting spans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Inserted {
-    /// Spans that were new.
+    /// Number of new spans.
     pub fresh: usize,
-    /// Spans that collapsed with one that is open.
+    /// Number of spans discarded as duplicates of open spans.
     pub duplicates: usize,
 }
 
@@ -40,21 +40,21 @@ pub struct Inserted {
 #[must_use = "the trace stays with the sealer for ever"]
 pub struct Ripe<S>(Taken<S>);
 
-/// What was judged.
+/// The result of judging a trace.
 #[must_use = "a trace to be sealed stays with the sealer for ever"]
 pub enum Judgement<S> {
     /// Store this, then call [`Assembly::sealed`], or [`Assembly::failed`].
     Seal(Sealing<S>),
-    /// Something is missing, or more has come: it waits on.
+    /// The trace stays open: its root or a parent is missing, or more spans have arrived.
     Waits,
-    /// The store has all of it.
+    /// All spans are already stored.
     Nothing {
-        /// Spans that collapsed with those of the store.
+        /// Number of spans discarded as duplicates of stored spans.
         duplicates: usize,
     },
 }
 
-/// A revision of a trace on its way to the store.
+/// A revision of a trace that is in flight to the store.
 #[must_use = "the trace stays with the sealer for ever"]
 pub struct Sealing<S> {
     taken: Taken<S>,
@@ -63,31 +63,31 @@ pub struct Sealing<S> {
     pub revision: u32,
     /// The verdict on the whole trace.
     pub completeness: Completeness,
-    /// What the store had, if anything.
+    /// The previously stored spans; `None` if there are none, or if the trace was judged from an outline.
     pub base: Option<Base>,
 }
 
-/// An open trace, as it is now.
+/// A snapshot of an open trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenTrace<S> {
-    /// Where it is in its life.
+    /// The current phase.
     pub phase: Phase,
     /// When the first of its spans arrived.
     pub began: Millis,
-    /// Its spans that are not known to be stored.
+    /// The spans that are not known to be stored.
     pub spans: Vec<OpenSpan<S>>,
 }
 
-/// What is open now.
+/// Statistics of the open traces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Traces whose spans arrive.
+    /// Number of traces that are receiving spans.
     pub active: usize,
-    /// Traces of which something is missing.
+    /// Number of quiet traces that lack their root or a parent.
     pub collecting: usize,
-    /// Traces with the sealer.
+    /// Number of traces being sealed.
     pub sealing: usize,
-    /// Spans of all of them.
+    /// Number of spans in all open traces.
     pub spans: usize,
     /// Memory of these spans.
     pub bytes: u64,
@@ -96,7 +96,7 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// All open traces.
+    /// Number of open traces.
     pub fn traces(&self) -> usize {
         self.active + self.collecting + self.sealing
     }
@@ -108,12 +108,12 @@ impl<S> Ripe<S> {
         self.0.trace
     }
 
-    /// Why it is to be judged.
+    /// The reason why the trace is due.
     pub fn cause(&self) -> Cause {
         self.0.cause
     }
 
-    /// Its open spans.
+    /// The trace's open spans.
     pub fn spans(&self) -> &[OpenSpan<S>] {
         &self.0.spans
     }
@@ -125,7 +125,7 @@ impl<S> Sealing<S> {
         self.taken.trace
     }
 
-    /// Why it was judged.
+    /// The reason why the trace was judged.
     pub fn cause(&self) -> Cause {
         self.taken.cause
     }
@@ -140,14 +140,14 @@ impl<S> Sealing<S> {
         self.taken.began
     }
 
-    /// Spans that collapsed with those of the store.
+    /// Number of spans discarded as duplicates of stored spans.
     pub fn duplicates(&self) -> usize {
         self.taken.spans.len() - self.new.len()
     }
 }
 
 impl<S> Assembly<S> {
-    /// No open traces.
+    /// An assembly without open traces.
     pub fn new(config: Config) -> Self {
         let count = config.shards.clamp(1, 1 << 16).next_power_of_two();
         let shard = |_| Mutex::new(Shard::new(&config));
@@ -160,7 +160,7 @@ impl<S> Assembly<S> {
         }
     }
 
-    /// Takes in spans that have become durable. Each shard is locked once.
+    /// Inserts spans that have become durable. Each shard is locked once.
     pub fn insert(&self, now: Millis, arrivals: Vec<Arrival<S>>) -> Inserted {
         const NONE: u32 = u32::MAX;
         let all = arrivals.len();
@@ -261,8 +261,8 @@ impl<S> Assembly<S> {
         taken.into_iter().map(Ripe).collect()
     }
 
-    /// The store has this revision, durably. Its spans are freed, and those that came meanwhile are the
-    /// beginning of the next one.
+    /// Reports that this revision is durably stored. Its spans are freed, and spans that arrived meanwhile
+    /// begin the next revision.
     pub fn sealed(&self, sealing: Sealing<S>) {
         self.finish(&sealing.taken);
     }
@@ -275,14 +275,14 @@ impl<S> Assembly<S> {
         drop(spans);
     }
 
-    /// Memory of all open spans, those with the sealer included. Who inserts takes no more when it comes to
-    /// [`Config::memory_bytes`], because the sealer does not keep up: what is refused will be sent again.
+    /// Memory of all open spans, including those being sealed. The caller should refuse new spans when this
+    /// reaches [`Config::memory_bytes`], because the sealer is not keeping up; clients resend refused spans.
     pub fn bytes(&self) -> u64 {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
-    /// Exchanges the payloads of a trace's spans for which `new` has another, unless the trace is with
-    /// the sealer. For a trace that waits for long and whose payloads keep more in memory than they should.
+    /// Replaces the payload of each span of a trace for which `new` returns one, unless the trace is being
+    /// sealed. Meant for a trace that stays open for long and whose payloads retain too much memory.
     pub fn exchange(&self, trace: &TraceId, new: impl FnMut(&OpenSpan<S>) -> Option<S>) {
         let gone = self.shards[self.shard_of(trace)]
             .lock()
@@ -291,7 +291,7 @@ impl<S> Assembly<S> {
         drop(gone);
     }
 
-    /// What is open; walks over all open traces.
+    /// Statistics of the open traces; walks over all of them.
     pub fn figures(&self, now: Millis) -> Figures {
         let mut figures = Figures {
             bytes: self.bytes(),
@@ -303,8 +303,8 @@ impl<S> Assembly<S> {
         figures
     }
 
-    /// Up to `max` traces that are open since `before` or longer: first those of which something is missing, and of
-    /// these and the others the latest first. Walks over all open traces.
+    /// Up to `max` traces that were opened at or before `before`: first those in phase `Collecting`, then the
+    /// others, each group newest first. Walks over all open traces.
     pub fn waiting(&self, before: Millis, max: usize) -> Vec<TraceId> {
         let mut waiting = Vec::new();
         for shard in &self.shards {
@@ -322,7 +322,7 @@ impl<S> Assembly<S> {
 }
 
 impl<S: Clone> Assembly<S> {
-    /// Judges a trace over what the store has of it.
+    /// Judges a trace together with its stored spans.
     pub fn judge(&self, ripe: Ripe<S>, base: Option<Base>) -> Judgement<S> {
         let Ripe(taken) = ripe;
         let decision = decide(&taken.spans, base.as_ref(), taken.cause, taken.quiet);
@@ -330,7 +330,7 @@ impl<S: Clone> Assembly<S> {
         self.conclude(taken, decision, revision, base)
     }
 
-    /// Judges a trace of which the store has so much that it gives an outline. [`Sealing::base`] is `None` then.
+    /// Judges a large trace, of which the store provides only an outline. [`Sealing::base`] is `None` then.
     pub fn judge_late(&self, ripe: Ripe<S>, outline: &Outline) -> Judgement<S> {
         let Ripe(taken) = ripe;
         let decision = decide_late(&taken.spans, outline, taken.cause, taken.quiet);
@@ -389,14 +389,14 @@ impl<S: Clone> Assembly<S> {
         shard.lock().has_waiting(&taken.trace)
     }
 
-    /// The store refused: nothing is lost, and the trace is judged again after a quiet window.
+    /// Reports that storing failed. Nothing is lost, and the trace is judged again after a quiet window.
     pub fn failed(&self, now: Millis, sealing: Sealing<S>) {
         let Sealing { taken, new, .. } = sealing;
         drop(new);
         self.give_back(now, taken);
     }
 
-    /// The store could not be asked: the trace is judged again after a quiet window.
+    /// Returns a trace whose stored spans could not be read. It is judged again after a quiet window.
     pub fn put_back(&self, now: Millis, ripe: Ripe<S>) {
         self.give_back(now, ripe.0);
     }
@@ -406,8 +406,8 @@ impl<S: Clone> Assembly<S> {
         shard.lock().failed(&self.config, now, taken);
     }
 
-    /// A trace as it is now, `None` if it is not open. Its spans leave it only after the store has them:
-    /// who asks here first and the store afterwards misses none, and sees some twice.
+    /// A snapshot of a trace; `None` if it is not open. Spans are removed only after they are stored, so a
+    /// reader that calls this first and reads the store afterwards misses none, but may see some twice.
     pub fn open(&self, trace: &TraceId) -> Option<OpenTrace<S>> {
         self.shards[self.shard_of(trace)].lock().open(trace)
     }

@@ -1,4 +1,4 @@
-//! Spans as assembly sees them: who they are, whose child, and what they cost.
+//! Spans as assembly sees them: identity, parent and memory cost.
 
 use quorate_trace::{Completeness, SpanId, SpanKey, TraceId};
 
@@ -16,7 +16,7 @@ impl Millis {
         Millis(self.0.saturating_add(millis))
     }
 
-    /// Milliseconds from `earlier` to this time; none if that is later.
+    /// Milliseconds from `earlier` to this time; zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
@@ -25,28 +25,28 @@ impl Millis {
 /// A span that arrives.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Arrival<S> {
-    /// Its trace.
+    /// The trace id.
     pub trace: TraceId,
-    /// Which of the trace's spans it is.
+    /// The span's identity within its trace.
     pub span: SpanKey,
-    /// Its parent, unless it is a root.
+    /// The parent's id; `None` for a root.
     pub parent: Option<SpanId>,
-    /// The memory that it stands for, in bytes: its own share of what the payload keeps alive.
+    /// Memory accounted to the span, in bytes: its share of the memory that the payload keeps alive.
     pub bytes: u32,
-    /// Where its content is.
+    /// The caller's handle to the span's content.
     pub payload: S,
 }
 
-/// A span of an open trace, which knows its trace already.
+/// A span within an open trace, and so without a trace id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OpenSpan<S> {
-    /// Which of the trace's spans it is.
+    /// The span's identity within its trace.
     pub span: SpanKey,
-    /// Its parent, unless it is a root.
+    /// The parent's id; `None` for a root.
     pub parent: Option<SpanId>,
-    /// The memory that it stands for, in bytes.
+    /// Memory accounted to the span, in bytes.
     pub bytes: u32,
-    /// Where its content is.
+    /// The caller's handle to the span's content.
     pub payload: S,
 }
 
@@ -61,7 +61,7 @@ impl<S> From<Arrival<S>> for OpenSpan<S> {
     }
 }
 
-/// What the store has of a trace: the last revision, and all spans of all revisions with their parents.
+/// The stored state of a trace: the last revision, and all spans of all revisions with their parents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Base {
     /// The last revision, counted from 1.
@@ -70,17 +70,17 @@ pub struct Base {
     pub spans: Vec<(SpanKey, Option<SpanId>)>,
 }
 
-/// What the store has of a large trace, as far as it matters to the spans that are to be judged. All lists are sorted.
+/// The stored state of a large trace, reduced to what concerns the open spans being judged. All lists are sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
     /// The last revision, counted from 1.
     pub revision: u32,
     /// The verdict on that revision.
     pub completeness: Completeness,
-    /// Those of the spans that are stored.
+    /// The open spans that are already stored.
     pub stored: Vec<SpanKey>,
-    /// Those identifiers, of the spans and of their parents, that a stored span has.
+    /// Ids of open spans and of their parents that a stored span has as its own id.
     pub there: Vec<SpanId>,
-    /// Those identifiers, of the spans and of their parents, that a stored span names as its parent.
+    /// Ids of open spans and of their parents that a stored span names as its parent.
     pub named: Vec<SpanId>,
 }

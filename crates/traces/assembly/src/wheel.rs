@@ -2,7 +2,7 @@
 //!
 //! A timer is put into the slot of its time, modulo the wheel's circumference. Every turn of a slot
 //! hands out what is due and leaves what is due in a later round. Timers are never moved or removed:
-//! whoever is handed one asks whether it still means something. That makes arming a timer one push onto
+//! the receiver of a timer checks whether it is stale. That makes arming a timer one push onto
 //! a vector, which is what an arriving span can afford.
 
 use std::collections::VecDeque;

@@ -11,12 +11,12 @@ use serde::Deserialize;
 use serde::de::value::{MapAccessDeserializer, StringDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
 
-/// One policy: a name for figures and decisions, and what it does.
+/// One policy: its name, used in metrics and decisions, and its rule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PolicyConfig {
-    /// Its name, unique among its neighbours.
+    /// The name, unique within its list of policies.
     pub name: String,
-    /// Its type with the options.
+    /// The policy's type and options.
     pub kind: PolicyKind,
 }
 
@@ -36,14 +36,14 @@ pub enum PolicyKind {
     },
     /// Samples if any span has one of these statuses.
     StatusCode {
-        /// At least one.
+        /// The statuses to match; at least one.
         status_codes: Vec<Status>,
     },
-    /// Samples by a text among the attributes of a span or its resource.
+    /// Samples by a string attribute of a span or its resource.
     StringAttribute {
-        /// The attribute.
+        /// The attribute's key.
         key: String,
-        /// Texts, or patterns.
+        /// The strings or regular expressions to match.
         values: Vec<String>,
         /// Whether `values` are regular expressions.
         #[serde(default)]
@@ -52,23 +52,23 @@ pub enum PolicyKind {
         #[serde(default)]
         invert_match: bool,
     },
-    /// Samples by a number among the attributes of a span or its resource.
+    /// Samples by a numeric attribute of a span or its resource.
     NumericAttribute {
-        /// The attribute.
+        /// The attribute's key.
         key: String,
-        /// The least that matches.
+        /// Lower bound, inclusive.
         min_value: Option<i64>,
-        /// The most that matches.
+        /// Upper bound, inclusive.
         max_value: Option<i64>,
         /// Whether a match means not to sample.
         #[serde(default)]
         invert_match: bool,
     },
-    /// Samples by a truth value among the attributes of a span or its resource.
+    /// Samples by a boolean attribute of a span or its resource.
     BooleanAttribute {
-        /// The attribute.
+        /// The attribute's key.
         key: String,
-        /// What matches.
+        /// The value to match.
         value: bool,
         /// Whether a match means not to sample.
         #[serde(default)]
@@ -78,30 +78,30 @@ pub enum PolicyKind {
     Probabilistic {
         /// The share in percent; 100 and more is every trace.
         sampling_percentage: f64,
-        /// To be different in every tier of collectors.
+        /// Salt of the hash; must differ between tiers of collectors.
         #[serde(default)]
         hash_salt: String,
     },
-    /// Samples as many spans per second.
+    /// Samples up to a number of spans per second.
     RateLimiting {
         /// The rate.
         spans_per_second: NonZeroU64,
-        /// The most spans at once; twice the rate if it is missing.
+        /// Maximum burst in spans; twice the rate by default.
         burst_capacity: Option<NonZeroU64>,
     },
-    /// Samples as many bytes per second, as OTLP has them.
+    /// Samples up to a number of bytes per second, measured as encoded OTLP.
     BytesLimiting {
         /// The rate.
         bytes_per_second: NonZeroU64,
-        /// The most bytes at once; twice the rate if it is missing.
+        /// Maximum burst in bytes; twice the rate by default.
         burst_capacity: Option<NonZeroU64>,
     },
     /// Samples by the number of spans.
     SpanCount {
-        /// The least, included.
+        /// Lower bound, inclusive.
         #[serde(default)]
         min_spans: u64,
-        /// The most, included; any number if it is missing or zero.
+        /// Upper bound, inclusive; none if it is missing or zero.
         #[serde(default)]
         max_spans: u64,
     },
@@ -109,34 +109,34 @@ pub enum PolicyKind {
     TraceState {
         /// Key of the member.
         key: String,
-        /// Its values.
+        /// The values to match.
         values: Vec<String>,
     },
-    /// Samples if any span was sampled at its head, as its W3C trace flags say.
+    /// Samples if any span has the W3C trace flag "sampled" (head sampling).
     TraceFlags {},
-    /// Samples if all of these do.
+    /// Samples if all sub-policies do.
     And {
-        /// At least one.
+        /// The sub-policies; at least one.
         and_sub_policy: Vec<PolicyConfig>,
     },
-    /// Samples if this one does not.
+    /// Samples if the sub-policy does not.
     Not {
         /// The policy to negate.
         not_sub_policy: Box<PolicyConfig>,
     },
-    /// Keeps traces from being sampled by any policy, if all of these sample.
+    /// Drops a trace if all sub-policies sample it, whatever other policies decide.
     Drop {
-        /// At least one.
+        /// The sub-policies; at least one.
         drop_sub_policy: Vec<PolicyConfig>,
     },
     /// Shares a rate among policies: the first that samples decides.
     Composite {
-        /// Spans per second of all together.
+        /// Limit in spans per second for all sub-policies together.
         max_total_spans_per_second: NonZeroU64,
-        /// Names of all sub-policies, the first to be asked first; as they are listed if it is missing.
+        /// Names of all sub-policies in evaluation order; by default the order in which they are listed.
         #[serde(default)]
         policy_order: Vec<String>,
-        /// At least one.
+        /// The sub-policies; at least one.
         composite_sub_policy: Vec<PolicyConfig>,
         /// Shares of the total.
         #[serde(default)]
@@ -148,7 +148,7 @@ pub enum PolicyKind {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RateAllocation {
-    /// Its name.
+    /// The sub-policy's name.
     pub policy: String,
     /// Percent of the total.
     pub percent: u64,
@@ -158,7 +158,7 @@ pub struct RateAllocation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Status {
-    /// Not said.
+    /// No status was set.
     Unset,
     /// Declared a success.
     Ok,
@@ -177,7 +177,7 @@ impl From<Status> for StatusCode {
 }
 
 impl PolicyKind {
-    /// The type as it is written.
+    /// The value of `type` in the configuration.
     pub fn name(&self) -> &'static str {
         match self {
             PolicyKind::AlwaysSample {} => "always_sample",
@@ -200,8 +200,8 @@ impl PolicyKind {
     }
 }
 
-/// serde can flatten a structure or deny unknown fields, not both. So the name is taken out of the
-/// table on the way, and all the rest of it must be options of the type.
+/// serde can flatten a structure or deny unknown fields, not both. So the name is taken out while the table is
+/// read, and all other keys must be options of the type.
 impl<'de> Deserialize<'de> for PolicyConfig {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(Table)

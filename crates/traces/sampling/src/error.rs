@@ -1,45 +1,45 @@
-//! What can be wrong with policies whose configuration could be read.
+//! Validation errors for policies that were parsed successfully.
 
 use thiserror::Error;
 
-/// Why policies were refused. The configuration's fault, always.
+/// An invalid policy configuration.
 #[derive(Debug, Clone, PartialEq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// A policy without a name could not be found again in figures.
+    /// A policy has an empty name, so it could not be identified in metrics.
     #[error("a sampling policy of type {kind} has an empty name")]
     NoName {
         /// The type of the policy.
         kind: &'static str,
     },
-    /// Two policies side by side have the same name.
+    /// Two policies in one list have the same name.
     #[error("two sampling policies are named {name:?}")]
     DuplicateName {
         /// The name.
         name: String,
     },
-    /// An option has a value that makes no sense.
+    /// An option has an invalid value.
     #[error("sampling policy {policy:?}: {problem}")]
     Invalid {
         /// The policy's name.
         policy: String,
-        /// What is wrong with which option.
+        /// A description that names the option and the problem.
         problem: String,
     },
-    /// A pattern is no regular expression.
+    /// A pattern is not a valid regular expression.
     #[error("sampling policy {policy:?}: invalid pattern in values: {source}")]
     Pattern {
         /// The policy's name.
         policy: String,
-        /// What is wrong with it.
+        /// The error from compiling the pattern.
         source: regex::Error,
     },
-    /// Policies within policies go too deep.
+    /// Policies are nested too deeply.
     #[error("sampling policy {policy:?} is nested deeper than {limit} policies")]
     TooDeep {
         /// The policy's name.
         policy: String,
-        /// How deep they may go.
+        /// The maximum nesting depth.
         limit: usize,
     },
 }

@@ -52,8 +52,8 @@
 //!
 //! Without any policy all traces are kept.
 //!
-//! A decision holds for spans that come later, but for one case: if no policy sampled the trace, and one finds in the
-//! late spans what it samples traces for, such as an error, these are kept ([`Policies::decide_late`]).
+//! A decision also applies to late spans, with one exception: if no policy sampled the trace, and a policy
+//! matches the content of the late spans (an error, for example), they are kept ([`Policies::decide_late`]).
 //!
 //! # Policies
 //!
@@ -64,15 +64,15 @@
 //! | `status_code` | `status_codes` | a span has one of `OK`, `ERROR`, `UNSET` |
 //! | `string_attribute` | `key`, `values`, `enabled_regex_matching`, `invert_match` | a span or its resource has one of the values; patterns match anywhere in the value unless anchored |
 //! | `numeric_attribute` | `key`, `min_value`, `max_value`, `invert_match` | a span or its resource has a number between, both included |
-//! | `boolean_attribute` | `key`, `value`, `invert_match` | a span or its resource has this truth value |
+//! | `boolean_attribute` | `key`, `value`, `invert_match` | a span or its resource has this boolean value |
 //! | `probabilistic` | `sampling_percentage`, `hash_salt` | that share of trace ids |
 //! | `rate_limiting` | `spans_per_second`, `burst_capacity` | while the token bucket has a token for each span |
 //! | `bytes_limiting` | `bytes_per_second`, `burst_capacity` | while the token bucket has a token for each byte of OTLP |
 //! | `span_count` | `min_spans`, `max_spans` | that many spans, both included |
 //! | `trace_state` | `key`, `values` | a span's `tracestate` has one of the values |
 //! | `trace_flags` | | a span has the W3C flag "sampled" |
-//! | `and` | `and_sub_policy` | all of them sample; none after the first that does not is asked |
-//! | `not` | `not_sub_policy` | it does not sample |
+//! | `and` | `and_sub_policy` | all sub-policies sample; evaluation stops at the first that does not |
+//! | `not` | `not_sub_policy` | the sub-policy does not sample |
 //! | `drop` | `drop_sub_policy` | nothing: if all of them sample, the trace is not kept |
 //! | `composite` | `max_total_spans_per_second`, `policy_order`, `composite_sub_policy`, `rate_allocation` | the first that samples decides, within its share of the spans per second |
 //!
@@ -83,13 +83,13 @@
 //!
 //! # Where it differs from the OpenTelemetry collector, on purpose
 //!
-//! - No decision depends on the order of spans. The processor's `latency` asks after each span whether
+//! - No decision depends on the order of spans. The processor's `latency` checks after each span whether
 //!   the part seen so far lies within the bounds; here only the whole trace counts. Times of zero, which
 //!   mean "not set", do not count.
-//! - `drop` policies are asked first, so that what is dropped anyway takes nothing from a rate limit.
-//! - `numeric_attribute` reads floating-point attributes too; there they count as zero.
-//! - `composite` follows `policy_order`, and sub-policies that have no allocation share what the others
-//!   leave; there the order is that of the list and such a policy gets nothing.
+//! - `drop` policies are evaluated first, so that dropped traces take nothing from a rate limit.
+//! - `numeric_attribute` reads floating-point attributes too; the processor treats them as zero.
+//! - `composite` follows `policy_order`, and sub-policies that have no allocation share the remaining rate; the
+//!   processor uses the order of the list and gives such a policy nothing.
 //! - `not` negates inverted sub-policies as well.
 //! - `cache_max_size` is not an option: patterns match in linear time. There is no `ottl_condition`.
 

@@ -1,4 +1,4 @@
-//! Rates without a clock of their own: time is told with each question, in whole milliseconds.
+//! Rate limiters without a clock of their own: each call passes the time, in whole milliseconds.
 
 use std::num::NonZeroU64;
 

@@ -6,10 +6,10 @@ use crate::prepare::{check_names, rule, several};
 use crate::rule::{Outcome, Rule, Trace};
 use crate::{ConfigError, PolicyConfig, PolicyKind};
 
-/// Whether a trace is kept, and who says so.
+/// A sampling decision and the policy that made it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// Whether it is kept.
+    /// Whether the trace is kept.
     pub keep: bool,
     /// The policy that decided: the first, in the order of the configuration, with the outcome that
     /// counted. Empty if there are no policies, or none that matched.
@@ -18,8 +18,7 @@ pub struct Decision {
 
 /// The policies of a configuration, with the state of their rate limits.
 ///
-/// Rate limits are of these policies alone: where several decide for parts of the traces, each has its
-/// own.
+/// Rate limits are per instance: if several instances each decide on some of the traces, each has its own limits.
 #[derive(Debug)]
 pub struct Policies {
     drops: Vec<(String, Vec<Rule>)>,
@@ -31,7 +30,7 @@ impl Policies {
     ///
     /// # Errors
     ///
-    /// If an option's value makes no sense.
+    /// If a name or an option is invalid, or policies are nested too deeply.
     pub fn new(configs: &[PolicyConfig]) -> Result<Self, ConfigError> {
         check_names(configs)?;
         let mut policies = Policies {
@@ -51,13 +50,13 @@ impl Policies {
         Ok(policies)
     }
 
-    /// Whether there are none, so that all traces are kept.
+    /// Whether there are no policies, so that all traces are kept.
     pub fn is_empty(&self) -> bool {
         self.drops.is_empty() && self.rules.is_empty()
     }
 
-    /// Decides on a whole trace: `spans` are all of it, in any order. `now_ms` is a clock in milliseconds
-    /// that rate limits are measured by.
+    /// Decides on a whole trace: `spans` are all its spans, in any order. `now_ms` is the current time in
+    /// milliseconds, used for rate limits.
     pub fn decide(&mut self, now_ms: u64, spans: &[Span<'_>]) -> Decision {
         if self.is_empty() {
             return Decision {
@@ -94,9 +93,9 @@ impl Policies {
     /// Decides on spans that came after their trace was dropped because no policy sampled it: `late` are
     /// these spans alone, as the others are gone.
     ///
-    /// They are kept if a policy finds in them what it samples traces for, such as an error. Policies that do
-    /// not look at what spans say (`always_sample`, `probabilistic`, the rate limits), that negate, or that
-    /// want no more than so much of something have decided on the trace for good.
+    /// The late spans are kept if a policy matches their content, such as an error. The first decision is final
+    /// for policies that ignore span content (`always_sample`, `probabilistic`, the rate limits), that negate,
+    /// or that set an upper bound on latency or span count.
     pub fn decide_late(&mut self, now_ms: u64, late: &[Span<'_>]) -> Decision {
         let trace = Trace {
             now_ms,

@@ -1,4 +1,4 @@
-//! Makes rules of their configuration, and says what is wrong with it.
+//! Validates the configuration and builds rules from it.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! One policy, ready to be asked. `prepare.rs` makes it from its configuration.
+//! One policy, ready to be evaluated. `prepare.rs` builds it from its configuration.
 
 use std::collections::HashSet;
 

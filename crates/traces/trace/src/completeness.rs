@@ -1,4 +1,4 @@
-//! What is known about whether a trace is whole.
+//! The verdict on whether a trace is complete.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,31 +8,31 @@ use crate::SpanId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// It has a root, every parent that a span names is there, and it was quiet for the window.
+    /// The trace has a root, no parent is missing, and no new span arrived during the quiet window.
     Complete,
-    /// Its time was up and something was still missing.
+    /// The deadline passed while the root or a parent was missing, or while spans were still arriving.
     Incomplete,
-    /// It was sealed early, to stay within the memory for open traces. A later revision follows when
-    /// more of it arrives.
+    /// The trace was sealed early, to stay within the memory limit for open traces. Another revision follows if
+    /// more spans arrive.
     Evicted,
 }
 
-/// The verdict on a trace, with what speaks for it.
+/// The verdict on a trace, with the evidence for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Completeness {
-    /// Whether it is whole.
+    /// Whether the trace is complete.
     pub verdict: Verdict,
-    /// Distinct spans.
+    /// Number of distinct spans.
     pub spans: u32,
-    /// Spans without a parent.
+    /// Number of spans without a parent.
     pub roots: u32,
-    /// Parents that spans name and that are not there, sorted; [`Completeness::MISSING_MAX`] at most.
+    /// Ids of missing parents, sorted; [`Completeness::MISSING_MAX`] at most.
     pub missing: Vec<SpanId>,
-    /// All missing parents, listed or not.
+    /// Number of missing parents, listed or not.
     pub missing_count: u32,
 }
 
 impl Completeness {
-    /// Missing parents that are listed.
+    /// Maximum number of missing parents listed.
     pub const MISSING_MAX: usize = 1000;
 }

@@ -3,21 +3,21 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Why a text or some bytes are no identifier.
+/// The reason why a string or byte slice is not a valid identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidId {
     /// The wrong number of bytes, or of hexadecimal digits.
     #[error("an id of {expected} bytes was expected, {found} were found")]
     Length {
-        /// Bytes (two digits each) that the identifier has.
+        /// The required length in bytes (two digits each).
         expected: usize,
-        /// Bytes, or characters of text, that were there.
+        /// The actual length in bytes; for a string, half its length, rounded down.
         found: usize,
     },
-    /// A character that is no hexadecimal digit.
+    /// A character that is not a hexadecimal digit.
     #[error("an id consists of hexadecimal digits")]
     Digit,
-    /// All bytes are zero, which the specification keeps for "none".
+    /// All bytes are zero, which the specification reserves for "none".
     #[error("an id of zeros only is not valid")]
     Zero,
 }
@@ -29,7 +29,7 @@ macro_rules! identifier {
         pub struct $name([u8; $bytes]);
 
         impl $name {
-            /// Its length in bytes.
+            /// The identifier's length in bytes.
             pub const BYTES: usize = $bytes;
 
             /// The identifier of these bytes, unless they are all zero.
@@ -44,7 +44,7 @@ macro_rules! identifier {
                 None
             }
 
-            /// Its bytes, most significant first.
+            /// The bytes, most significant first.
             pub const fn bytes(&self) -> &[u8; $bytes] {
                 &self.0
             }
@@ -54,7 +54,7 @@ macro_rules! identifier {
             ///
             /// # Errors
             ///
-            /// If the length is wrong, a character is no lowercase digit, or all digits are zero.
+            /// If the length is wrong, a character is not a lowercase hexadecimal digit, or all digits are zero.
             pub fn from_lowercase_hex(text: &str) -> Result<Self, InvalidId> {
                 if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
                     return Err(InvalidId::Digit);
@@ -101,7 +101,7 @@ macro_rules! identifier {
             }
         }
 
-        /// As hexadecimal digits.
+        /// Serializes as a hexadecimal string.
         impl serde::Serialize for $name {
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_str(self)
@@ -132,20 +132,20 @@ identifier! {
     SpanId, 8
 }
 
-/// Which span it is, within its trace: its identifier and what it says.
+/// The identity of a span within its trace: its identifier and a hash of its content.
 ///
-/// An identifier alone does not do. Zipkin's clients and servers share one for the two sides of a call, and
-/// some applications report a span when it begins and again when it ends; each says something that the
-/// others do not. What a client repeats, because it saw no answer, says the same.
+/// The identifier alone is not enough. Zipkin's clients and servers share one for the two sides of a call, and
+/// some applications report a span when it begins and again when it ends; each of these has different content.
+/// A span that a client resends, because it got no response, has the same content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpanKey {
-    /// Its identifier.
+    /// The span id.
     pub id: SpanId,
     /// XXH3, 64 bits, of its `Span` message as received.
     pub content: u64,
 }
 
-/// For spans that are told apart by their identifiers.
+/// A key without a content hash, for spans whose identifiers are unique.
 impl From<SpanId> for SpanKey {
     fn from(id: SpanId) -> Self {
         SpanKey { id, content: 0 }

@@ -1,12 +1,12 @@
 //! Traces as data: identifiers, W3C Trace Context, and spans read straight from OTLP bytes.
 //!
-//! [`wire`] reads spans where they lie in a received OTLP message, without decoding them into owned
-//! structures: one pass checks the whole message and tells assembly what it needs. A [`wire::Span`]
-//! borrows from those bytes and reads attributes, links and events when asked.
+//! [`wire`] reads spans in place in a received OTLP message, without decoding them into owned structures: one
+//! pass validates the whole message and extracts the fields that assembly needs. A [`wire::Span`] borrows from
+//! those bytes and reads attributes, links and events on demand.
 //!
-//! [`context`] carries a trace over process borders in HTTP headers.
+//! [`context`] propagates a trace across process boundaries in HTTP headers.
 //!
-//! With the feature `json`, `json` is OTLP's other encoding.
+//! With the feature `json`, the module `json` reads and writes OTLP's JSON encoding.
 
 mod completeness;
 pub mod context;

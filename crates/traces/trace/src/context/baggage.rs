@@ -6,13 +6,12 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 
 use super::trimmed;
 
-/// What a list member holds beside its value: a word, or a key and a value. It means nothing to the
-/// specification.
+/// Metadata of a baggage entry: a key with an optional value. The specification gives it no meaning.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Property {
-    /// A token, as names of headers are.
+    /// The key: an HTTP token, like a header name.
     pub key: String,
-    /// Any text.
+    /// The value, if any: an arbitrary string.
     pub value: Option<String>,
 }
 
@@ -25,12 +24,12 @@ pub struct BaggageEntry {
 }
 
 impl BaggageEntry {
-    /// A token, as names of headers are.
+    /// The key: an HTTP token, like a header name.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// Any text; what was percent-encoded in the header is decoded.
+    /// The value, percent-decoded: an arbitrary string.
     pub fn value(&self) -> &str {
         &self.value
     }
@@ -69,7 +68,7 @@ pub struct Baggage {
 /// Why an entry cannot be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBaggage {
-    /// A key of it or of a property is no token.
+    /// The key of the entry or of a property is not an HTTP token.
     #[error("a baggage key that is not a token")]
     Key,
     /// There would be more than [`Baggage::ENTRIES_MAX`] entries or [`Baggage::BYTES_MAX`] bytes.
@@ -78,13 +77,13 @@ pub enum InvalidBaggage {
 }
 
 impl Baggage {
-    /// Entries.
+    /// Maximum number of entries.
     pub const ENTRIES_MAX: usize = 64;
-    /// Bytes of the header, commas included.
+    /// Maximum size of the header in bytes, commas included.
     pub const BYTES_MAX: usize = 8192;
 
     /// Reads the values of all `baggage` headers of a request, in their order. An entry that breaks the
-    /// grammar is left out, and so is what exceeds the limits; the rest of the baggage is not its fault.
+    /// grammar or exceeds the limits is left out; the other entries are kept.
     pub fn parse<V: AsRef<[u8]>>(values: impl IntoIterator<Item = V>) -> Self {
         let mut baggage = Baggage::default();
         let mut size = 0;
@@ -103,7 +102,7 @@ impl Baggage {
         baggage
     }
 
-    /// The value of a key; of several the last one, as later systems append.
+    /// The value of a key; the last one if the key repeats, since later systems append.
     pub fn get(&self, key: &str) -> Option<&str> {
         let mut latest_first = self.entries.iter().rev();
         latest_first
@@ -116,16 +115,16 @@ impl Baggage {
         &self.entries
     }
 
-    /// Whether there is none, and so nothing to send.
+    /// Whether there are no entries, and so no header to send.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Sets the only value of a key, at its first place if it has one.
+    /// Replaces all entries of a key with one, at the position of the first; a new key is appended.
     ///
     /// # Errors
     ///
-    /// If a key is no token, or there is no room for it; nothing changes.
+    /// If a key is not an HTTP token, or the entry would exceed the limits; nothing changes.
     pub fn set(
         &mut self,
         key: &str,
@@ -155,7 +154,7 @@ impl Baggage {
         Ok(())
     }
 
-    /// Removes a key; says whether it was there.
+    /// Removes a key; returns whether it was present.
     pub fn remove(&mut self, key: &str) -> bool {
         let before = self.entries.len();
         self.entries.retain(|entry| entry.key != key);
@@ -163,7 +162,7 @@ impl Baggage {
     }
 }
 
-/// As one header.
+/// Formats the baggage as one header value.
 impl fmt::Display for Baggage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, entry) in self.entries.iter().enumerate() {
@@ -174,7 +173,7 @@ impl fmt::Display for Baggage {
     }
 }
 
-/// As a list member, values percent-encoded where they must be.
+/// Formats the entry as a list member, with values percent-encoded where required.
 impl fmt::Display for BaggageEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}={}", self.key, encoded(&self.value))?;

@@ -1,7 +1,7 @@
 //! W3C Trace Context Level 2 and Baggage: inject, extract, and the check of propagation.
 //!
-//! A request carries which trace it belongs to, and which span made it, in the header `traceparent`; what
-//! tracing systems on the way want to find again in `tracestate`; what the application wants carried along
+//! A request carries its trace and the span that made it in the header `traceparent`; vendor-specific data of
+//! tracing systems in `tracestate`; and the application's own keys and values
 //! in `baggage`. The receiver [extracts](SpanContext::extract) the caller's context, makes a
 //! [child](SpanContext::child) of it for its own span, and [injects](SpanContext::inject) that into the
 //! requests it makes in turn.
@@ -9,8 +9,8 @@
 //! Numbers in this module's comments are sections of Trace Context Level 2
 //! (<https://www.w3.org/TR/trace-context-2/>); baggage follows <https://www.w3.org/TR/baggage/>.
 //!
-//! Nothing here draws random numbers: who makes a span brings its identifier. And nothing knows an HTTP
-//! library: headers come and go through a [`Carrier`].
+//! This module generates no random numbers: the caller supplies the identifiers. It depends on no HTTP library:
+//! headers are read and written through a [`Carrier`].
 //!
 //! ```
 //! use quorate_trace::SpanId;
@@ -50,7 +50,7 @@ use crate::{SpanId, TraceId};
 
 /// Headers of a request.
 pub trait Carrier {
-    /// The values of all headers of this name, in their order, whatever the case of the name's letters.
+    /// The values of all headers with this name, in their order. Names are case-insensitive.
     fn get_all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]>;
 
     /// Makes `value`, which is printable ASCII, the only value of a lowercase name.
@@ -82,24 +82,24 @@ const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
 const BAGGAGE: &str = "baggage";
 
-/// A span's place in its trace, and what travels with it.
+/// A span's place in its trace, with the flags and state that are propagated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SpanContext {
     /// The trace.
     pub trace_id: TraceId,
     /// The span.
     pub span_id: SpanId,
-    /// Its parent, if it is known: headers name the span that made the request, not its parent.
+    /// The parent's id, if it is known: headers name the span that made the request, not its parent.
     pub parent: Option<SpanId>,
-    /// What callees are recommended.
+    /// Trace flags: recommendations to callees.
     pub flags: TraceFlags,
-    /// What tracing systems left.
+    /// Vendor-specific data of tracing systems (`tracestate`).
     pub state: TraceState,
 }
 
 impl SpanContext {
-    /// Of the first span of a trace. Also of one that starts a new trace because it got no valid context,
-    /// or does not trust who sent it: then what the caller's tracing systems left does not go on (3.4).
+    /// The context of the first span of a trace. Also for a span that restarts the trace because it received no
+    /// valid context or does not trust the sender: the caller's `tracestate` is then not propagated (3.4).
     pub fn root(trace_id: TraceId, span_id: SpanId, flags: TraceFlags) -> Self {
         SpanContext {
             trace_id,
@@ -110,7 +110,7 @@ impl SpanContext {
         }
     }
 
-    /// Of a span that this one causes, here or, if this one was extracted, in the service that was called.
+    /// The context of a child span: in the same service or, if this context was extracted, in the called service.
     pub fn child(&self, span_id: SpanId) -> Self {
         SpanContext {
             span_id,
@@ -119,7 +119,7 @@ impl SpanContext {
         }
     }
 
-    /// Of a recorded span. A `tracestate` that is not valid is left out.
+    /// The context of a recorded span. An invalid `tracestate` is left out.
     pub fn of(span: &Span<'_>) -> Self {
         SpanContext {
             trace_id: span.trace_id,
@@ -131,8 +131,8 @@ impl SpanContext {
         }
     }
 
-    /// The context of the span that made a request; none if it carries none. An invalid `tracestate` is
-    /// left out, and without a `traceparent` nobody looks at it (3.3).
+    /// The context of the span that made a request; `None` if the request has none. `tracestate` is ignored if
+    /// it is invalid or there is no `traceparent` (3.3).
     ///
     /// # Errors
     ///
@@ -159,7 +159,7 @@ impl SpanContext {
         }))
     }
 
-    /// Puts it into the headers of a request that this span makes.
+    /// Writes the context into the headers of a request that this span makes.
     pub fn inject(&self, headers: &mut impl Carrier) {
         headers.set(TRACEPARENT, self.trace_parent().to_string());
         if self.state.is_empty() {
@@ -185,7 +185,7 @@ impl Baggage {
         Baggage::parse(headers.get_all(BAGGAGE))
     }
 
-    /// Puts it into the headers of a request.
+    /// Writes the baggage into the headers of a request.
     pub fn inject(&self, headers: &mut impl Carrier) {
         if self.is_empty() {
             headers.remove(BAGGAGE);

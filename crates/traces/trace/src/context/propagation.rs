@@ -1,12 +1,12 @@
-//! Whether a child's context is what its parent's context makes of it.
+//! The check that a context was propagated correctly from parent to child.
 
 use super::SpanContext;
 use crate::{SpanId, TraceId};
 
-/// What a child context got wrong.
+/// A mismatch between a child's context and its parent's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PropagationError {
-    /// It belongs to another trace.
+    /// The child belongs to another trace.
     #[error("the trace id changed from {parent} to {child}")]
     TraceId {
         /// The parent's trace.
@@ -14,21 +14,21 @@ pub enum PropagationError {
         /// The child's trace.
         child: TraceId,
     },
-    /// It has the span id of its parent instead of one of its own.
+    /// The child has the span id of its parent instead of one of its own.
     #[error("parent and child are both span {0}")]
     SpanId(SpanId),
-    /// It names no parent, or another one.
+    /// The child names no parent, or a different one.
     #[error("the child of {expected} names {} as its parent", .found.map_or("no span".to_owned(), |id| id.to_string()))]
     Parent {
         /// The parent.
         expected: SpanId,
-        /// What the child names.
+        /// The parent that the child names.
         found: Option<SpanId>,
     },
     /// The sampled flag changed.
     #[error("the sampled flag was {parent} in the parent and is {} in the child", !parent)]
     Sampled {
-        /// What it is in the parent.
+        /// The flag's value in the parent.
         parent: bool,
     },
     /// The random-trace-id flag changed, which it must not while the trace id stays (3.2.2.5.2).
@@ -38,7 +38,7 @@ pub enum PropagationError {
 
 /// Checks that `child` continues the trace of `parent`: it keeps the trace id, has a span id of its own,
 /// names its parent, and keeps the flags. The specification lets a system change the sampled flag of a
-/// child (3.4); whoever decides on sampling at the end of a trace, or at its root, must not.
+/// child (3.4); a system that uses tail sampling, or samples at the root, must not.
 ///
 /// # Errors
 ///

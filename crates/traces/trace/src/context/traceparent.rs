@@ -15,16 +15,16 @@ pub struct TraceFlags(u8);
 impl TraceFlags {
     /// The caller may have recorded the trace (3.2.2.5.1).
     pub const SAMPLED: TraceFlags = TraceFlags(1);
-    /// At least the last 7 bytes of the trace id are random, so that a sampler may use them as its dice
-    /// (3.2.2.5.2).
+    /// At least the last 7 bytes of the trace id are random, so a sampler may use them as its source of
+    /// randomness (3.2.2.5.2).
     pub const RANDOM: TraceFlags = TraceFlags(2);
 
-    /// The bits of a byte that are known; the rest is dropped.
+    /// Reads the flags from a byte; unknown bits are dropped.
     pub const fn from_byte(byte: u8) -> Self {
         TraceFlags(byte & (Self::SAMPLED.0 | Self::RANDOM.0))
     }
 
-    /// As the byte of the header.
+    /// The flags as the byte of the header.
     pub const fn byte(self) -> u8 {
         self.0
     }
@@ -68,20 +68,19 @@ impl std::ops::BitOr for TraceFlags {
 pub struct TraceParent {
     /// The trace.
     pub trace_id: TraceId,
-    /// The span that made the request; `parent-id` in the specification, as seen by who receives it.
+    /// The span that made the request; the specification calls it `parent-id`, from the receiver's view.
     pub span_id: SpanId,
-    /// What the caller recommends.
+    /// Trace flags: the caller's recommendations.
     pub flags: TraceFlags,
 }
 
 /// Why a request's `traceparent` cannot be used. The receiver starts a new trace (3.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTraceParent {
-    /// There are several, and nobody can say which one counts.
+    /// The request has several `traceparent` headers, which is ambiguous.
     #[error("several traceparent headers")]
     Several,
-    /// Neither version 00 with its 55 characters, nor a later one with at least as many and a dash after
-    /// them.
+    /// The value is shorter than 55 characters, or is longer and has version `00`.
     #[error("a traceparent of the wrong length")]
     Length,
     /// A dash is not where it should be.
@@ -90,10 +89,10 @@ pub enum InvalidTraceParent {
     /// Two lowercase hexadecimal digits, and not `ff`, were expected.
     #[error("a traceparent of no valid version")]
     Version,
-    /// What is wrong with the trace id.
+    /// The trace id is invalid.
     #[error("trace id: {0}")]
     TraceId(InvalidId),
-    /// What is wrong with the parent's id.
+    /// The parent id is invalid.
     #[error("parent id: {0}")]
     ParentId(InvalidId),
     /// Two lowercase hexadecimal digits were expected.
@@ -107,17 +106,17 @@ const PARENT_ID: usize = 36;
 const FLAGS: usize = 53;
 
 impl TraceParent {
-    /// Characters of version `00`.
+    /// Length of a version `00` value, in characters.
     pub const LENGTH: usize = 55;
 
     /// Reads the value of a header, without white space around it.
     ///
     /// A version above `00` is read by its first 55 characters, which must be followed by a dash if there
-    /// are more; what comes then is not looked at (3.2.4).
+    /// are more; the rest is ignored (3.2.4).
     ///
     /// # Errors
     ///
-    /// If anything of it is invalid, the whole is.
+    /// If any part of the value is invalid.
     pub fn parse(value: &[u8]) -> Result<Self, InvalidTraceParent> {
         // The version says how long the header may be, so it comes first.
         let version = match value {
@@ -169,7 +168,7 @@ impl FromStr for TraceParent {
     }
 }
 
-/// As version `00`, the highest that is known here (3.2.4).
+/// Formats the value as version `00`, the highest supported version (3.2.4).
 impl fmt::Display for TraceParent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let flags = self.flags.byte();

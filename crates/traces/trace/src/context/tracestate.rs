@@ -1,4 +1,4 @@
-//! `tracestate`: what each tracing system on the way wants to find again, latest first.
+//! `tracestate`: vendor-specific data of each tracing system that a request passed, latest first.
 
 use std::fmt;
 
@@ -58,15 +58,14 @@ pub enum InvalidTraceState {
 const TEXT_MAX: usize = 256;
 
 impl TraceState {
-    /// Entries (3.3.2).
+    /// Maximum number of entries (3.3.2).
     pub const MEMBERS_MAX: usize = 32;
-    /// Bytes that are read, white space and empty entries included. The longest list that is valid has
-    /// half as many.
+    /// Maximum number of bytes parsed, white space and empty entries included. The longest valid list has half as many.
     pub const BYTES_MAX: usize = 32 * 1024;
 
     /// Reads the values of all `tracestate` headers of a request, in their order: they are one list
-    /// (3.3.2). Empty entries are left out. Of entries with the same key the first stays, for it is the
-    /// latest; that there are several is a fault of the sender that costs nobody else his entry (3.5).
+    /// (3.3.2). Empty entries are left out. If a key repeats, its first entry is kept, since it is the latest;
+    /// this error of the sender does not invalidate the other entries (3.5).
     ///
     /// # Errors
     ///
@@ -118,18 +117,18 @@ impl TraceState {
         self.members.len()
     }
 
-    /// Whether there is none, and so nothing to send.
+    /// Whether there are no entries, and so no header to send.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Characters of the header.
+    /// Length of the header value, in characters.
     pub fn header_length(&self) -> usize {
         let members: usize = self.members.iter().map(Member::length).sum();
         members + self.members.len().saturating_sub(1)
     }
 
-    /// Sets the value of a key and moves it to the front (3.5). If there were too many entries then, the
+    /// Sets the value of a key and moves it to the front (3.5). If that would exceed the limit on entries, the
     /// last one is removed.
     ///
     /// # Errors
@@ -143,16 +142,15 @@ impl TraceState {
         Ok(())
     }
 
-    /// Removes a key; says whether it was there. Only the system that wrote an entry should remove it
-    /// (3.5).
+    /// Removes a key; returns whether it was present. Only the system that wrote an entry should remove it (3.5).
     pub fn remove(&mut self, key: &str) -> bool {
         let before = self.members.len();
         self.members.retain(|member| &*member.key != key);
         self.members.len() < before
     }
 
-    /// Shortens the header to so many characters, 512 at least as the specification asks: whole entries
-    /// go, those longer than 128 characters first, then from the end (3.3.3.1).
+    /// Shortens the header to `characters`, a limit that is raised to 512 if lower, as the specification asks.
+    /// Whole entries are removed: those longer than 128 characters first, then from the end (3.3.3.1).
     pub fn truncate(&mut self, characters: usize) {
         let limit = characters.max(512);
         let mut length = self.header_length();
@@ -173,7 +171,7 @@ impl TraceState {
     }
 }
 
-/// As one header.
+/// Formats the list as one header value.
 impl fmt::Display for TraceState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (key, value)) in self.iter().enumerate() {

@@ -1,15 +1,15 @@
-//! OTLP in JSON, to and from the bytes that everything else works on.
+//! Conversion between OTLP's JSON encoding and the protobuf bytes that all other code uses.
 //!
 //! [`otlp_from_json`] reads what the [specification] calls the JSON Protobuf Encoding: lowerCamelCase
 //! keys, identifiers in hexadecimal, enumerations as numbers, 64-bit integers as strings. [`scan`] does the same for a
-//! request, and counts what was amended.
+//! request, and counts the repairs.
 //!
-//! **No value of a field is an error.** SDKs and other tools differ in what they write, and one odd value must not cost the
-//! spans beside it. What can mean one thing only is read so: numbers may be strings and the reverse, enumerations may be
-//! names, 64-bit integers may be the two halves that JavaScript has of them, identifiers may be base64, attributes may be
-//! the members of an object, and keys may be spelled as in protobuf (`resource_spans`). `null` stands for what is not there,
-//! and unknown keys are ignored. Any other value is left out. Whether the spans are valid is for
-//! [`wire::Batch::scan`](crate::wire::Batch) to say, as for those that come in protobuf.
+//! **An invalid field value is never an error.** SDKs and other tools differ in what they write, and one odd
+//! value must not cause the loss of other spans. Unambiguous variants are accepted: numbers may be strings and
+//! the reverse, enumerations may be names, 64-bit integers may be JavaScript's `low` and `high` halves,
+//! identifiers may be base64, attributes may be the members of an object, and keys may be spelled as in
+//! protobuf (`resource_spans`). `null` means absent, and unknown keys are ignored. Any other value is left out.
+//! [`wire::Batch::scan`](crate::wire::Batch) validates the spans, as it does for protobuf.
 //!
 //! ```text
 //! JSON ─► text.rs ─► convert.rs ─► protobuf        one pass, along the tables of wire/schema.rs
@@ -36,7 +36,7 @@ use text::Syntax;
 
 pub use unread::Unread;
 
-/// The text is no OTLP message in JSON, with line and column.
+/// The input is not an OTLP message in JSON. The error gives line and column.
 #[derive(Debug, thiserror::Error)]
 #[error("not an OTLP trace message in JSON: {0}")]
 pub struct JsonError(#[from] serde_json::Error);
@@ -56,9 +56,9 @@ impl JsonError {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Scanned {
-    /// Its spans, with what was refused and what was amended.
+    /// The spans, with the counts of refused spans and repaired values.
     pub batch: Batch,
-    /// What is there instead of spans, if there are none.
+    /// The unrecognised content, if the message has an unknown key and no spans.
     pub unread: Option<Unread>,
 }
 
@@ -66,7 +66,7 @@ pub struct Scanned {
 ///
 /// # Errors
 ///
-/// If the text is not JSON, or no object.
+/// If the text is not a JSON object.
 pub fn scan(text: &[u8], limits: &Limits) -> Result<Scanned, JsonError> {
     let converter = one_message(text)?;
     let mut repaired = converter.repaired;
@@ -85,11 +85,11 @@ pub fn scan(text: &[u8], limits: &Limits) -> Result<Scanned, JsonError> {
     })
 }
 
-/// The protobuf message that this JSON stands for.
+/// Converts a message from JSON to protobuf.
 ///
 /// # Errors
 ///
-/// If the text is not JSON, or no object.
+/// If the text is not a JSON object.
 pub fn otlp_from_json(text: &[u8]) -> Result<Bytes, JsonError> {
     Ok(one_message(text)?.out.into_bytes().into())
 }
@@ -106,8 +106,8 @@ fn one_message(text: &[u8]) -> Result<Converter<'_>, JsonError> {
     }
 }
 
-/// The protobuf message of several in JSON one after another, as the OpenTelemetry collector's file
-/// exporter writes them, one a line.
+/// Converts a sequence of JSON messages to one protobuf message. The OpenTelemetry collector's file exporter
+/// writes this format, one message per line.
 ///
 /// # Errors
 ///
@@ -125,12 +125,12 @@ pub fn otlp_from_json_lines(text: &[u8]) -> Result<Bytes, JsonError> {
 ///
 /// # Errors
 ///
-/// Never for what a scan has accepted.
+/// Never for a batch that a scan has accepted.
 pub fn otlp_to_json(batch: &Batch) -> Result<String, JsonError> {
     spans_to_json(&batch.spans().collect::<Vec<_>>())
 }
 
-/// Spans as JSON of a `TracesData` message. Resources and scopes that are the same stand there once;
+/// Spans as JSON of a `TracesData` message. Identical resources and scopes are written once;
 /// fields that have their default are left out.
 ///
 /// # Errors

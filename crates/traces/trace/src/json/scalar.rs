@@ -1,5 +1,5 @@
-//! What the text of a value stands for. SDKs and other tools differ in what they write as numbers and what as strings;
-//! so both are read from their text.
+//! Parsing of scalar values. SDKs and other tools differ in what they write as numbers and what as strings, so
+//! both are parsed from their text.
 
 use base64::Engine;
 use base64::alphabet::{STANDARD, URL_SAFE};

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 /// Characters of an unknown key that are repeated to a client, at most.
 const KEY_CHARACTERS_MAX: usize = 40;
 
-/// What was found in a message instead of spans.
+/// Unrecognised content of a message that has no OTLP spans.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unread {
     key: String,
@@ -40,13 +40,13 @@ impl Unread {
         }
     }
 
-    /// Spans that were recognised, though not read: those of Jaeger's JSON.
+    /// Number of spans that were recognised as Jaeger's JSON but not read.
     pub fn spans(&self) -> u32 {
         self.jaeger_spans
     }
 }
 
-/// As told to the client.
+/// The message for the client.
 impl fmt::Display for Unread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.jaeger_spans > 0 {

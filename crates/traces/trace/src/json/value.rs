@@ -1,4 +1,4 @@
-//! `AnyValue`, whose kind is told by its key in JSON.
+//! `AnyValue`, whose kind is given by its key in JSON.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

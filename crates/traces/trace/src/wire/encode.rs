@@ -44,7 +44,7 @@ pub fn encode(spans: &[Span<'_>]) -> Bytes {
     out.into()
 }
 
-/// Bytes that [`encode`] makes of these spans.
+/// Size in bytes of the message that [`encode`] makes of these spans.
 pub fn encoded_size(spans: &[Span<'_>]) -> usize {
     let resources = grouped(spans);
     resources.iter().map(|group| field_size(group.size)).sum()

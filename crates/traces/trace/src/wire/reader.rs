@@ -1,12 +1,11 @@
 //! Reads protobuf's wire format from a slice, and checks messages against a table of their fields.
 //!
-//! The check accepts exactly what prost accepts, so that what a client was told is accepted can be decoded by
-//! everybody later.
+//! The check accepts exactly what prost accepts, so that every acknowledged span can be decoded later.
 
 use super::refused::{Limits, Problem};
 use super::schema::{ANY_VALUE, Field, KEY_VALUE, Table};
 
-/// The bytes are not the message that they should be.
+/// The bytes are not a valid OTLP trace message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not an OTLP trace message: {0}")]
 pub struct Malformed(pub(super) &'static str);

@@ -4,20 +4,21 @@ use std::fmt;
 
 use super::reader::PROST_DEPTH;
 
-/// What a span may have at most. Of a resource and of a scope, which many spans share, attributes beyond a limit are left
-/// out instead.
+/// Limits beyond which a span is refused. In a resource or scope, which many spans share, the attributes beyond
+/// a limit are left out instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Attributes of a span together with those of its events and links, and of nested maps; likewise
+    /// Maximum number of attributes of a span, including those of its events, links and nested maps; likewise
     /// of a resource and of a scope.
     pub attributes: u32,
-    /// Messages within messages, counted from the whole. An attribute of a span is at 4, its value at
-    /// 5, and each array or map in it adds two or three. At most 100, where every protobuf decoder ends.
+    /// Maximum nesting depth of messages, counted from the outermost. An attribute of a span is at 4, its value
+    /// at 5, and each array or map in it adds two or three. At most 100, the recursion limit of protobuf
+    /// decoders.
     pub nesting: u32,
 }
 
 impl Limits {
-    /// As much as any protobuf decoder takes: for what was accepted before.
+    /// No limits beyond those of protobuf decoders: for data that was accepted earlier.
     pub const NONE: Limits = Limits {
         attributes: u32::MAX,
         nesting: PROST_DEPTH,
@@ -36,7 +37,7 @@ impl Default for Limits {
 /// Why a span is refused while others of its message are accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Problem {
-    /// A trace id that is not 16 bytes, a span id or parent id that is not 8, or one of zeros.
+    /// A trace id that is not 16 bytes, a span id or parent id that is not 8, or a trace id or span id of all zeros.
     InvalidId,
     /// A text that is not UTF-8. No span is refused for it: see [`Repaired`](super::Repaired).
     Utf8,
@@ -65,12 +66,12 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// All of them.
+    /// The total number of refused spans.
     pub fn total(&self) -> u32 {
         self.by_reason().iter().map(|(_, count)| count).sum()
     }
 
-    /// Each reason, as the value of a metric's label, with its number.
+    /// Each reason, as the value of a metric's label, with its count.
     pub fn by_reason(&self) -> [(&'static str, u32); 5] {
         [
             ("invalid_id", self.invalid_id),
@@ -92,7 +93,7 @@ impl Refused {
     }
 }
 
-/// As told to the client in a partial success.
+/// The message for the client in a partial success response.
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reasons = [

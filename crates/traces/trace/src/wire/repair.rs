@@ -1,4 +1,4 @@
-//! Messages that not every protobuf decoder would read, written anew so that all do.
+//! Repair of messages that some protobuf decoders would reject.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,20 +8,21 @@ use super::refused::Limits;
 use super::schema::{ANY_VALUE, Field, KEY_VALUE, ROOT, Table};
 use super::writer::Writer;
 
-/// What was amended in a message, rather than refusing spans for it.
+/// Counts of the repairs made to a message to avoid refusing spans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Repaired {
-    /// Texts that were not Unicode: U+FFFD stands in the place of what was wrong.
+    /// Number of strings with invalid Unicode, which was replaced by U+FFFD.
     pub texts: u32,
-    /// Values that were left out: their field cannot have them, or they would refuse all spans of a resource or scope.
+    /// Number of values left out, because they are invalid for their field or would cause all spans of a
+    /// resource or scope to be refused.
     pub values: u32,
     /// The field of the first value that was left out, by its name in JSON.
     pub field: Option<&'static str>,
 }
 
 impl Repaired {
-    /// Texts and values together.
+    /// The sum of `texts` and `values`.
     pub fn total(&self) -> u32 {
         self.texts.saturating_add(self.values)
     }
@@ -42,7 +43,7 @@ impl Repaired {
     }
 }
 
-/// As told to the client.
+/// The message for the client.
 impl fmt::Display for Repaired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";

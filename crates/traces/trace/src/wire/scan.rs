@@ -59,12 +59,12 @@ pub struct Batch {
 impl Batch {
     /// Passes over `body`, an `ExportTraceServiceRequest` or `TracesData`.
     ///
-    /// A message with values that not every protobuf decoder would read is written anew without them first;
+    /// A message with values that some protobuf decoders would reject is first rewritten without them;
     /// [`Batch::repaired`] counts them.
     ///
     /// # Errors
     ///
-    /// If it is not such a message, or is longer than 4 GiB. What is wrong with single spans is in
+    /// If `body` is not such a message, or is longer than 4 GiB. Invalid single spans are counted in
     /// [`Batch::refused`].
     pub fn scan(body: Bytes, limits: &Limits) -> Result<Batch, Malformed> {
         match Batch::scan_as_it_is(body.clone(), limits) {
@@ -116,7 +116,7 @@ impl Batch {
         Ok((batch, is_repairable))
     }
 
-    /// The message of these spans, those that were refused included.
+    /// The encoded message, after any repair and including refused spans.
     pub fn body(&self) -> &Bytes {
         &self.body
     }
@@ -131,12 +131,12 @@ impl Batch {
         self.spans.is_empty()
     }
 
-    /// Those that were not.
+    /// Counts of refused spans, by reason.
     pub fn refused(&self) -> Refused {
         self.refused
     }
 
-    /// What was amended in the message.
+    /// Counts of the repairs made to the message.
     pub fn repaired(&self) -> Repaired {
         self.repaired
     }
@@ -148,7 +148,7 @@ impl Batch {
         self
     }
 
-    /// Bytes in memory: the body and what the scan keeps of it.
+    /// Memory use in bytes: the body and the index that the scan built.
     pub fn bytes_in_memory(&self) -> usize {
         self.body.len()
             + self.spans.capacity() * size_of::<Entry>()
@@ -157,7 +157,7 @@ impl Batch {
             + size_of::<Batch>()
     }
 
-    /// Bytes of the span at `index`, which is below [`Batch::len`].
+    /// Encoded size of the span at `index`, which is below [`Batch::len`].
     pub fn span_bytes(&self, index: usize) -> usize {
         let (from, to) = self.spans[index].bytes;
         (to - from) as usize

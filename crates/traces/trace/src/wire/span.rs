@@ -11,7 +11,7 @@ use crate::{SpanId, SpanKey, TraceId};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum SpanKind {
-    /// Not said; to be taken as internal.
+    /// Not specified; to be treated as internal.
     #[default]
     Unspecified = 0,
     /// Within a process.
@@ -20,14 +20,14 @@ pub enum SpanKind {
     Server = 2,
     /// Makes a remote call.
     Client = 3,
-    /// Puts a message on its way; may end before the consumer begins.
+    /// Sends a message; may end before the consumer begins.
     Producer = 4,
     /// Handles a message.
     Consumer = 5,
 }
 
 impl SpanKind {
-    /// Of OTLP's number; what is unknown is unspecified.
+    /// Converts OTLP's number; an unknown number gives `Unspecified`.
     pub const fn from_number(number: i32) -> Self {
         match number {
             1 => SpanKind::Internal,
@@ -39,7 +39,7 @@ impl SpanKind {
         }
     }
 
-    /// Lowercase, as in Jaeger's `span.kind` tag.
+    /// The lowercase name, as in Jaeger's `span.kind` tag.
     pub const fn name(self) -> &'static str {
         match self {
             SpanKind::Unspecified => "unspecified",
@@ -56,7 +56,7 @@ impl SpanKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum StatusCode {
-    /// Not said.
+    /// No status was set.
     #[default]
     Unset = 0,
     /// Declared a success by the application.
@@ -66,7 +66,7 @@ pub enum StatusCode {
 }
 
 impl StatusCode {
-    /// Of OTLP's number; what is unknown is unset.
+    /// Converts OTLP's number; an unknown number gives `Unset`.
     pub const fn from_number(number: i32) -> Self {
         match number {
             1 => StatusCode::Ok,
@@ -79,19 +79,19 @@ impl StatusCode {
 /// A span, borrowed from the message that it came in.
 #[derive(Clone, Copy)]
 pub struct Span<'a> {
-    /// Its trace.
+    /// The trace id.
     pub trace_id: TraceId,
-    /// Itself.
+    /// The span id.
     pub span_id: SpanId,
-    /// The span that caused it; none for a root.
+    /// The parent's id; `None` for a root.
     pub parent: Option<SpanId>,
-    /// Its role.
+    /// The span's role in a call.
     pub kind: SpanKind,
-    /// How it ended.
+    /// The outcome of the operation.
     pub status: StatusCode,
-    /// Begin, in nanoseconds since 1970 by the clock of its host.
+    /// Start, in nanoseconds since 1970 by the clock of its host.
     pub start: u64,
-    /// End, in nanoseconds since 1970 by the clock of its host; may be before the begin.
+    /// End, in nanoseconds since 1970 by the clock of its host; may be before the start.
     pub end: u64,
     /// The operation.
     pub name: &'a str,
@@ -113,7 +113,7 @@ pub(super) fn key(id: SpanId, message: &[u8]) -> SpanKey {
 }
 
 impl<'a> Span<'a> {
-    /// Nanoseconds from begin to end; zero if it ends before it begins, or lacks one of the times.
+    /// Nanoseconds from start to end; zero if the span ends before it starts, or lacks one of the times.
     pub fn duration(&self) -> u64 {
         match self.start {
             0 => 0,
@@ -121,17 +121,17 @@ impl<'a> Span<'a> {
         }
     }
 
-    /// Which span of its trace it is.
+    /// The span's identity within its trace.
     pub fn key(&self) -> SpanKey {
         key(self.span_id, self.bytes)
     }
 
-    /// Its `Span` message as received.
+    /// The encoded `Span` message as received.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Its own attributes.
+    /// The span's own attributes.
     pub fn attributes(&self) -> Attributes<'a> {
         Attributes::new(self.bytes, 9)
     }
@@ -183,12 +183,12 @@ impl<'a> Span<'a> {
             .map(|(_, bytes)| bytes)
     }
 
-    /// Things that happened during the span.
+    /// Events recorded during the span.
     pub fn events(&self) -> Events<'a> {
         Events(Fields::new(self.bytes))
     }
 
-    /// Spans, of this or other traces, that it has to do with.
+    /// Links to related spans, in this or other traces.
     pub fn links(&self) -> Links<'a> {
         Links(Fields::new(self.bytes))
     }
@@ -198,7 +198,7 @@ impl<'a> Span<'a> {
         str_of(last(Fields::new(self.bytes), 3))
     }
 
-    /// What the application said about its status.
+    /// The status description set by the application; empty if there is none.
     pub fn status_message(&self) -> &'a str {
         let statuses = Fields::new(self.bytes).filter(|(field, _)| *field == 15);
         let messages = statuses.flat_map(|(_, status)| Fields::new(status));
@@ -272,7 +272,7 @@ impl<'a> Attributes<'a> {
 }
 
 impl<'a> Attributes<'a> {
-    /// The keys' bytes, with values that are read when they are asked for: for whoever looks for few keys.
+    /// The keys as bytes, with values that are decoded on demand: for callers that need only a few keys.
     pub fn unread(self) -> impl Iterator<Item = (&'a [u8], Unread<'a>)> {
         let Attributes { fields, number } = self;
         let attributes = fields.filter(move |(field, _)| *field == number);
@@ -280,12 +280,12 @@ impl<'a> Attributes<'a> {
     }
 }
 
-/// An attribute whose value was not looked at.
+/// An attribute whose value is not decoded yet.
 #[derive(Clone, Copy)]
 pub struct Unread<'a>(&'a [u8]);
 
 impl<'a> Unread<'a> {
-    /// Its value.
+    /// Decodes the value.
     pub fn read(self) -> Value<'a> {
         let values = Fields::new(self.0).filter(|(field, _)| *field == 2);
         values.fold(Value::Empty, |before, (_, bytes)| {
@@ -340,13 +340,13 @@ impl std::fmt::Debug for Values<'_> {
 /// The value of an attribute.
 #[derive(Clone, Debug)]
 pub enum Value<'a> {
-    /// None was given.
+    /// No value was set.
     Empty,
-    /// A text.
+    /// A string.
     String(&'a str),
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
     /// A floating-point number; may be infinite or not a number.
     Double(f64),
@@ -359,7 +359,7 @@ pub enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// The text, if it is one.
+    /// The string, if the value is one.
     pub fn as_str(&self) -> Option<&'a str> {
         match self {
             Value::String(text) => Some(text),
@@ -367,7 +367,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The value as plain text: strings as they are, numbers in decimal; arrays, maps and bytes not.
+    /// The value as text: strings unchanged, numbers in decimal; `None` for arrays, maps, bytes and the empty value.
     pub fn to_text(&self) -> Option<Cow<'a, str>> {
         Some(match self {
             Value::String(text) => Cow::Borrowed(*text),
@@ -422,11 +422,11 @@ pub struct Events<'a>(Fields<'a>);
 /// Something that happened during a span.
 #[derive(Clone, Debug)]
 pub struct Event<'a> {
-    /// When, in nanoseconds since 1970.
+    /// The time, in nanoseconds since 1970.
     pub time: u64,
-    /// What.
+    /// The event's name.
     pub name: &'a str,
-    /// More about it.
+    /// The event's attributes.
     pub attributes: Attributes<'a>,
 }
 
@@ -447,16 +447,16 @@ impl<'a> Iterator for Events<'a> {
 #[derive(Clone)]
 pub struct Links<'a>(Fields<'a>);
 
-/// Another span that a span has to do with, often of another trace.
+/// A link to a related span, often in another trace.
 #[derive(Clone, Debug)]
 pub struct Link<'a> {
-    /// Its trace.
+    /// The trace of the linked span.
     pub trace_id: TraceId,
-    /// The span.
+    /// The linked span.
     pub span_id: SpanId,
-    /// Its `tracestate`.
+    /// The `tracestate` of the linked span.
     pub trace_state: &'a str,
-    /// More about it.
+    /// The link's attributes.
     pub attributes: Attributes<'a>,
 }
 
