@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde::de::value::{MapAccessDeserializer, StringDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
 
-/// One policy: its name, used in metrics and decisions, and its rule.
+/// One policy: its name, reported in decisions, and its rule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PolicyConfig {
     /// The name, unique within its list of policies.

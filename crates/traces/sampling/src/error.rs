@@ -6,7 +6,7 @@ use thiserror::Error;
 #[derive(Debug, Clone, PartialEq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// A policy has an empty name, so it could not be identified in metrics.
+    /// A policy has an empty name, so it could not be identified in decisions.
     #[error("a sampling policy of type {kind} has an empty name")]
     NoName {
         /// The type of the policy.
