@@ -1,4 +1,4 @@
-//! What a shop has in stock, and the orders that it has fulfilled.
+//! A shop's stock and its fulfilled orders.
 
 use quorate::{Index, SnapshotFormat, StateMachine, wire_by_serde};
 use serde::{Deserialize, Serialize};
@@ -20,14 +20,14 @@ pub struct Goods {
     pub pieces: u32,
 }
 
-/// What changes the state.
+/// A command that changes the state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Command {
     Receive(Goods),
     Fulfil { order: u64, goods: Goods },
 }
 
-/// What is answered.
+/// The response to a command or a query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Response {
     InStock(i64),
@@ -43,7 +43,7 @@ impl StateMachine for Inventory {
     type Query = String;
     type Response = Response;
 
-    /// Runs on every member, in the same order: no clock, no chance, no I/O.
+    /// Runs on every member, in the same order: no clock, no randomness, no I/O.
     fn apply(&mut self, _: Index, command: &Command) -> Response {
         match command {
             Command::Receive(Goods { item, pieces }) => {
@@ -70,7 +70,7 @@ impl StateMachine for Inventory {
         Response::InStock(self.stock.get(item).copied().unwrap_or(0))
     }
 
-    /// The state takes the place of old commands on disk.
+    /// Enables snapshots, which replace old commands on disk.
     fn snapshots() -> Option<SnapshotFormat<Self>> {
         Some(SnapshotFormat::by_wire())
     }

@@ -1,14 +1,14 @@
-//! Why an operation came to no result.
+//! Errors of client operations.
 
 use std::fmt;
 use tonic::Code;
 
-/// A member that was asked, and what it said last.
+/// A member that was tried, with its last response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tried {
-    /// Its address.
+    /// The member's address.
     pub endpoint: String,
-    /// What it said, or why nothing was heard of it.
+    /// The member's response, or the reason why there was none.
     pub answer: String,
 }
 
@@ -18,40 +18,39 @@ impl fmt::Display for Tried {
     }
 }
 
-/// Why an operation came to no result.
+/// The error of a client operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// An endpoint that is no `host:port`, has a scheme that does not fit, or none at all.
+    /// An endpoint is not `host:port` or has the wrong scheme, or no endpoint was given.
     #[error("the endpoint {endpoint:?} cannot be used: {reason}")]
     Endpoint {
-        /// As it was given.
+        /// The endpoint as it was given.
         endpoint: String,
-        /// The fault in it.
+        /// The reason why it cannot be used.
         reason: String,
     },
-    /// The request cannot be carried out by anybody. Nothing happened.
+    /// The request is invalid on every member. It had no effect.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// Nobody who could answer was reached in time, such as a leader. Nothing happened.
+    /// No member that can answer, such as the leader, was reached in time. The request had no effect.
     #[error("no member that can answer was reached ({})", list(.tried))]
     Unavailable {
-        /// Who was asked, and what they said.
+        /// The members that were tried, with their last responses.
         tried: Vec<Tried>,
     },
-    /// A write was sent, and it could not be learnt whether it is applied: it was, it will be, or it
-    /// never will.
+    /// A write was sent, but its outcome is unknown: it may have been applied, be applied later, or never.
     #[error("the write may or may not take effect ({})", list(.tried))]
     Unknown {
-        /// Who was asked, and what they said.
+        /// The members that were tried, with their last responses.
         tried: Vec<Tried>,
     },
-    /// A stream has missed something because its receiver was too slow.
+    /// A stream has missed items because its receiver was too slow.
     #[error("{0}")]
     Lagged(String),
-    /// A stream has ended with its member.
+    /// A stream has ended because its member stopped or became unreachable.
     #[error("the stream has ended: {0}")]
     Ended(String),
-    /// A member refuses for a reason of its own, or says what no member should.
+    /// A member refused the request for another reason, or sent an invalid response.
     #[error("{0}")]
     Unexpected(String),
 }
@@ -66,19 +65,19 @@ fn list(tried: &[Tried]) -> String {
     }
 }
 
-/// An operation that came to no result.
+/// A failed operation.
 #[derive(Debug)]
 pub struct Failed {
-    /// With what a member ended it, unless it was given up; `Unimplemented` if no address is that of a member.
+    /// The status code of the final error; `None` after a timeout, `Unimplemented` if no address is that of a member.
     pub code: Option<Code>,
     /// Whether an attempt may have had an effect, now or later.
     pub unknown: bool,
-    /// Who was asked, and what they said last.
+    /// The members that were tried, with their last responses.
     pub tried: Vec<Tried>,
 }
 
 impl Failed {
-    /// What to tell of a write.
+    /// Converts the failure of a write to an error: `Unknown` if an attempt may have had an effect.
     #[must_use]
     pub fn of_write(self) -> ClientError {
         match self.unknown {

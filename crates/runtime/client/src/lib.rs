@@ -1,5 +1,5 @@
-//! What the clients of all services have in common: the way to the member that can answer, one attempt
-//! after another, and errors that say who was asked and what they said.
+//! Shared code for the clients of all services: finding the member that can answer, retries, and errors that list the
+//! members tried and their responses.
 //!
 //! A service that only one member can answer, such as a leader, refuses with [`elsewhere`], and
 //! [`Members::call`] goes to the member that it names. Whether a failed attempt may have had an effect is
@@ -16,13 +16,13 @@ use std::time::Duration;
 use tonic::Status;
 use tonic::metadata::AsciiMetadataValue;
 
-/// How patient a client is.
+/// The timeouts of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// When an operation is given up, all attempts together.
+    /// Timeout of an operation, including all its attempts.
     pub timeout: Duration,
-    /// When one attempt is given up, and another member is tried: one that is down without saying so costs as
-    /// much. What takes as long as it takes, such as a transaction that is to be decided, gets the whole time.
+    /// Timeout of one attempt, after which another member is tried; an unresponsive member costs this much time.
+    /// Requests of unbounded duration, such as deciding a transaction, get the whole `timeout`.
     pub attempt_timeout: Duration,
 }
 
@@ -38,8 +38,8 @@ impl Default for ClientOptions {
 /// The metadata that tells who can answer.
 const LEADER: &str = "quorate-leader";
 
-/// The refusal of a member that cannot answer: nothing has happened, and the member at the address `leader`
-/// may be of help; empty if nobody is known who would.
+/// The status with which a member redirects a request that it cannot answer. The request had no effect. `leader` is the
+/// address to try next, or empty if none is known.
 pub fn elsewhere(reason: impl Into<String>, leader: &str) -> Status {
     let mut status = Status::unavailable(reason);
     // An address that is not ASCII cannot be told; the client then asks the others.
@@ -55,11 +55,11 @@ pub fn named_leader(status: &Status) -> Option<&str> {
     Some(named.to_str().unwrap_or_default())
 }
 
-/// Refuses a request, as [`elsewhere`] does, for what a cluster lacks that is not founded yet.
+/// Refuses a request, as [`elsewhere`] does, if the cluster is not founded yet.
 ///
 /// # Errors
 ///
-/// If something is missing.
+/// If `founded` is an error; its text becomes the reason.
 pub fn check_founded(founded: Result<(), impl ToString>) -> Result<(), Status> {
     founded.map_err(|missing| elsewhere(missing.to_string(), ""))
 }

@@ -1,4 +1,4 @@
-//! The way to the members: who leads, and one attempt after another until somebody answers.
+//! Connections to the members: leader tracking, and retries until a member answers.
 
 use crate::{ClientError, Failed, Tried, named_leader};
 use parking_lot::Mutex;
@@ -45,7 +45,7 @@ impl<S: Clone> Members<S> {
     ///
     /// # Errors
     ///
-    /// If an endpoint is no address, or there is none.
+    /// If an endpoint is not a valid address, or `endpoints` is empty.
     pub fn new<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         stub: fn(Channel) -> S,
@@ -53,12 +53,13 @@ impl<S: Clone> Members<S> {
         Self::by(endpoints, None, stub)
     }
 
-    /// [`Members::new`] with `tls`, see [`Tls::of_client`], or in plain text if it is `None`. It holds for all
-    /// members, also those that others name.
+    /// [`Members::new`] with `tls`, see [`Tls::of_client`], or in plain text if it is `None`. The setting applies to
+    /// all members, including those learnt from redirects.
     ///
     /// # Errors
     ///
-    /// If an endpoint is no address, is one of `https://` without `tls` or of `http://` with it, or there is none.
+    /// If an endpoint is not a valid address, is `https://` without `tls` or `http://` with it, or `endpoints` is
+    /// empty.
     pub fn by<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         tls: Option<Tls>,
@@ -88,7 +89,7 @@ impl<S: Clone> Members<S> {
         Ok(Members(Mutex::new(known)))
     }
 
-    /// Adds the member at `address`, if it is new and an address. It is asked after those that are known.
+    /// Appends the member at `address` to the known members, if the address is new and valid.
     pub fn learn(&self, address: &str) {
         // One that cannot be added is none that could be asked.
         let _ = self.0.lock().index(address);
@@ -99,8 +100,8 @@ impl<S: Clone> Members<S> {
         self.0.lock().members.clone()
     }
 
-    /// Asks every member that is known, one after the other and each for so long as `patience`; their answers, or
-    /// why there is none.
+    /// Sends a request to each known member in turn, each with the timeout `patience`. Returns their responses or
+    /// errors.
     pub async fn each<T, F>(
         &self,
         patience: Duration,
@@ -121,12 +122,12 @@ impl<S: Clone> Members<S> {
         answers
     }
 
-    /// Makes `attempt` at the member that answered last, and then at others, until one succeeds, an answer
-    /// is final or the deadline has passed. An attempt is given up after `patience`.
+    /// Makes `attempt` at the member that answered last, and then at others, until one succeeds, an answer is final or
+    /// the deadline has passed. An attempt times out after `patience`.
     ///
     /// # Errors
     ///
-    /// If nobody answered in time, or what was answered is final.
+    /// If no member answered in time, or a member returned an error that retries cannot fix.
     pub async fn call<T, F>(
         &self,
         deadline: Instant,
@@ -419,7 +420,7 @@ fn insecure(status: &Status) -> bool {
         || HandshakeError::behind(status).is_some_and(HandshakeError::is_lasting)
 }
 
-/// What a status says to a person.
+/// A human-readable message for `status`.
 pub fn words(status: &Status) -> String {
     match (stranger(status), status.source()) {
         (Some(stranger), _) => stranger.to_owned(),
@@ -437,7 +438,7 @@ fn farewell(cause: &str) -> Option<&str> {
     said.strip_suffix("\")")
 }
 
-/// What the lack of an answer says to a person.
+/// A human-readable message for a timeout after `patience`.
 pub fn silence(patience: Duration) -> String {
     format!("no answer within {patience:?}")
 }

@@ -1,4 +1,4 @@
-//! When a log is written anew whose machine [restates](quorate_machine::Machine::restate) what it needs.
+//! Log compaction: when to rewrite the log of a machine that [restates](quorate_machine::Machine::restate) its records.
 //!
 //! All groups of a node share the files of its log, and a file is deleted when nobody needs anything in it. So what counts
 //! is not how much a group has written, but how much cannot be deleted because of it: a group with a single old record may

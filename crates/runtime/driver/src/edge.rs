@@ -1,4 +1,4 @@
-//! What a driver is connected to: the log, the network, and the bytes of the machine's types.
+//! The driver's interfaces: the log, the network, and the encodings of the machine's types.
 
 use crate::driver::Counters;
 use bytes::Bytes;
@@ -12,21 +12,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender};
 
-/// A machine that can be driven: its messages and records have bytes, and so have its commands and
-/// timers, for the event log.
+/// A machine that can be driven: its messages and records have byte encodings, and so have its commands and timers, for
+/// the event log.
 pub trait DrivenMachine: Machine<Command: Wire, Message: Wire, Record: Wire, Timer: Wire> {}
 impl<M: Machine<Command: Wire, Message: Wire, Record: Wire, Timer: Wire>> DrivenMachine for M {}
 
-/// What a log says is wrong with it.
+/// An error reported by a log.
 pub type LogError = Box<dyn Error + Send + Sync>;
 
-/// Where records become durable.
+/// Durable storage for records.
 pub trait Log: Send + 'static {
     /// Makes `records` durable together or not at all, after those of earlier calls for the same
     /// group, and calls `done` once they are, in the order of the calls. Must not block.
     ///
-    /// An error, and a `done` that is dropped without having been called, stop the driver: nobody
-    /// knows then what is on the disk, so nothing that waits for it may ever leave.
+    /// An error, and a `done` that is dropped without having been called, stop the driver: the state of the disk is
+    /// then unknown, so no message or output that waits for it may ever be released.
     fn append(
         &self,
         group: GroupId,
@@ -34,7 +34,7 @@ pub trait Log: Send + 'static {
         done: Box<dyn FnOnce() + Send>,
     ) -> Result<(), LogError>;
 
-    /// As [`Log::append`]; returns the number of the batch, for [`Log::release`]. Nothing if the log keeps all records,
+    /// As [`Log::append`]; returns the number of the batch, for [`Log::release`]. `None` if the log keeps all records,
     /// which is the default.
     fn append_numbered(
         &self,
@@ -46,7 +46,7 @@ pub trait Log: Send + 'static {
         Ok(None)
     }
 
-    /// The batches of `group` up to this number are not needed any more. Must not block.
+    /// Releases the batches of `group` up to this number: they are no longer needed. Must not block.
     fn release(&self, _group: GroupId, _up_to: u64) {}
 
     /// Bytes of the log that cannot be deleted because `group` needs a batch before them. Must not block.
@@ -59,7 +59,7 @@ pub trait Log: Send + 'static {
         u64::MAX
     }
 
-    /// Hands out the durable records of `group` in order, until `each` refuses one.
+    /// Passes the durable records of `group` to `each` in order, until it returns an error.
     fn replay(
         &self,
         group: GroupId,
@@ -119,13 +119,13 @@ impl Log for RecordLog {
     }
 }
 
-/// How messages get to other nodes.
+/// The transport for messages to other nodes.
 pub trait Network: Clone + Send + 'static {
     /// This node.
     fn me(&self) -> NodeId;
     /// Sends without waiting; may lose the message.
     fn send(&self, to: NodeId, group: GroupId, payload: Bytes);
-    /// The length of the longest message that it takes. Without a limit by default.
+    /// The maximum size of a message in bytes. Unlimited by default.
     fn message_bytes_max(&self) -> usize {
         usize::MAX
     }
@@ -134,10 +134,10 @@ pub trait Network: Clone + Send + 'static {
     /// Drops the messages of `group` from now on.
     fn unregister(&self, group: GroupId);
 
-    /// Tells `to` that messages for it wait for this node's slow disk. May do nothing, which is the default.
+    /// Notifies `to` that messages for it wait for this node's slow disk. May do nothing, which is the default.
     fn notify_delay(&self, _to: NodeId) {}
 
-    /// The peers that have told this node so within the last `valid`.
+    /// The peers that have sent a delay notice within the last `valid`.
     fn delayed(&self, _valid: Duration) -> Vec<NodeId> {
         Vec::new()
     }
@@ -174,7 +174,7 @@ pub(crate) enum Waiting<M: Machine> {
         /// The length of a message; commands are limited by number only.
         bytes: u64,
     },
-    /// Somebody wants to see the machine as it is then.
+    /// A request to inspect the machine.
     Look(Box<dyn FnOnce(&M) + Send>),
     /// A timer is to fire in this turn, if the machine as it is then has one armed that should.
     Hasten(Choice<M>),

@@ -1,4 +1,4 @@
-//! The event log: what happened to a machine, and what it wanted done about it.
+//! The event log: a machine's events and their effects.
 //!
 //! One file per start of a driver, one JSON value per line:
 //!
@@ -18,8 +18,8 @@
 //! | | `fingerprint` | hash of these records |
 //! | | `sample` | digest of a fixed value, see below |
 //! | `step` | `index` | counts the steps of this start, from zero: the machine's own start |
-//! | | `event` | `"start"`, `command`, `receive`, `timeout`, or `"restate"`: the next of the records that say anew what the disk holds |
-//! | | `effects` | what the machine wanted done |
+//! | | `event` | `"start"`, `command`, `receive`, `timeout`, or `"restate"`: the next restated records |
+//! | | `effects` | the effects of the step |
 //! | `durable` | | records that are known to be on disk, since the first start of the node |
 //!
 //! Messages, commands, records and timers are in hexadecimal, in their own encoding ([`Wire`]). A log thus
@@ -38,11 +38,11 @@
 //! | `now-send NODE MESSAGE`, `now-output DIGEST` | what does not wait for the disk |
 //! | `arm LEAST MOST TIMER`, `disarm TIMER` | a timer, with its ticks |
 //!
-//! **Outputs** have no encoding: a machine need not define one. Their digest is made by their own [`Hash`](std::hash::Hash),
-//! which sees values, and variants by their position, but no names. So a replay notices that an output differs, and
-//! cannot show the recorded one. Rust does not promise that another compiler or processor feeds a hasher the same
-//! bytes: if the log's `sample` is not today's, outputs are compared by their number and place only, and the report
-//! says so.
+//! **Outputs** have no encoding: a machine need not define one. Their digest is made by their own
+//! [`Hash`](std::hash::Hash), which sees values, and variants by their position, but no names. So a replay notices that
+//! an output differs, and cannot show the recorded one. Rust does not promise that another compiler or processor feeds
+//! a hasher the same bytes: if the log's `sample` differs from that of this build, outputs are compared by their number
+//! and place only, and the report says so.
 //!
 //! # Versions
 //!
@@ -125,8 +125,8 @@ pub(crate) enum LoggedEvent {
     Restate,
 }
 
-/// How many records there are, and a hash of them in order. Equal for equal sequences; for others it
-/// differs but for accidents.
+/// The number of records and an order-dependent hash of them. Equal for equal sequences; different for others, except
+/// for hash collisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint {
     pub(crate) records: u64,
@@ -167,9 +167,9 @@ pub(crate) mod fnv {
     }
 }
 
-/// Writes the event log of one start: the driver's own, and that of whoever drives a machine otherwise.
+/// Writes the event log of one start. Used by the driver, and by other code that drives a machine.
 ///
-/// Each step is an event, but for the first, and the effects that it had. Lines are kept until they are
+/// A step consists of an event (the first step has none) and its effects. Lines are buffered until they are
 /// [flushed](Recorder::flush), which must come before any effect of these steps leaves the node.
 pub struct Recorder {
     file: File,
@@ -219,7 +219,7 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// The next step's event.
+    /// Records the event of the next step.
     pub fn event<M: DrivenMachine>(&mut self, event: &Event<M>) {
         self.event = match event {
             Event::Command(command) => LoggedEvent::Command(self.hex(command)),
@@ -236,7 +236,7 @@ impl Recorder {
         self.event = LoggedEvent::Restate;
     }
 
-    /// The effects of that step.
+    /// Records the effects of the current step, which completes it.
     pub fn effects<M: DrivenMachine>(&mut self, fx: &Effects<M>) {
         let step = Step {
             index: self.index,
@@ -247,7 +247,7 @@ impl Recorder {
         self.index += 1;
     }
 
-    /// So many records have become durable since the start, all together.
+    /// Records the total number of records that have become durable since this start.
     pub fn durable(&mut self, records: u64) {
         self.line(&Line::Durable(self.recovered + records));
     }
@@ -284,8 +284,8 @@ impl Recorder {
     }
 }
 
-/// The event logs of one group on one node in `folder`, in the order of the starts: what
-/// [`replay`](crate::replay()) takes.
+/// The event logs of one group on one node in `folder`, in the order of the starts: the input of
+/// [`replay`](crate::replay()).
 ///
 /// # Errors
 ///
@@ -307,8 +307,8 @@ pub fn event_logs(folder: &Path, node: NodeId, group: GroupId) -> io::Result<Vec
     Ok(files.into_iter().map(|(_, file)| file).collect())
 }
 
-/// The node and the group of the event log at `file`, and the number of the start; nothing if its first
-/// line says none of it.
+/// The node and the group of the event log at `file`, and the number of the start; `None` if its first line is not a
+/// valid `start` line.
 ///
 /// # Errors
 ///
@@ -318,7 +318,8 @@ pub fn event_log_node(file: &Path) -> io::Result<Option<(NodeId, GroupId, u64)>>
     Ok(start.map(|start| (NodeId(start.node), GroupId(start.group), start.number)))
 }
 
-/// The format of the event log at `file` if it is not the current one; nothing if its first line says none.
+/// The format of the event log at `file` if it is not the current one; also `None` if its first line is not a valid
+/// `start` line.
 ///
 /// # Errors
 ///

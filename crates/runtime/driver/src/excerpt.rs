@@ -1,4 +1,4 @@
-//! Long texts, such as the effects of a step, cut to what a person looks at.
+//! Short excerpts of long texts, such as the effects of a step.
 
 /// The first `most` characters of `text`.
 pub fn shortened(text: &str, most: usize) -> String {

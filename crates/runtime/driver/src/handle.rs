@@ -1,4 +1,4 @@
-//! Starting a driver, and talking to it.
+//! Starting a driver, and its handle.
 
 use crate::driver::{Counters, Driver};
 use crate::edge::{DrivenMachine, Edge, Inbox, Log, LogError, Network, Waiting};
@@ -12,30 +12,30 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// How to drive one group.
+/// The configuration of one group's driver.
 #[derive(Clone, Debug)]
 pub struct DriverConfig {
     /// The group, on the network and in the log.
     pub group: GroupId,
     /// The length of a timer tick.
     pub tick: Duration,
-    /// How many events may wait to be stepped.
+    /// Maximum number of events in the inbox.
     pub inbox: usize,
-    /// How many bytes of messages from peers may be among them.
+    /// Maximum bytes of peer messages in the inbox.
     pub inbox_bytes: u64,
-    /// How many of them are stepped in one turn.
+    /// Maximum number of inbox events stepped in one turn.
     pub turn: usize,
     /// While more bytes than this wait for the disk, no event is taken from the inbox.
     pub unsynced_bytes: u64,
-    /// Seeds the draws of timers; from the operating system if `None`. Nodes with the same seed draw
-    /// the same, so elections that collide once go on colliding.
+    /// Seed for random timer durations; from the operating system if `None`. Nodes with the same seed draw the same
+    /// durations, so elections that collide once go on colliding.
     pub seed: Option<u64>,
     /// The directory in which every start of the driver records its events, for [`replay()`](crate::replay()).
     pub event_log: Option<PathBuf>,
 }
 
 impl DriverConfig {
-    /// Ten milliseconds a tick, and generous bounds.
+    /// The default configuration: ticks of ten milliseconds, and generous limits.
     pub fn new(group: GroupId) -> Self {
         DriverConfig {
             group,
@@ -61,15 +61,15 @@ pub enum StartError {
     EventLog(#[source] std::io::Error),
 }
 
-/// The driver has stopped and takes nothing any more.
+/// The driver has stopped and accepts no more requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the group has stopped")]
 pub struct Closed;
 
-/// Why a command was not taken.
+/// Why a command was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrySubmitError {
-    /// Too much is waiting already; what gRPC calls `RESOURCE_EXHAUSTED`.
+    /// The inbox is full; corresponds to gRPC's `RESOURCE_EXHAUSTED`.
     #[error("the group has too much to do")]
     Full,
     /// The driver has stopped.
@@ -77,10 +77,10 @@ pub enum TrySubmitError {
     Closed(#[from] Closed),
 }
 
-/// What a driver has done since its start.
+/// A driver's counters since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DriverStats {
-    /// Turns.
+    /// Turns of the driver's loop.
     pub turns: u64,
     /// Steps of the machine.
     pub steps: u64,
@@ -92,8 +92,8 @@ pub struct DriverStats {
 
 /// Starts the machine of `config.group` from its durable records and drives it until it is shut down.
 ///
-/// `outputs` is called with every output, as it is let go, on the driver's task: it must not block. It is
-/// dropped when the driver stops.
+/// `outputs` is called with every output, when it is released, on the driver's task: it must not block. It is dropped
+/// when the driver stops.
 ///
 /// Reads the durable records before it returns, so it may block; must be called within a tokio runtime.
 pub fn spawn<M: DrivenMachine>(
@@ -106,8 +106,8 @@ pub fn spawn<M: DrivenMachine>(
     spawn_recovered(config, machine_config, log, network, |_| outputs)
 }
 
-/// The same for who has to know what was recovered: `recovered` is shown what the durable records come to,
-/// before anything else happens, and makes the callback for outputs.
+/// Like `spawn`, with access to the recovered state: `recovered` is called with the durable state before the machine
+/// starts, and returns the callback for outputs.
 pub fn spawn_recovered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
     config: DriverConfig,
     machine_config: M::Config,
@@ -181,7 +181,7 @@ fn recover<M: DrivenMachine>(
     Ok((durable, fingerprint))
 }
 
-/// A driver's other end, for local clients. Cheap to clone.
+/// A handle to a running driver, for local clients. Cheap to clone.
 pub struct Handle<M: Machine> {
     inbox: mpsc::Sender<Waiting<M>>,
     signals: Arc<Signals>,
@@ -201,22 +201,22 @@ impl<M: Machine> Clone for Handle<M> {
 }
 
 impl<M: Machine> Handle<M> {
-    /// Gives the machine a command, once there is room for it.
+    /// Submits a command, waiting for room in the inbox.
     ///
-    /// That it was taken does not mean that it will be stepped: the node may stop before.
+    /// An accepted command may never be stepped: the node may stop first.
     pub async fn submit(&self, command: M::Command) -> Result<(), Closed> {
         let sent = self.inbox.send(waiting(command)).await;
         sent.map_err(|_| Closed)
     }
 
-    /// Gives the machine a command if there is room for it.
+    /// Submits a command if the inbox has room.
     pub fn try_submit(&self, command: M::Command) -> Result<(), TrySubmitError> {
         self.offer(waiting(command))
     }
 
-    /// Shows `look` the machine as it is once the events before are stepped, and returns what it sees. That
-    /// includes what is not durable yet. It is no event: the machine does not learn of it, and no event log
-    /// tells of it. It takes its turn like a command, and holds up the driver for as long as it takes.
+    /// Calls `look` on the machine after all earlier events are stepped, and returns its result. The state includes
+    /// changes that are not durable yet. The call is not an event: the machine does not notice it, and the event log
+    /// does not record it. It is queued like a command, and blocks the driver while it runs.
     ///
     /// # Errors
     ///
@@ -235,12 +235,12 @@ impl<M: Machine> Handle<M> {
         seen.await.map_err(|_| Closed)
     }
 
-    /// Has the timer that `choose` names fire now, if it is armed, and not when it is due. A machine counts on no duration,
-    /// and its model has timers fire at any moment.
+    /// Fires the timer that `choose` returns early, if it is armed. A machine does not rely on durations: in its model,
+    /// timers fire at any moment.
     ///
     /// # Errors
     ///
-    /// If `choose` will not be asked.
+    /// If the inbox is full or the driver has stopped; `choose` is then not called.
     pub fn hasten(
         &self,
         choose: impl FnOnce(&M) -> Option<M::Timer> + Send + 'static,
@@ -257,8 +257,8 @@ impl<M: Machine> Handle<M> {
         }
     }
 
-    /// Stops the driver: it takes no more events, waits for the syncs in flight, releases what they
-    /// were waited for, and ends. Events that were not stepped are lost, as in a crash.
+    /// Stops the driver: it takes no more events, waits for the syncs in flight, releases the messages and outputs that
+    /// waited for them, and ends. Events that were not stepped are lost, as in a crash.
     pub async fn shutdown(self) {
         self.signals.stop();
         self.stopped().await;
@@ -271,7 +271,7 @@ impl<M: Machine> Handle<M> {
         while stopped.changed().await.is_ok() {}
     }
 
-    /// What the driver has done.
+    /// The driver's counters.
     pub fn stats(&self) -> DriverStats {
         DriverStats {
             turns: self.counters.turns.load(Ordering::Relaxed),

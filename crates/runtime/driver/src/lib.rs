@@ -1,4 +1,4 @@
-//! Runs a [`Machine`](quorate_machine::Machine) for real: on tokio, with a disk, a network and a clock.
+//! Runs a [`Machine`](quorate_machine::Machine) in production: on tokio, with a disk, a network and a clock.
 //!
 //! A driver is one task for one group. It works in turns:
 //!
@@ -18,15 +18,17 @@
 //!    heartbeat that it has already received was still in its inbox.
 //! 3. Messages that the machine sends to itself are stepped, and timers of zero ticks fire, until
 //!    there are none; but only so often, so that a machine which never stops cannot keep the turn.
-//! 4. All records of the turn go to the log as one atomic batch, and what is due leaves.
+//! 4. All records of the turn go to the log as one atomic batch, and the messages and outputs that are due are
+//!    released.
 //!
 //! The driver then waits for the next event, not for the disk: stepping goes on while any number of
 //! syncs are in flight. The [`Gate`](quorate_machine::Gate) alone decides what may leave.
 //!
 //! # Slow disks
 //!
-//! Promises that wait for a slow disk look to others like silence. The driver tells those that they are for, and holds the timers
-//! that [wait for](quorate_machine::Machine::waits_for) nodes of which it has been told the same.
+//! A node whose promises wait for a slow disk looks unresponsive to its peers. The driver sends the recipients a delay
+//! notice, and postpones the timers that [wait for](quorate_machine::Machine::waits_for) nodes from which it has
+//! received such a notice.
 //!
 //! # The log
 //!
@@ -45,15 +47,15 @@
 //!
 //! # Between threads
 //!
-//! The thread that syncs, connections that bring messages and whoever stops the driver share four small
-//! structures with its task, which are in `quorate-handoff` and checked there in every interleaving;
-//! beside them there are only tokio's channels.
+//! The thread that syncs, connections that bring messages and the caller that stops the driver share four small
+//! structures with its task, which are in `quorate-handoff` and checked there in every interleaving; beside them there
+//! are only tokio's channels.
 //!
-//! # Seeing it again
+//! # Replay
 //!
-//! With [`DriverConfig::event_log`] a driver records every step before its effects leave the node;
-//! [`replay()`] runs the record through the machine again and tells where, if anywhere, it
-//! behaves differently. It needs no clock and no network: the events are all there is.
+//! With [`DriverConfig::event_log`] a driver records every step before its effects leave the node; [`replay()`] runs
+//! the record through the machine again and reports where, if anywhere, it behaves differently. It needs no clock and
+//! no network: the events are all there is.
 
 mod compaction;
 mod driver;

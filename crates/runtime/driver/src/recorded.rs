@@ -1,4 +1,4 @@
-//! Effects as event logs have them from format 2 on; see [`event_log`](crate::event_log).
+//! The encoding of effects in event logs from format 2 on; see [`event_log`](crate::event_log).
 
 use crate::edge::DrivenMachine;
 use crate::event_log::{decode, fnv, from_hex, push_hex};

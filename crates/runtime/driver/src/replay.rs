@@ -1,9 +1,9 @@
 //! Runs an event log through the machine again.
 //!
-//! A machine is deterministic, so a recorded life of a node can be checked without the node: the same
-//! events must give the same effects, and every restart must have found a state that the disk was
-//! allowed to be in. At least the records that were known to be durable, at most those that were
-//! written, and exactly those that the steps before had persisted.
+//! A machine is deterministic, so the recorded history of a node can be checked without the node: the same events must
+//! give the same effects, and every restart must have found a state that the disk was allowed to be in: at least the
+//! records that were known to be durable, at most those that were written, and exactly those that the steps before had
+//! persisted.
 
 use crate::edge::DrivenMachine;
 use crate::event_log::{
@@ -20,21 +20,21 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-/// What a replay went through without finding a difference.
+/// The summary of a replay that found no difference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplayReport {
     /// Starts of the node.
     pub starts: u64,
     /// Steps of the machine, starts included.
     pub steps: u64,
-    /// Records that the node has written in all its life, without those that crashes took away.
+    /// Records that the node has written over all its starts, except those lost in crashes.
     pub records: u64,
     /// Records that were written, and not found by a later start: lost in crashes, as is allowed for
     /// records that were not yet durable.
     pub lost: u64,
     /// The oldest format of the event logs, if it is not the current one.
     pub older_format: Option<u32>,
-    /// Names of types, fields and variants in event logs of format 1 that are others today.
+    /// Names of types, fields and variants in event logs of format 1 that have changed since.
     pub renamed: u64,
     /// Whether there are outputs that could be compared by number only, because another build of the program
     /// recorded them.
@@ -42,8 +42,8 @@ pub struct ReplayReport {
 }
 
 impl ReplayReport {
-    /// What there is to say of the event logs: their format if it is an older one, and what could not be compared.
-    /// Empty if there is nothing.
+    /// Remarks on the event logs: their format if it is an older one, and what could not be compared. Empty if there
+    /// are none.
     pub fn remarks(&self) -> String {
         let mut remarks = Vec::new();
         if let Some(format) = self.older_format {
@@ -75,7 +75,7 @@ impl fmt::Display for ReplayReport {
     }
 }
 
-/// Where a replay and its event log differ, or why they cannot be compared.
+/// A difference between a replay and its event log, or the reason why they cannot be compared.
 #[derive(Debug, thiserror::Error)]
 pub enum Divergence {
     /// The file cannot be read.
@@ -83,20 +83,20 @@ pub enum Divergence {
     Unreadable {
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         error: io::Error,
     },
-    /// A line is not what the format says.
+    /// A line does not conform to the format.
     #[error("{}:{line}: {reason}", file.display())]
     Invalid {
         /// The file.
         file: PathBuf,
         /// The line, from one.
         line: usize,
-        /// What is wrong with it.
+        /// The reason why the line is invalid.
         reason: String,
     },
-    /// The machine now wants something else than what was recorded.
+    /// The machine's effects differ from the recorded ones.
     #[error(
         "{}: step {step} differs\n   event: {event}\nexpected: {expected}\n     got: {got}",
         file.display()
@@ -121,11 +121,11 @@ pub enum Divergence {
     Records {
         /// The file.
         file: PathBuf,
-        /// How many it found.
+        /// The number of records that the start found.
         found: u64,
-        /// How many were known to be durable.
+        /// The number of records known to be durable.
         durable: u64,
-        /// How many were written.
+        /// The number of records written.
         written: u64,
     },
     /// A start found other records than those that were written.
@@ -133,7 +133,7 @@ pub enum Divergence {
     Fingerprint {
         /// The file.
         file: PathBuf,
-        /// How many records it found.
+        /// The number of records that the start found.
         records: u64,
     },
 }
@@ -152,12 +152,12 @@ pub fn replay<M: DrivenMachine>(
     Ok(replayer.report())
 }
 
-/// What happened next in the life of a node.
+/// One entry in the recorded history of a node.
 #[derive(Clone, Debug)]
 pub enum Moment<M: DrivenMachine> {
     /// The process started; the machine's own start is the next moment.
     Started {
-        /// The machine of the process before, as that process left it.
+        /// The machine of the previous process, in its final state.
         before: Option<M>,
         /// Records that were found durable, with those that had been released before.
         found: u64,
@@ -166,17 +166,17 @@ pub enum Moment<M: DrivenMachine> {
     Stepped {
         /// The event; none if this is the machine's start, or if it [restates](quorate_machine::Machine::restate) records.
         event: Option<Event<M>>,
-        /// What the machine wanted done about it.
+        /// The effects of the step.
         effects: Effects<M>,
     },
     /// Records became known to be durable.
     Durable {
-        /// All that are, since the first record of the node.
+        /// The total number of durable records, counted from the node's first record.
         records: u64,
     },
 }
 
-/// Replays as [`replay()`] does, one [`Moment`] after the other, for those who want to look.
+/// Replays as [`replay()`] does, one [`Moment`] at a time, so that the caller can inspect each.
 pub struct Replayer<'a, M: DrivenMachine> {
     files: VecDeque<PathBuf>,
     /// The file at hand, and its line, from one.
@@ -200,11 +200,11 @@ impl<'a, M: DrivenMachine> Replayer<'a, M> {
         }
     }
 
-    /// The next moment; nothing once the last file has ended.
+    /// The next moment; `None` once the last file has ended.
     ///
     /// # Errors
     ///
-    /// Where the replay and the event log differ. What comes after is of no worth.
+    /// If the replay and the event log differ. Results of later calls are meaningless.
     pub fn advance(&mut self) -> Result<Option<Moment<M>>, Divergence> {
         if self.read_line()? {
             let place = Place {
@@ -250,7 +250,7 @@ impl<'a, M: DrivenMachine> Replayer<'a, M> {
         }
     }
 
-    /// The machine as of the last moment; of a process that has ended, as it left it.
+    /// The machine as of the last moment; if its process has ended, in its final state.
     pub fn machine(&self) -> Option<&M> {
         self.life.machine.as_ref()
     }
@@ -260,7 +260,7 @@ impl<'a, M: DrivenMachine> Replayer<'a, M> {
         (&self.file, self.line)
     }
 
-    /// What was gone through so far.
+    /// The summary of the replay so far.
     pub fn report(&self) -> ReplayReport {
         self.life.report()
     }

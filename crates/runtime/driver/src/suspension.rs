@@ -1,7 +1,7 @@
-//! Time in which the whole machine is suspended.
+//! Detection of time during which the host is suspended.
 //!
-//! [`Instant`](std::time::Instant) stands still then (rust-lang/rust#87906), and the clocks of other members do not: a timer would
-//! fire too late for what they have been told.
+//! [`Instant`](std::time::Instant) stands still then (rust-lang/rust#87906), and the clocks of other members do not: a
+//! timer would fire too late for what this node has announced to them.
 
 use std::time::Duration;
 

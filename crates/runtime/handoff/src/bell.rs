@@ -4,11 +4,10 @@ use crate::sync::{AtomicBool, AtomicWaker, Ordering};
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-/// Tells one task that there is something to look at. Any thread rings; the task listens.
+/// A wake-up signal for one task. Any thread rings; the task listens.
 ///
-/// Rings do not add up: the task looks at everything when it hears one. A ring while nobody listens is
-/// heard by whoever listens next, so there is no moment at which it could be lost. What was written
-/// before a ring is visible to the task once it has heard it.
+/// Rings are coalesced: after one, the task checks all its sources. A ring without a listener is kept for the next one,
+/// so none is lost. Writes made before a ring are visible to the task once it has heard the ring.
 #[derive(Default)]
 pub struct Bell {
     rung: AtomicBool,
@@ -37,7 +36,7 @@ impl Bell {
         }
     }
 
-    /// Waits for a ring. Only one task may listen at a time; giving up loses nothing.
+    /// Waits for a ring. Only one task may listen at a time; cancelling loses no ring.
     pub async fn heard(&self) {
         poll_fn(|cx| self.poll_heard(cx)).await;
     }

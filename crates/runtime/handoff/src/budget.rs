@@ -4,8 +4,8 @@ use crate::sync::{AtomicU64, Ordering};
 
 /// Limits the bytes of the messages that wait in a queue.
 ///
-/// It counts and nothing more: that a message's bytes are visible to whoever takes it is the queue's
-/// business, so the atomic operations here need no order of memory.
+/// The budget only counts. The queue makes a message's bytes visible to the receiver, so the atomic operations here
+/// need no memory ordering.
 pub struct Budget {
     waiting_bytes: AtomicU64,
     limit_bytes: u64,
@@ -20,8 +20,8 @@ impl Budget {
         }
     }
 
-    /// Lets `queue` queue a message of `bytes`, unless too much waits already. Whether it was queued:
-    /// `queue` may refuse, too.
+    /// Calls `queue` to enqueue a message of `bytes`, unless that exceeds the budget. Returns whether the message was
+    /// queued: `queue` may refuse, too.
     ///
     /// A message longer than the whole budget gets through when it is alone; otherwise it never would.
     pub fn admit(&self, bytes: u64, queue: impl FnOnce() -> bool) -> bool {
@@ -42,7 +42,7 @@ impl Budget {
         queued
     }
 
-    /// Messages of `bytes` do not wait any more.
+    /// Returns `bytes` to the budget when messages leave the queue.
     pub fn give_back(&self, bytes: u64) {
         self.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }

@@ -1,22 +1,25 @@
-//! What threads hand to each other in production: the places where the driver and the transport are shared
-//! between threads, and nothing else.
+//! Synchronisation between threads in production: only the structures that the driver and the transport share between
+//! threads.
 //!
 //! A driver's task steps a machine while a thread syncs its records, connections bring it messages, and
 //! somebody may stop it at any moment. A connection's task takes frames while drivers queue messages for
 //! it, and a newer connection may replace it at any moment. All of that meets in four structures:
 //!
-//! | structure | who meets | what must hold |
+//! | structure | shared by | invariant |
 //! |---|---|---|
-//! | [`Bell`] | any thread rings, one task listens | no ring is lost, however close to falling asleep |
-//! | [`Syncs`], [`InFlight`], [`Signals`] | the thread that syncs, the task that steps, who stops it | what counts as durable is; a stop waits for what is in flight; after a failure nothing counts |
+//! | [`Bell`] | any thread rings, one task listens | no ring is lost, even just before the task sleeps |
+//! | [`Syncs`], [`InFlight`], [`Signals`] | the sync thread, the stepping task, the caller that stops it | see below |
 //! | [`Budget`] | connections that bring messages, the task that takes them | waiting bytes are limited, and given back whatever becomes of the message |
-//! | [`Outbox`] | drivers that send, the tasks of an old and a new connection | order, no message on two connections, an end for whoever waits |
+//! | [`Outbox`] | sending drivers, old and new connection | order; no message on two connections; waiters see the end |
 //!
-//! They know nothing of sockets, disks or tokio: they wake whoever waits through its
-//! [`Waker`](std::task::Waker). So they compile with `--cfg loom`, which replaces their locks and atomics
-//! by ones that try every interleaving and every order of memory that the language allows; the tests are
-//! in `verification/concurrency`. Queues between tasks that need no more than a queue are tokio's own
-//! channels, which its authors check in the same way.
+//! For syncs: records counted as durable are on disk, a stop waits for the batches in flight, and no record is counted
+//! after a failure.
+//!
+//! These structures do not depend on sockets, disks or tokio: they wake a waiting task through its
+//! [`Waker`](std::task::Waker). So they compile with `--cfg loom`, which replaces their locks and atomics by ones that
+//! try every interleaving and every memory ordering that the language allows; the tests are in
+//! `verification/concurrency`. Queues between tasks that need no more than a queue are tokio's own channels, which its
+//! authors check in the same way.
 
 mod bell;
 mod budget;

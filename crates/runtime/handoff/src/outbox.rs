@@ -1,4 +1,4 @@
-//! What waits for one peer, and which of its connections may take it.
+//! The send queue for one peer, and the connection that may read from it.
 //!
 //! There is no sender task. The stream that a connection reads its frames from *is* the queue: when the
 //! connection has room, it takes the oldest frame, and everything that was queued until then is in it. A
@@ -6,10 +6,10 @@
 //!
 //! # One connection after another
 //!
-//! A peer has at most one connection that counts, the one that was opened last; an older one has ended,
-//! whatever its socket still believes. What was queued for it is dropped with it: the peer may have
-//! received some of it, and nothing arrives twice. What the older connection's reader still receives is
-//! refused, so that messages keep their order across connections.
+//! A peer has at most one current connection, the one that was opened last; an older one has ended, even if its socket
+//! is still open. What was queued for it is dropped with it: the peer may have received some of it, and nothing arrives
+//! twice. What the older connection's reader still receives is refused, so that messages keep their order across
+//! connections.
 
 use crate::sync::Mutex;
 use std::collections::VecDeque;
@@ -24,14 +24,14 @@ pub struct Outbox<P> {
     delivering: Mutex<()>,
 }
 
-/// How much may wait for one peer.
+/// Limits of the send queue for one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutboxLimits {
     /// A frame takes no further message beyond these bytes; a longer message has a frame for itself.
     pub frame_bytes: usize,
-    /// Bytes of all messages that wait.
+    /// Maximum bytes of queued messages.
     pub queue_bytes: usize,
-    /// Messages that wait.
+    /// Maximum number of queued messages.
     pub queue_messages: usize,
 }
 
@@ -44,7 +44,7 @@ pub struct Connection(u64);
 pub enum Refused {
     /// The peer is not connected.
     Disconnected,
-    /// Too much waits already.
+    /// The queue is full.
     Full,
 }
 
@@ -74,7 +74,7 @@ struct Frame<P> {
 }
 
 impl<P> Outbox<P> {
-    /// No connection yet.
+    /// An empty outbox without a connection.
     pub fn new(limits: OutboxLimits) -> Self {
         Outbox {
             limits,
@@ -127,14 +127,14 @@ impl<P> Outbox<P> {
         Ok(())
     }
 
-    /// How many messages wait, and how many bytes of them.
+    /// The number of queued messages and their total bytes.
     pub fn queued(&self) -> (usize, usize) {
         let state = self.state.lock();
         (state.queued_messages, state.queued_bytes)
     }
 
-    /// The next frame of `connection`, or the end once another has replaced it; otherwise wakes the task
-    /// when there is one of these.
+    /// The next frame of `connection`, or `None` once the connection has ended. If pending, wakes the task when either
+    /// happens.
     pub fn poll_frame(&self, connection: Connection, cx: &mut Context<'_>) -> Poll<Option<Vec<P>>> {
         let mut state = self.state.lock();
         if state.newest != connection {
@@ -160,8 +160,8 @@ impl<P> Outbox<P> {
         connection
     }
 
-    /// `connection` takes messages from now on. `reader` stops its reader when the connection ends for
-    /// another reason than [`Outbox::lost`]; at once, with the answer false, if it has ended already.
+    /// Lets `connection` carry messages from now on. `reader` is called to stop its reader task when the connection
+    /// ends other than by [`Outbox::lost`]. If it has already ended, calls `reader` at once and returns false.
     pub fn establish(&self, connection: Connection, reader: Option<StopReader>) -> bool {
         let mut state = self.state.lock();
         if state.newest == connection {
@@ -187,7 +187,7 @@ impl<P> Outbox<P> {
         true
     }
 
-    /// Ends `connection`, unless another has replaced it. For its reader, which is not stopped.
+    /// Ends `connection`, unless another has replaced it. Called by its reader, which is not stopped.
     pub fn lost(&self, connection: Connection) {
         let mut state = self.state.lock();
         if state.newest != connection {

@@ -1,4 +1,4 @@
-//! Between the task that steps a machine, the thread that syncs its records, and whoever stops it.
+//! Synchronisation of the task that steps a machine, the thread that syncs its records, and the caller that stops it.
 //!
 //! ```text
 //! the stepping task                         the thread that syncs
@@ -15,7 +15,7 @@
 use crate::Bell;
 use crate::sync::{Arc, AtomicBool, AtomicU64, Ordering};
 
-/// What others tell a stepping task.
+/// Signals from other threads to the stepping task.
 #[derive(Default)]
 pub struct Signals {
     /// Records that have become durable since the start, and their bytes.
@@ -34,17 +34,17 @@ impl Signals {
         self.bell.ring();
     }
 
-    /// Whether the task was asked to stop, or the log has failed it.
+    /// Whether the task was asked to stop, or the log has failed.
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Whether records were given up: nobody knows then what is on the disk.
+    /// Whether the log dropped a batch before it was durable; the state of the disk is then unknown.
     pub fn has_failed(&self) -> bool {
         self.failed.load(Ordering::Acquire)
     }
 
-    /// Waits until something was told since the last time. Only for the stepping task.
+    /// Waits for a signal, unless one has arrived since the last call. Only for the stepping task.
     pub async fn told(&self) {
         self.bell.heard().await;
     }
@@ -66,7 +66,7 @@ impl Signals {
     }
 }
 
-/// The stepping task's side: what it has given to the log, and what it knows of it.
+/// The stepping task's count of the records that it has appended, and of those that are durable.
 pub struct Syncs {
     signals: Arc<Signals>,
     /// Records and bytes given to the log since the start.
@@ -77,7 +77,7 @@ pub struct Syncs {
 }
 
 impl Syncs {
-    /// Nothing in flight.
+    /// A tracker with no batches in flight.
     pub fn new(signals: Arc<Signals>) -> Self {
         Syncs {
             signals,
@@ -87,8 +87,7 @@ impl Syncs {
         }
     }
 
-    /// A batch is about to be given to the log, which has to keep what this returns until the batch is
-    /// durable.
+    /// Registers a batch that is about to be appended. The log must keep the returned value until the batch is durable.
     ///
     /// `None` after a batch that failed: another would follow a gap.
     pub fn append(&mut self, records: u64, bytes: u64) -> Option<InFlight> {
@@ -121,9 +120,8 @@ impl Syncs {
         self.appended_bytes - self.signals.durable_bytes.load(Ordering::Relaxed)
     }
 
-    /// For a task that takes no more events: waits for the batches in flight, and tells how many records
-    /// have become durable since the last call. `None` when nothing is in flight any more, or when the
-    /// log has failed.
+    /// For a task that takes no more events: waits for the batches in flight, and returns how many records have become
+    /// durable since the last call. `None` when nothing is in flight any more, or when the log has failed.
     pub async fn finish(&mut self) -> Option<u64> {
         loop {
             match self.collect() {
@@ -147,7 +145,7 @@ pub struct InFlight {
 }
 
 impl InFlight {
-    /// The batch survives any crash from now on, and so do all that were appended before it.
+    /// Reports that this batch is durable, and with it all batches appended before it.
     pub fn durable(mut self) {
         self.durable = true;
         self.signals.durable(self.records, self.bytes);

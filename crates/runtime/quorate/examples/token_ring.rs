@@ -6,7 +6,7 @@
 //! cargo run --release -p quorate --example token_ring -- explore
 //! ```
 //!
-//! [`Ring`] is the machine, [`three_nodes`] says what clients ask and what must hold. That is all: every state is
+//! [`Ring`] is the machine, [`three_nodes`] defines client requests and properties. That is all: every state is
 //! checked, every fair behaviour, and long runs under faults in virtual time.
 
 #![allow(missing_docs, reason = "an example")]
@@ -18,7 +18,7 @@ use std::process::ExitCode;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Seen {
     number: u32,
-    /// Whether it was passed on, and is not to be used here any more.
+    /// Whether the token was passed on, and is not to be used here any more.
     passed: bool,
 }
 
@@ -36,11 +36,11 @@ struct Config {
     forgetful: bool,
 }
 
-/// Use what the token protects, as soon as it is here.
+/// A request to use the protected resource as soon as the token is here.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Use;
 
-/// The time to pass the token on; again, if it did not arrive.
+/// The timer to pass the token on, or to resend it if it did not arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Pass;
 

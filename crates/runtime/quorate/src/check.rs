@@ -1,4 +1,4 @@
-//! The engines' names, as a protocol's author needs them.
+//! Re-exports of the verification engines, for protocol authors.
 //!
 //! A production build without the `check` feature has none of them, and does not compile the engines.
 

@@ -2,9 +2,9 @@
 //!
 //! # A state machine of your own
 //!
-//! [`Replica`] keeps a [`StateMachine`] the same on every member of a cluster: you write what a command
-//! does to the state, Quorate brings the agreement (Raft), the disk and the network. `examples/inventory` is a
-//! whole service on it, quoted in the README.
+//! [`Replica`] keeps a [`StateMachine`] the same on every member of a cluster: you write what a command does to the
+//! state, Quorate provides consensus (Raft), the disk and the network. `examples/inventory` is a whole service on it,
+//! quoted in the README.
 //!
 //! # A protocol of your own
 //!

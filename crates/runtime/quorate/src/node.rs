@@ -6,11 +6,11 @@
 //! group 3: your own ─┘                        └─► transport  (one stream to every peer)
 //! ```
 //!
-//! A cluster is *founded* once, when all its members have met, each with a new data directory. From then on it
-//! knows these directories: a member that comes back with another one has lost what it promised, and takes no part.
+//! A cluster is *founded* once, when all its members have met, each with a new data directory. From then on it knows
+//! these directories: a member that restarts with another one has lost what it promised, and takes no part.
 //!
-//! What the groups run need not have anything in common: a [`Machine`](crate::Machine) is all that the
-//! driver knows of any of them. A group has the same number on all nodes.
+//! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
+//! group has the same number on all nodes.
 
 mod error;
 mod identity;
@@ -138,8 +138,7 @@ struct Peers {
 }
 
 impl Node {
-    /// Opens the record log and this node's address for peers. Nobody is connected before
-    /// [`Node::connect`].
+    /// Opens the record log and this node's address for peers. No peer is connected before [`Node::connect`].
     ///
     /// # Errors
     ///
@@ -148,8 +147,8 @@ impl Node {
         Self::open_in(options, Network::new()).await
     }
 
-    /// [`Node::open`] in a network that asks for more: TLS, or an address to listen on that is not the one where peers reach
-    /// the node.
+    /// [`Node::open`] with network settings: TLS, or an address to listen on that is not the one where peers reach the
+    /// node.
     ///
     /// # Errors
     ///
@@ -170,7 +169,7 @@ impl Node {
         })
     }
 
-    /// The same with a listener that the caller has opened, for peers to connect to.
+    /// Like `Node::open`, with a listener for peers that the caller has opened.
     ///
     /// # Errors
     ///
@@ -236,10 +235,10 @@ impl Node {
 
     /// Starts this node's part of `group` from its durable records.
     ///
-    /// `outputs` is called with every output, as it is let go, on the driver's task: it must not block. It is
-    /// dropped when the group stops. Reads the group's records before it returns, so it may block; must
-    /// be called within a tokio runtime. Start all groups before [`Node::connect`]: messages for a group
-    /// that does not run are dropped.
+    /// `outputs` is called with every output, when it is released, on the driver's task: it must not block. It is
+    /// dropped when the group stops. Reads the group's records before it returns, so it may block; must be called
+    /// within a tokio runtime. Start all groups before [`Node::connect`]: messages for a group that does not run are
+    /// dropped.
     ///
     /// # Errors
     ///
@@ -253,8 +252,8 @@ impl Node {
         self.spawn_recovered(group, config, |_| outputs)
     }
 
-    /// The same for who has to know what was recovered: `recovered` is shown what the group's durable
-    /// records come to, and makes the callback for outputs.
+    /// Like `Node::spawn`, with access to the recovered state: `recovered` is called with the group's durable state,
+    /// and returns the callback for outputs.
     ///
     /// # Errors
     ///
@@ -360,12 +359,13 @@ impl Node {
         }
     }
 
-    /// To be asked before a client's request is answered. A node whose cluster is not founded yet may have lost its data
-    /// directory: then it does not know what it has acknowledged, and nobody will know what it acknowledges now.
+    /// Checks that the node may answer clients; call it before each request. A node whose cluster is not founded yet
+    /// may have lost its data directory: then it does not know what it has acknowledged, and no other member will know
+    /// what it acknowledges now.
     ///
     /// # Errors
     ///
-    /// What the node waits for, or why it cannot take part.
+    /// The node's standing, which names the members that it waits for or the reason why it cannot take part.
     pub fn check_founded(&self) -> Result<(), Standing> {
         match &*self.standing().borrow() {
             Standing::Founded | Standing::Upgrading(_) => Ok(()),
@@ -373,14 +373,15 @@ impl Node {
         }
     }
 
-    /// Whether this node takes part in its cluster, now and later; while it waits for members, which ones.
+    /// A watch of whether this node takes part in its cluster, and of the members that it waits for.
     pub fn standing(&self) -> watch::Receiver<Standing> {
         self.0.transport.standing()
     }
 
-    /// Founds the cluster without `members`, so that it does not wait for them. They then count as members that
-    /// have lost their data directories, and take no part until they are [readmitted](Node::readmit). Call it before
-    /// [`Node::connect`]; one of the others is enough. Changes nothing once the cluster is founded.
+    /// Founds the cluster without `members`, so that it does not wait for them. They then count as members that have
+    /// lost their data directories, and take no part until they are [readmitted](Node::readmit). Call it before
+    /// [`Node::connect`]; a call on one of the remaining members is enough. Changes nothing once the cluster is
+    /// founded.
     ///
     /// Only for a new cluster, or for members whose data is lost for good: what they alone have acknowledged is
     /// given up.
@@ -388,9 +389,9 @@ impl Node {
         self.0.transport.found_without(members);
     }
 
-    /// Ends the connections of `member`, which has lost its data directory, and refuses that directory for ever: nothing
-    /// that it has sent arrives after this. Durable when it returns; members that are away learn of it when they meet
-    /// one that knows it.
+    /// Ends the connections of `member`, which has lost its data directory, and refuses that directory for ever:
+    /// nothing that it has sent arrives after this. Durable when it returns; members that are unreachable learn of it
+    /// when they meet one that knows it.
     ///
     /// The member takes no part until it is [readmitted](Node::readmit).
     ///
@@ -401,8 +402,8 @@ impl Node {
         self.seat(member, None).await
     }
 
-    /// Lets `member` take part again, with the data directory `incarnation`. Durable when it returns; to tell one member
-    /// is enough, since the one that returns tells the others.
+    /// Lets `member` take part again, with the data directory `incarnation`. Durable when it returns; a call on one
+    /// member is enough, since the readmitted member informs the others.
     ///
     /// Only for a directory that has all promises of the lost one: its member takes part with all rights.
     ///
@@ -433,7 +434,7 @@ impl Node {
         self.0.options.id
     }
 
-    /// What the node was opened with.
+    /// The options that the node was opened with.
     pub fn options(&self) -> &NodeOptions {
         &self.0.options
     }
@@ -443,10 +444,9 @@ impl Node {
         self.0.listens_on
     }
 
-    /// The record log that all groups share, for records of an application's own under groups that no
-    /// machine uses. A batch is durable only with all that were appended before it, of whichever group: what
-    /// is appended before a machine is told of it is durable before the machine's promise leaves, by the
-    /// same sync.
+    /// The record log that all groups share, for records of an application's own under groups that no machine uses. A
+    /// batch is durable only with all that were appended before it, of whichever group: a record appended before a
+    /// machine is notified of it is durable before the machine's promise is released, by the same sync.
     pub fn log(&self) -> &RecordLog {
         &self.0.log
     }
@@ -480,9 +480,9 @@ impl Node {
         self.0.groups.lock().finishes.push(Box::new(finish));
     }
 
-    /// Stops all groups in good order. Replicas take no more requests and answer those that wait; without a majority they
-    /// give up after a second. What is under way to the disk gets there, and what waited for it is released. Then
-    /// connections and data directory are given up.
+    /// Stops all groups gracefully. Replicas accept no more requests and answer the pending ones; without a majority
+    /// they give up after a second. Disk writes in flight complete, and the messages and outputs that waited for them
+    /// are released. Then the connections are closed and the data directory is unlocked.
     ///
     /// # Errors
     ///
@@ -540,8 +540,8 @@ fn failed(dir: &Path, source: io::Error) {
     });
 }
 
-/// Serves `services` to the clients that connect to `listener`, until `stop` is ready and the requests
-/// under way have been answered.
+/// Serves `services` to the clients that connect to `listener`, until `stop` is ready and the requests in flight have
+/// been answered.
 ///
 /// # Errors
 ///

@@ -1,15 +1,15 @@
 //! Requests that wait for the outputs that answer them.
 //!
-//! A service hands a request to a machine and learns from an output, some time later and on the driver's
-//! task, what came of it. [`Pending`] is what the two share: a map with limits, in which a request is
-//! counted until it is answered, whether or not anybody still waits for it. The machine holds it as long.
+//! A service hands a request to a machine and learns from an output, some time later and on the driver's task, the
+//! result. [`Pending`] is what the two share: a map with limits, in which a request is counted until it is answered,
+//! whether or not its caller still waits for it. The machine holds it just as long.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::Hash;
 use tokio::sync::{Notify, oneshot};
 
-/// The requests that wait, each named by an `R` and answered by an `A`.
+/// Pending requests, each identified by an `R` and answered by an `A`.
 #[derive(Debug)]
 pub struct Pending<R, A> {
     limit: usize,
@@ -26,20 +26,20 @@ struct Waiting<R, A> {
     stopped: bool,
 }
 
-/// A request that waits now.
+/// A request that was registered as pending.
 #[derive(Debug)]
 pub struct Entered<A> {
-    /// Where its answer will be. An error means that nobody will tell any more: the group has stopped, what
-    /// was waited for is [abandoned](Pending::abandon), or the same request was made again.
+    /// The receiver of the answer. An error means that no answer will come: the group has stopped, the request was
+    /// [abandoned](Pending::abandon), or the same request was made again.
     pub answer: oneshot::Receiver<A>,
-    /// Whether it is new, and so to be handed to the machine; otherwise the same request waits already.
+    /// Whether the request is new and must be submitted to the machine; false if it was already pending.
     pub new: bool,
 }
 
-/// Why a request may not wait. It had no effect and will have none.
+/// Why a request was rejected. It had no effect and will have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
-    /// Too many are waiting, or too many bytes of them.
+    /// The limit on pending requests, or on their bytes, is reached.
     #[error("too much is waiting")]
     Busy,
     /// The group has stopped.
@@ -62,10 +62,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
     }
 
-    /// Lets a request of `bytes` wait for its answer.
+    /// Registers a request of `bytes` as pending.
     ///
-    /// Of two that wait for the same request the later one gets the answer: the earlier one's caller has
-    /// most likely given up.
+    /// If a request is entered twice, the later caller gets the answer: the earlier one has most likely given up.
     ///
     /// # Errors
     ///
@@ -90,14 +89,14 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         Ok(Entered { answer, new: true })
     }
 
-    /// Answers a request, if it waits. Its caller may be gone; what was to happen has happened all the same.
+    /// Answers a request, if it is pending. Its caller may have stopped waiting, which does not undo the request.
     pub fn answer(&self, request: &R, answer: A) {
         if let Some(sender) = self.take(request) {
             let _ = sender.send(answer);
         }
     }
 
-    /// A request will not be answered: the machine was not given it.
+    /// Removes a request that will not be answered because it was not submitted to the machine.
     pub fn forget(&self, request: &R) {
         self.take(request);
     }
@@ -111,7 +110,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         sender
     }
 
-    /// Nobody can tell any more what becomes of the requests that wait now.
+    /// Drops all pending requests, because their outcome can no longer be determined.
     pub fn abandon(&self) {
         let mut waiting = self.waiting.lock();
         waiting.bytes = 0;
@@ -120,7 +119,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         self.finished.notify_one();
     }
 
-    /// Lets nothing wait any more, and returns once what waits now is answered or abandoned.
+    /// Rejects new requests, and returns once all pending ones are answered or abandoned.
     pub async fn finish(&self) {
         self.waiting.lock().stopped = true;
         while !self.is_empty() {
@@ -128,18 +127,18 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
     }
 
-    /// [Abandons](Pending::abandon) what waits, and lets nothing wait any more.
+    /// [Abandons](Pending::abandon) all pending requests and rejects new ones.
     pub fn stop(&self) {
         self.waiting.lock().stopped = true;
         self.abandon();
     }
 
-    /// How many requests wait.
+    /// The number of pending requests.
     pub fn len(&self) -> usize {
         self.waiting.lock().requests.len()
     }
 
-    /// Whether none waits.
+    /// Whether no request is pending.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

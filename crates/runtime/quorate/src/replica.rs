@@ -1,4 +1,4 @@
-//! A replicated state machine: you bring what a command does, Quorate brings the rest.
+//! A replicated state machine: you define what a command does, and Quorate replicates it.
 //!
 //! ```text
 //! apply ──► waiting requests ──► driver: Raft ──► record log
@@ -8,10 +8,10 @@
 //!                          └──► changes, for those who subscribed
 //! ```
 //!
-//! Every member starts a [`Replica`] on its [`Node`], with the same group and the same first state. One of them leads, and
-//! all take requests: a follower hands them to the leader over the members' own connections. What is
-//! [applied](Replica::apply) is on the disks of a majority before the call returns, and a [query](Replica::query) reflects
-//! every command that was answered before it began, on whichever member.
+//! Every member starts a [`Replica`] on its [`Node`], with the same group and the same initial state. One of them
+//! leads, and all take requests: a follower forwards them to the leader over the members' own connections. A command
+//! that is [applied](Replica::apply) is on the disks of a majority before the call returns, and a
+//! [query](Replica::query) reflects every command that was answered before it began, on whichever member.
 //!
 //! ```
 //! use quorate::{Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, StateMachine, Tuning};
@@ -61,22 +61,22 @@
 //!
 //! # Exactly once
 //!
-//! A command whose leader fails is given to the next one, and is applied once all the same: the replicated state remembers the
-//! latest command of each *session*, and its answer. [`Replica::apply`] has sessions of its own.
+//! A command whose leader fails is given to the next one, and is still applied only once: the replicated state
+//! remembers the latest command of each *session*, and its answer. [`Replica::apply`] has sessions of its own.
 //!
-//! A service whose clients find the leader themselves opens a [session](Replica::open_session) for each of them, and saves the
-//! way through another member. [`Replica::write`] and [`Replica::read`] are answered by the leader alone, the others refuse
-//! with [`SubmitError::NotLeader`] and name it. A write whose answer is lost ([`SubmitError::Unknown`]: the leader changed,
-//! the node stopped) is written again with the *same* session and sequence, to whichever member leads, until it is answered.
-//! A session has one write outstanding at a time; open as many as there are concurrent writers. The least recently used one
-//! expires when there are too many: a retry then ends as [`Outcome::Expired`].
+//! A service whose clients find the leader themselves opens a [session](Replica::open_session) for each of them, and
+//! saves the hop through another member. [`Replica::write`] and [`Replica::read`] are answered by the leader alone, the
+//! others refuse with [`SubmitError::NotLeader`] and name it. A write whose answer is lost ([`SubmitError::Unknown`]:
+//! the leader changed, the node stopped) is written again with the *same* session and sequence, to whichever member
+//! leads, until it is answered. A session has one write outstanding at a time; open as many as there are concurrent
+//! writers. The least recently used one expires when there are too many: a retry then ends as [`Outcome::Expired`].
 //!
 //! # What is bounded
 //!
-//! The requests that wait, in number and in bytes of their commands (beyond it: [`SubmitError::Busy`]);
-//! the changes that a subscriber may be behind (beyond it: [`Lagged`]); and what the driver, the
-//! transport and the record log bound themselves. Bytes are as [`StateMachine::size_bytes`] tells them:
-//! write that function for commands that own memory.
+//! The requests that wait, in number and in bytes of their commands (beyond it: [`SubmitError::Busy`]); the changes
+//! that a subscriber may be behind (beyond it: [`Lagged`]); and what the driver, the transport and the record log bound
+//! themselves. Bytes are as [`StateMachine::size_bytes`] reports them: implement that function for commands that own
+//! memory.
 //!
 //! The log, if the state machine says how it is [saved](StateMachine::snapshots): a snapshot of the state takes the place of
 //! the commands before it, on disk and in memory, whenever the log would take longer to apply than the state to load, and has at
@@ -214,7 +214,7 @@ where
     ///
     /// # Errors
     ///
-    /// If the options cannot work, or the log cannot be read.
+    /// If the options are invalid, or the log cannot be read.
     pub fn start(
         node: &Node,
         group: GroupId,
@@ -228,7 +228,7 @@ where
     ///
     /// # Errors
     ///
-    /// If the options cannot work, or the log cannot be read.
+    /// If the options are invalid, or the log cannot be read.
     pub fn start_with(
         node: &Node,
         group: GroupId,
@@ -307,7 +307,7 @@ where
         })))
     }
 
-    /// Opens a session for [`Replica::write`]. Only the leader does.
+    /// Opens a session for [`Replica::write`]. Only the leader accepts this call.
     ///
     /// # Errors
     ///
@@ -367,8 +367,8 @@ where
         }
     }
 
-    /// Answers `query` from a state that reflects every write that was answered before this call. Only the leader does;
-    /// [`Replica::query`] may be called on any member.
+    /// Answers `query` from a state that reflects every write that was answered before this call. Only the leader
+    /// answers; [`Replica::query`] may be called on any member.
     ///
     /// # Errors
     ///
@@ -403,8 +403,8 @@ where
         copied.map_err(|_| SubmitError::Stopped)
     }
 
-    /// The last entry of this member's log, durable or not. What is written from now on comes after it, unless this
-    /// member has not learnt yet that a leader replaces the end of its log.
+    /// The last entry of this member's log, durable or not. Later writes come after it, unless this member has not
+    /// learnt yet that a leader replaces the end of its log.
     ///
     /// # Errors
     ///
@@ -454,7 +454,7 @@ where
 }
 
 impl<S: StateMachine> Replica<S> {
-    /// What this member knows.
+    /// This member's current Raft status.
     pub fn status(&self) -> Status {
         self.0.shared.status()
     }
@@ -472,14 +472,14 @@ impl<S: StateMachine> Replica<S> {
 
     /// The changes that this member applies from now on, in the order of the log.
     ///
-    /// After a restart a member applies its log from its last snapshot on, and says so here: whoever
-    /// subscribes then sees old changes again, with their old indices. A member that was away for long takes over the state
-    /// of its leader; the stream then has [`Lagged`] in place of the changes.
+    /// After a restart a member applies its log from its last snapshot on, and reports those changes here: a subscriber
+    /// at that time sees old changes again, with their old indices. A member that is far behind installs a snapshot
+    /// from its leader; the stream then has [`Lagged`] in place of the changes.
     pub fn subscribe(&self) -> Changes<S> {
         self.0.shared.subscribe()
     }
 
-    /// The node that it runs on.
+    /// The node that this replica runs on.
     pub fn node(&self) -> &Node {
         &self.0.node
     }

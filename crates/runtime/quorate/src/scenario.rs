@@ -22,10 +22,10 @@ const FIRST_SESSION: u64 = 1_000_000;
 
 /// Three members that replicate a state machine, clients that change it, and what must hold of every member's state.
 ///
-/// What runs is what [`Replica`](crate::Replica) runs: Raft over the state machine, sessions included. Explored are all
-/// orders of messages, disk syncs, elections and crashes within the [bounds](ReplicaScenario::bounds). Each client has one
-/// command under way at a time, and one command of a run is sent again, as if its answer had been lost. Two commands take
-/// seconds, and each further one several times as long.
+/// The model runs the code that [`Replica`](crate::Replica) runs: Raft over the state machine, sessions included.
+/// Explored are all orders of messages, disk syncs, elections and crashes within the [bounds](ReplicaScenario::bounds).
+/// Each client has one command in flight at a time, and one command of a run is sent again, as if its answer had been
+/// lost. Two commands take seconds, and each further one several times as long.
 ///
 /// A counterexample lists the commands, the states of the members and the answers. Its alternate form, `{trace:#}`, which
 /// `check --tables` prints, has every step of Raft as well.
@@ -77,7 +77,7 @@ enum Condition<S: StateMachine> {
 
 type OfAnswers<S> = Arc<dyn Fn(&Answers<'_, S>) -> bool + Send + Sync>;
 
-/// What the clients of a [`ReplicaScenario`] have done.
+/// The progress of the clients of a [`ReplicaScenario`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Callers {
     /// Commands that each client has submitted, and those of them that were answered.
@@ -141,7 +141,8 @@ impl<S: StateMachine> ReplicaScenario<S> {
         self
     }
 
-    /// `condition` must hold, always, of the [answers](Answers) that clients were given and the state that they find.
+    /// `condition` must hold, always, of the [answers](Answers) that clients were given and the state that a query
+    /// would see.
     ///
     /// ```
     /// use quorate::{Index, Options, ReplicaScenario, StateMachine, check};
@@ -215,7 +216,7 @@ impl<S: StateMachine> ReplicaScenario<S> {
         self
     }
 
-    /// How much is explored; by default no crashes, one message in flight, one unsynced batch a member.
+    /// Sets the bounds of the search; by default no crashes, one message in flight, one unsynced batch a member.
     #[must_use]
     pub fn bounds(self, bounds: Bounds) -> Self {
         ReplicaScenario { bounds, ..self }.configured()

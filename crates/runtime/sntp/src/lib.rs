@@ -1,4 +1,4 @@
-//! Asks time servers what time it is, over SNTP (RFC 4330, RFC 5905), and how far this machine's clock is off.
+//! Queries time servers over SNTP (RFC 4330, RFC 5905) and estimates the offset of this machine's clock.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -17,25 +17,25 @@
 //! ```
 //!
 //! The arithmetic and the selection are [`quorate_clocks::offset`], which does no I/O; here are the packets
-//! ([`packet`]), the sockets, and the time that is waited.
+//! ([`packet`]), the sockets, and the timeouts.
 //!
-//! # What is believed
+//! # Accepted responses
 //!
-//! - **Only answers to this question.** The question's transmit timestamp is a random number in place of the
-//!   time (as draft-ietf-ntp-data-minimization recommends), and the answer must repeat it. Who cannot see the
-//!   question cannot answer it, and nobody is told what this machine's clock says. Datagrams that do not
-//!   repeat it are passed over: they must not keep the true answer from being heard.
-//! - **Nobody without a clock.** A server that says that it is not synchronised, or that it wants not to be
-//!   asked (a kiss-o'-death), is named with its reason.
-//! - **Nobody alone, if there are several.** A majority decides, and an address has one vote, however many
-//!   names it has.
+//! - **Only responses to this request.** The request's transmit timestamp is a random number in place of the time (as
+//!   draft-ietf-ntp-data-minimization recommends), and the response must repeat it. A host that cannot see the request
+//!   cannot answer it, and this machine's time is not disclosed. Datagrams that do not repeat it are ignored: they must
+//!   not block the real response.
+//! - **Only synchronised servers.** A server that reports that it is not synchronised, or refuses service (a
+//!   kiss-o'-death), is listed with its reason.
+//! - **No single server, if there are several.** A majority decides, and an address has one vote, however many names it
+//!   has.
 //!
 //! The time that an exchange took is read from the monotonic clock, so that a wall clock that is set meanwhile
 //! does no harm.
 //!
 //! # Limits
 //!
-//! Servers, addresses of a server, datagrams that are passed over, and all waiting.
+//! The numbers of servers, of addresses per server and of ignored datagrams are limited, and every wait has a timeout.
 //!
 //! # Why not a client from the registry
 //!
@@ -54,17 +54,17 @@ pub use survey::{InvalidSurvey, Rejection, SERVERS_MAX, Said, Survey, survey};
 
 use std::time::Duration;
 
-/// How to ask.
+/// Options for querying time servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How long the answer of one address, and the resolution of a name, is waited for: an hour at most.
+    /// Timeout for the response of one address, and for resolving a name; an hour at most.
     pub timeout: Duration,
-    /// Samples that may be further from the truth have no vote.
+    /// Maximum error bound (distance) of a sample; samples above it have no vote.
     pub distance_max: Duration,
 }
 
 impl Default for Options {
-    /// Two seconds; and one of distance, as in RFC 5905 (MAXDIST).
+    /// A timeout of two seconds, and a maximum distance of one second, as in RFC 5905 (MAXDIST).
     fn default() -> Self {
         Options {
             timeout: Duration::from_secs(2),

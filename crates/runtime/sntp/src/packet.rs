@@ -1,21 +1,21 @@
 //! The 48 bytes of NTP (RFC 5905, section 7.3), as far as a client of SNTP needs them.
 //!
-//! | bytes | question | answer |
+//! | bytes | request | response |
 //! |---|---|---|
 //! | 0 | version 4, mode 3 | leap indicator, version, mode 4 |
 //! | 1 | | stratum: 0 is a kiss-o'-death, 1 has a clock of its own, 16 (also written 0) is not synchronised |
 //! | 3 | | precision, as a power of two of seconds |
-//! | 4 to 11 | | root delay and dispersion: how far the server is from the truth |
+//! | 4 to 11 | | root delay and dispersion: the server's own error bound |
 //! | 12 to 15 | | reference, or the code of a kiss-o'-death |
-//! | 24 to 31 | | what the question's bytes 40 to 47 were |
-//! | 32 to 39 | | when the question arrived |
-//! | 40 to 47 | a random number | when the answer left |
+//! | 24 to 31 | | what the request's bytes 40 to 47 were |
+//! | 32 to 39 | | when the request arrived |
+//! | 40 to 47 | a random number | when the response was sent |
 //!
-//! Whatever follows (extension fields, authentication) is not looked at.
+//! Trailing data (extension fields, authentication) is ignored.
 
 use std::fmt;
 
-/// Bytes of a packet without what may follow.
+/// The size of a packet without extension fields and authentication.
 pub const PACKET_BYTES: usize = 48;
 
 const VERSION: u8 = 4;
@@ -24,7 +24,7 @@ const SERVER: u8 = 4;
 const LEAP_UNKNOWN: u8 = 3;
 const STRATUM_UNSYNCHRONISED: u8 = 16;
 
-/// A question whose answer must repeat `cookie`.
+/// Builds a request whose response must repeat `cookie`.
 pub fn question(cookie: u64) -> [u8; PACKET_BYTES] {
     let mut packet = [0; PACKET_BYTES];
     packet[0] = VERSION << 3 | CLIENT;
@@ -32,21 +32,21 @@ pub fn question(cookie: u64) -> [u8; PACKET_BYTES] {
     packet
 }
 
-/// What a server says.
+/// A server's parsed response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Response {
-    /// How many servers are between it and a clock, itself included.
+    /// The number of servers between this client and a reference clock, including the one that answered.
     pub stratum: u8,
-    /// What it is off by at most, by what it says of itself, in nanoseconds.
+    /// The server's maximum error according to its own report, in nanoseconds.
     pub distance_ns: u64,
-    /// When the question arrived.
+    /// The time at which the server received the request.
     pub received: NtpTime,
-    /// When the answer left.
+    /// The time at which the server sent the response.
     pub answered: NtpTime,
 }
 
-/// Reads the answer to the question with this cookie. Nothing if it is none, or not to that question: whoever
-/// sent it.
+/// Parses the response to the request with this cookie. `None` if the datagram is not such a response, regardless of
+/// its sender.
 pub fn answer(datagram: &[u8], cookie: u64) -> Option<Result<Response, Refusal>> {
     let packet: &[u8; PACKET_BYTES] = datagram.first_chunk()?;
     let mode = packet[0] & 0b111;
@@ -116,8 +116,8 @@ const NANOS_PER_SECOND: u64 = 1_000_000_000;
 /// Seconds from 1900, where NTP's eras begin, to 1970.
 const UNIX_SECONDS: i128 = 2_208_988_800;
 
-/// A time as packets have it: 32 bits of seconds since 1900 and 32 of their fraction. The seconds begin anew
-/// every 136 years, first in 2036.
+/// An NTP timestamp: 32 bits of seconds since 1900 and 32 of their fraction. The seconds wrap around every 136 years,
+/// first in 2036.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NtpTime(pub u64);
 
@@ -128,8 +128,8 @@ impl NtpTime {
         NtpTime(((since_1900 << 32).div_euclid(i128::from(NANOS_PER_SECOND))) as u64)
     }
 
-    /// Nanoseconds since 1970 of the time nearest to `near_unix_ns` that is written so: right as long as the
-    /// two are not 68 years apart.
+    /// Converts to nanoseconds since 1970, in the NTP era nearest to `near_unix_ns`. Correct if the two times are less
+    /// than 68 years apart.
     pub fn to_unix_ns(self, near_unix_ns: i64) -> i64 {
         let near = NtpTime::from_unix_ns(near_unix_ns);
         let apart = self.0.wrapping_sub(near.0) as i64;
@@ -138,24 +138,24 @@ impl NtpTime {
     }
 }
 
-/// Why a server's answer says nothing about the time.
+/// Why a server's response has no usable time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It does not want to be asked.
+    /// The server refuses service (a kiss-o'-death).
     #[error("it refuses to answer: {0}")]
     Kiss(KissCode),
-    /// It says that its own clock is not synchronised.
+    /// The server reports that its clock is not synchronised.
     #[error("its clock is not synchronised")]
     Unsynchronised,
-    /// It answers in another version of the protocol.
+    /// The server answers in an unsupported version of NTP.
     #[error("it answers in version {0} of NTP")]
     Version(u8),
-    /// One of its timestamps is missing.
+    /// A timestamp is missing from the response.
     #[error("it does not say what time it is")]
     NoTime,
 }
 
-/// Why a server does not want to be asked: four letters (RFC 5905, section 7.4).
+/// The reason code of a kiss-o'-death: four letters (RFC 5905, section 7.4).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct KissCode(pub [u8; 4]);
 

@@ -1,4 +1,4 @@
-//! One question to one server.
+//! One request to one server.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -27,38 +27,38 @@ const DISTANCE_MIN_NS: u64 = 2_500_000;
 /// What a clock may gain or lose in a second while it is being compared (RFC 5905: PHI).
 const DRIFT_NS_PER_SECOND: u64 = 15_000;
 
-/// What a server says.
+/// The result of a successful query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Who answered.
+    /// The address that answered.
     pub address: SocketAddr,
-    /// How many servers are between it and a clock, itself included.
+    /// The number of servers between this client and a reference clock, including the one that answered.
     pub stratum: u8,
     /// Offset and delay.
     pub sample: Sample,
 }
 
-/// Why a server says nothing about this machine's clock.
+/// Why a query produced no sample.
 #[derive(Debug, thiserror::Error)]
 pub enum QueryError {
-    /// Its name has no address.
+    /// The server's name cannot be resolved.
     #[error("its name cannot be resolved: {0}")]
     Unknown(io::Error),
-    /// It cannot be reached.
+    /// The server cannot be reached.
     #[error("it cannot be reached: {0}")]
     Unreachable(io::Error),
-    /// It does not answer.
+    /// The server does not answer.
     #[error("no answer within {} ms{}", .waited.as_millis(), others(*.passed_over))]
     NoAnswer {
-        /// For how long was waited.
+        /// The time spent waiting.
         waited: Duration,
-        /// How many datagrams came that were not the answer.
+        /// The number of datagrams that were ignored because they were not the response.
         passed_over: usize,
     },
-    /// It has no time to tell.
+    /// The server's response has no usable time.
     #[error("{0}")]
     Refused(Refusal),
-    /// Its timestamps contradict each other.
+    /// The timestamps of the exchange contradict each other.
     #[error("{0}")]
     Absurd(InvalidExchange),
 }

@@ -1,4 +1,4 @@
-//! Several servers at once, and what they say together.
+//! Concurrent queries to several servers, and their combined estimate.
 
 use std::time::Duration;
 
@@ -8,53 +8,53 @@ use tokio::task::JoinSet;
 use crate::query::query;
 use crate::{Answer, Options, QueryError, Server};
 
-/// Servers of a survey, at most: enough for a majority with seven liars.
+/// Maximum number of servers in a survey: enough for a majority when seven are wrong.
 pub const SERVERS_MAX: usize = 16;
 
 /// The longest that is waited for one answer.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
-/// What servers said, and what follows.
+/// The results of all servers, and the estimate derived from them.
 #[derive(Debug)]
 pub struct Survey {
-    /// In the order in which they were named.
+    /// The result of each server, in the order in which the servers were given.
     pub servers: Vec<Said>,
-    /// How far this machine's clock is off, if a majority of those that have a vote agree.
+    /// The offset of this machine's clock, if a majority of the voting servers agree.
     pub estimate: Option<Estimate>,
 }
 
-/// What one server said.
+/// The result of one server.
 #[derive(Debug)]
 pub struct Said {
-    /// As it was named.
+    /// The server as it was given.
     pub server: Server,
-    /// What it answered, if it did.
+    /// The server's answer, if any.
     pub answer: Option<Answer>,
-    /// Why it does not count, if it does not.
+    /// The reason why the server is excluded from the estimate, if it is.
     pub rejection: Option<Rejection>,
 }
 
-/// Why a server does not count.
+/// Why a server is excluded from the estimate.
 #[derive(Debug, thiserror::Error)]
 pub enum Rejection {
-    /// It did not say what time it is.
+    /// The query failed.
     #[error(transparent)]
     Failed(#[from] QueryError),
-    /// It is the same as another, and an address has one vote.
+    /// The server has the same address as another one, and an address has one vote.
     #[error("it has the address of {0}")]
     SameAs(Server),
-    /// It may be too far from the truth.
+    /// The sample's error bound exceeds `Options::distance_max`.
     #[error("too distant: it may be wrong by {} ms", .distance_ns / 1_000_000)]
     TooDistant {
-        /// How far.
+        /// The error bound in nanoseconds.
         distance_ns: u64,
     },
-    /// It agrees with no majority.
+    /// The server does not agree with a majority.
     #[error("outvoted: it agrees with no majority")]
     Outvoted,
 }
 
-/// Why nobody was asked.
+/// Why a list of servers is invalid. No server was queried.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSurvey {
     /// No server is named.

@@ -1,4 +1,4 @@
-//! Files whose last sync may have failed without anybody who still knows of it.
+//! Rewriting of files whose last sync may have failed in an earlier process.
 
 use std::fs::{self, File};
 use std::io;

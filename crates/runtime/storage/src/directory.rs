@@ -1,4 +1,4 @@
-//! A data directory: who holds it, and which log it is.
+//! A data directory: its lock, and the id of its log.
 //!
 //! ```text
 //! DIR/owner       locked while a process has the log open; holds its process id

@@ -1,4 +1,4 @@
-//! What can go wrong, one enum per boundary.
+//! Errors of the record log, one enum per boundary.
 
 use quorate_machine::GroupId;
 use std::io;
@@ -10,18 +10,18 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The path exists and is something else.
+    /// The path exists and is not a directory.
     #[error("{} is not a directory; a node keeps its records in a directory of its own", dir.display())]
     NotADirectory {
         /// The path that was asked for.
         dir: PathBuf,
     },
-    /// Another process has it open. One process per data directory: two would answer for one node.
+    /// Another process has the directory open. One process per data directory: two would answer for one node.
     #[error("the data directory {} is in use by {}", dir.display(), holder(*.pid))]
     InUse {
         /// The directory.
         dir: PathBuf,
-        /// The process that holds it, as it said itself, if it could be read.
+        /// The id that the holding process wrote to the lock file, if it could be read.
         pid: Option<u32>,
     },
     /// The directory belongs to another member or cluster, or its identity cannot be read.
@@ -29,27 +29,27 @@ pub enum OpenError {
     Identity {
         /// The directory.
         dir: PathBuf,
-        /// The contradiction, in words that follow the directory's name.
+        /// The problem, phrased to follow the directory's name in the message.
         problem: String,
     },
-    /// What is on the disk cannot be what was written: starting would forget acknowledged records.
+    /// The data on disk differs from what was written: starting would lose acknowledged records.
     #[error("the record log is damaged at byte {offset} of {}: {problem}. Nothing was changed", file.display())]
     Damaged {
         /// The damaged file.
         file: PathBuf,
-        /// Where the damage begins, as near as can be told.
+        /// The approximate byte offset at which the damage begins.
         offset: u64,
-        /// What is wrong.
+        /// A description of the damage.
         problem: String,
     },
     /// The directory or a file in it could not be read, created or written.
     #[error("cannot open the record log: {action} {} failed: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On which path.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// Why it failed.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -76,7 +76,7 @@ impl OpenError {
     }
 }
 
-/// What the one who replays says to stop: the reason is handed back in [`ReadError::Refused`].
+/// The error with which a callback stops a replay; it is returned in [`ReadError::Refused`].
 pub type Refusal = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why records could not be replayed.
@@ -90,7 +90,7 @@ pub enum ReadError {
         group: GroupId,
         /// The number of the batch within the group, from 1.
         batch: u64,
-        /// What is wrong.
+        /// A description of the damage.
         problem: String,
     },
     /// The receiver of the records refused one of them.
@@ -105,7 +105,7 @@ pub enum ReadError {
     },
 }
 
-/// Why a batch was not taken. The caller's fault, except for [`AppendError::Stopped`].
+/// Why a batch was not accepted. The caller's fault, except for [`AppendError::Stopped`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AppendError {
@@ -125,7 +125,7 @@ pub enum AppendError {
         /// The limit.
         limit: usize,
     },
-    /// The last group id is the log's own.
+    /// The highest group id is reserved for the log itself.
     #[error("the group id {0} is reserved")]
     ReservedGroup(GroupId),
     /// The log was closed, or the disk failed and the node is about to stop.
@@ -143,8 +143,8 @@ pub enum AppendError {
 pub struct StorageError {
     /// The data directory.
     pub dir: PathBuf,
-    /// What failed: a write, a sync, the creation of a file.
+    /// The operation that failed: a write, a sync, the creation of a file.
     pub operation: &'static str,
-    /// Why.
+    /// The underlying I/O error.
     pub source: Arc<io::Error>,
 }

@@ -1,4 +1,4 @@
-//! The record log: what a node has promised, on disk.
+//! The record log: a node's durable records.
 //!
 //! A node has one log, shared by all groups that it is a member of. [`RecordLog::append`] queues a batch
 //! of records of one group; one thread merges everything that is queued into one write and one sync and
@@ -6,18 +6,18 @@
 //! [`RecordLog::release`] says that they are not needed any more. The log knows nothing of what the
 //! records mean.
 //!
-//! # The promise
+//! # Guarantees
 //!
 //! - Once `done` has run, the batch survives any crash of the process or the machine.
 //! - A batch is there whole or not at all, and only with every batch that was appended before it.
 //! - A failed write or sync ends the log: no `done` runs after it, nothing is tried again, and
 //!   [`Options::on_failure`] is called once. By default it stops the process. What the failed sync was to write is
 //!   written again at the next start, before the log opens: until then only the kernel's cache may have it.
-//! - A full disk is no failure: [`RecordLog::shortage`] tells of it before, a reserve helps for a while, and then
+//! - A full disk is not a failure: [`RecordLog::shortage`] reports it in advance, a reserve helps for a while, and then
 //!   writes wait until there is space.
-//! - A disk that has lost or changed what was acknowledged is noticed at the start, before anything is
-//!   modified, or when the batch is replayed; a log is never shortened in silence. The argument, and
-//!   the one case in which it cannot be told, is at the top of `scan.rs`.
+//! - A disk that has lost or changed what was acknowledged is noticed at the start, before anything is modified, or
+//!   when the batch is replayed; a log is never shortened silently. The argument, and the one case in which it cannot
+//!   be detected, is at the top of `scan.rs`.
 //! - One process per data directory.
 //!
 //! ```
@@ -42,17 +42,17 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # Under it
+//! # Implementation
 //!
 //! The files are written by `raft-engine`, chosen by measurement; the README has the figures. This
 //! crate adds what it lacks: detection of damage that its recovery would cut away, a sync failure that
 //! is an error and not a panic, a synced directory, a lock that names its holder, and batches that are
 //! read back as slices of one buffer.
 //!
-//! The room, from the door inwards: `log.rs` is the handle, `writer.rs` the thread, `frame.rs` a batch as
-//! bytes, `retention.rs` what is still needed, `scan.rs` what a crash may have taken, `directory.rs` lock and identity, `space.rs` what is
-//! left on the disk, `pace.rs` how slow it is, `disk/` the files and their fsync, real or failing on purpose. `anew.rs` mends journals of other
-//! engines after a failed sync.
+//! The source files, from the API down: `log.rs` is the handle, `writer.rs` the thread, `frame.rs` a batch as bytes,
+//! `retention.rs` what is still needed, `scan.rs` what a crash may have taken, `directory.rs` lock and identity,
+//! `space.rs` what is left on the disk, `pace.rs` how slow it is, `disk/` the files and their fsync, real or failing on
+//! purpose. `anew.rs` repairs journals of other engines after a failed sync.
 
 mod anew;
 mod directory;

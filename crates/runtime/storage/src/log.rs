@@ -265,9 +265,9 @@ impl RecordLog {
         self.0.shared.queue.push(job, true)
     }
 
-    /// As [`append`](RecordLog::append), without a round of its own: the batch becomes durable with the next one
-    /// that is appended, of whichever group, and at the latest after [`hurry`](RecordLog::hurry). For records
-    /// that nobody waits for, or that another one follows at once.
+    /// As [`append`](RecordLog::append), without a round of its own: the batch becomes durable with the next one that
+    /// is appended, of whichever group, and at the latest after [`hurry`](RecordLog::hurry). For records that no caller
+    /// waits for, or that another one follows at once.
     ///
     /// # Errors
     ///
@@ -325,13 +325,13 @@ impl RecordLog {
         })
     }
 
-    /// The batches of `group` up to number `up_to` are not needed any more: they are not replayed, and
-    /// their space is freed once all groups have released what shares a file with them. Those that are
-    /// not durable yet are needed all the same. Never waits, and writes nothing by itself.
+    /// Releases the batches of `group` up to number `up_to`: they are not replayed, and their space is freed once all
+    /// groups have released what shares a file with them. Batches that are not durable yet are not released. Never
+    /// waits, and writes nothing by itself.
     ///
-    /// After a crash released batches may be replayed again, because the release reaches the disk with
-    /// a later round, with the deletion of files or with [`close`](RecordLog::close). Whoever replays
-    /// has to bear it. What was not released is there in any case.
+    /// After a crash released batches may be replayed again, because the release reaches the disk with a later round,
+    /// with the deletion of files or with [`close`](RecordLog::close). The caller must tolerate that. Batches that were
+    /// not released are always replayed.
     pub fn release(&self, group: GroupId, up_to: u64) {
         self.0.shared.queue.release(group, up_to);
     }
@@ -358,13 +358,13 @@ impl RecordLog {
         self.0.shared.queue.bytes() > self.0.shared.options.queue_bytes
     }
 
-    /// The disk is nearly full: whoever appends on behalf of clients should refuse them now. `None` as soon as there
-    /// is space again; looked at once a second.
+    /// The shortage, if the disk is nearly full: services should then refuse client writes. `None` as soon as there is
+    /// space again; checked once a second.
     pub fn shortage(&self) -> Option<Shortage> {
         self.0.shared.space.shortage()
     }
 
-    /// Space that is left on the log's disk, if the file system tells.
+    /// Space that is left on the log's disk, if the file system reports it.
     pub fn free_bytes(&self) -> Option<u64> {
         self.0.shared.space.ask_free_bytes()
     }

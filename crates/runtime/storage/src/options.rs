@@ -12,10 +12,10 @@ pub const MAX_BATCH_BYTES: usize = 65 << 20;
 /// The exit status after a disk failure: `EX_IOERR` of `sysexits.h`.
 pub const EXIT_DISK_FAILED: i32 = 74;
 
-/// What to do once when the disk has failed. It runs on the log's writer thread.
+/// A callback that is called once when the disk fails. It runs on the log's writer thread.
 pub type FailureHook = Arc<dyn Fn(StorageError) + Send + Sync>;
 
-/// How a record log behaves.
+/// Options of a record log.
 #[derive(Clone)]
 pub struct Options {
     /// A file that has reached this size is followed by a new one. 64 MiB by default.
@@ -24,19 +24,18 @@ pub struct Options {
     pub max_record_bytes: usize,
     /// The log is [congested](crate::RecordLog::is_congested) beyond this. 32 MiB by default.
     pub queue_bytes: usize,
-    /// The least time between the beginnings of two rounds, unless there is enough for one. Batches that
-    /// come during a sync share the next one in any case, so none by default; a few milliseconds save syncs
-    /// at low rates.
+    /// Minimum time between the starts of two rounds, unless a full round is queued. Zero by default, since batches
+    /// that arrive during a sync share the next one anyway; a few milliseconds save syncs at low rates.
     pub commit_interval: Duration,
-    /// Whether an acknowledged batch has reached the disk. Without it a crash of the machine, not of
-    /// the process, loses acknowledged records: for measuring what the disk costs.
+    /// Whether a batch is synced to disk before it is acknowledged. Without it a crash of the machine, not of the
+    /// process, loses acknowledged records: for measuring what the disk costs.
     pub sync: bool,
     /// Clients' writes should be refused when less than this is free on the disk: see [`Shortage`](crate::Shortage).
     /// 64 MiB by default, and an eighth of the disk at most. A quarter of it is allocated ahead, in the file `reserve`.
     pub spare_bytes: u64,
-    /// A sync that takes longer is worth a warning. 250 ms by default: a quarter of Raft's shortest election timeout.
+    /// A sync that takes longer causes a warning. 250 ms by default: a quarter of Raft's shortest election timeout.
     pub slow_sync: Duration,
-    /// Called once when the disk has failed; by default the process says so and exits with
+    /// Called once when the disk has failed; by default the process reports the error and exits with
     /// [`EXIT_DISK_FAILED`], because a node that cannot write must not go on promising.
     pub on_failure: FailureHook,
 }

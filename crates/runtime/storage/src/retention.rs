@@ -1,20 +1,20 @@
-//! What of the log is still needed.
+//! Retention: the parts of the log that are still needed.
 //!
 //! A group's batches are numbered, and it releases them from the front. A file can go when every batch
 //! in it is released, and only from the front as well: so rounds are contiguous in what is left, and
 //! [`scan`](crate::scan) notices whatever else is missing.
 //!
-//! The engine's own purge is not used, because it moves live batches out of old files to free them. A
-//! batch lives as long as a trace is open, here, and a file dies soon after its youngest batch: copying
-//! would write most of the log twice. The price is that one group that never releases keeps every file
-//! since its first batch: so whoever has a group asks now and then [how much it holds back](Retention::held_back).
+//! The engine's own purge is not used, because it moves live batches out of old files to free them. A batch lives as
+//! long as a trace is open, here, and a file dies soon after its youngest batch: copying would write most of the log
+//! twice. The price is that one group that never releases keeps every file since its first batch: so the owner of a
+//! group periodically checks [how much it holds back](Retention::held_back).
 //!
 //! # On the disk
 //!
-//! Releases become *marks*, written into the log's own group with the next round, whenever that is: a
-//! release asks for no write of its own. A mark that a crash takes is one that the caller has to make
-//! again. Before files are deleted, one more round says what is no longer needed, and of which groups
-//! how many batches there were; deleting begins when that is synced.
+//! Releases become *marks*, written into the log's own group with the next round, whenever that is: a release asks for
+//! no write of its own. A mark lost in a crash is one that the caller has to make again. Before files are deleted, one
+//! more round says what is no longer needed, and of which groups how many batches there were; deleting begins when that
+//! is synced.
 //!
 //! ```text
 //! offset  bytes  the one record of a frame of the log's own group; all numbers little-endian

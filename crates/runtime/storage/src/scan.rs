@@ -1,10 +1,10 @@
-//! What a crash may have taken, and what it cannot have taken.
+//! The recovery scan, which distinguishes a torn last write from the loss of acknowledged data.
 //!
 //! The log is written in *rounds*: one write with the batches that were queued, then one sync, then
 //! the next round. So when a batch of round *r + 1* is on the disk, round *r* was synced and
 //! acknowledged. It follows that
 //!
-//! - damage in the last round is a torn write: nobody was told of it, and it is cut off;
+//! - damage in the last round is a torn write: it was not acknowledged, and it is cut off;
 //! - damage in any earlier round, or a round that is missing, is a disk that lost what it had
 //!   promised: the log is refused.
 //!

@@ -3,8 +3,8 @@
 //! A log that cannot write must stop promising, so it has to be warned before:
 //!
 //! 1. below four times [`Options::spare_bytes`](crate::Options::spare_bytes) a warning says that the disk fills up;
-//! 2. below `spare_bytes` there is a [`Shortage`]: services refuse what clients want to have written, and what
-//!    was accepted before still has space;
+//! 2. below `spare_bytes` there is a [`Shortage`]: services refuse client writes, and what was accepted before still
+//!    has space;
 //! 3. a write that finds no space at all (others fill the disk as well) is given that of the file `reserve`, a
 //!    quarter of `spare_bytes` and allocated ahead: enough for votes, for marks of what can be deleted, and for a
 //!    start on a full disk;
@@ -40,7 +40,7 @@ const LARGEST_PART: u64 = 8;
 /// The reserve's part of what is kept free.
 const RESERVED_PART: u64 = 4;
 
-/// A disk that is nearly full: what clients want to have written should be refused.
+/// A disk that is nearly full: client writes should be refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortage {
     /// Space that is left on the disk.

@@ -21,7 +21,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 impl Tls {
     /// Connects to `endpoint`, an `http://` address, by TLS. The server's certificate has to be for `name`, or else for
-    /// the host of the address. A connection may take `patience` to be made; the endpoint's own limit must not be set.
+    /// the host of the address. `patience` is the connect timeout; the endpoint's own connect timeout must not be set.
     ///
     /// # Errors
     ///
@@ -47,8 +47,8 @@ impl Tls {
         secured(endpoint).connect_with_connector_lazy(connector)
     }
 
-    /// The client's side for an HTTP client that makes its own connections, by the files as they are now. `None` without a
-    /// CA.
+    /// A client configuration from the current files, for an HTTP client that makes its own connections. `None` without
+    /// a CA.
     pub async fn of_http_client(&self) -> Option<ClientConfig> {
         let material = self.0.fresh().await;
         let mut config = ClientConfig::clone(material.client.as_ref()?);

@@ -1,4 +1,4 @@
-//! Errors, in words that say what to do.
+//! TLS errors, with messages that say how to fix them.
 
 use crate::validity::span;
 use crate::{KeyPair, SPEAKS_TLS};
@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
-/// Files that cannot be used.
+/// Why a certificate or key file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
@@ -22,15 +22,15 @@ pub enum TlsError {
         /// The reason.
         reason: String,
     },
-    /// A file has something else in it.
+    /// A file does not contain a usable certificate or key.
     #[error("{}: {reason}", file.display())]
     Unusable {
         /// The file.
         file: PathBuf,
-        /// The fault in it.
+        /// The problem with its content.
         reason: String,
     },
-    /// A certificate and a key of different pairs.
+    /// The private key does not match the certificate.
     #[error("the key in {} is not that of the certificate in {}", .0.key.display(), .0.cert.display())]
     Mismatch(KeyPair),
 }
@@ -52,7 +52,7 @@ impl TlsError {
     }
 }
 
-/// The reason why there is no TLS on a connection. In its text, *it* is the other side.
+/// Why a TLS handshake failed. In the messages, *it* is the other side.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandshakeError {
@@ -67,10 +67,10 @@ pub enum HandshakeError {
     /// The certificate has expired.
     #[error("its certificate expired {} ago: renew it, or set the clock of this machine", span(*.0))]
     Expired(Duration),
-    /// The certificate is valid later.
+    /// The certificate is not valid yet.
     #[error("its certificate is valid only in {}: one of the two machines has a wrong clock", span(*.0))]
     NotValidYet(Duration),
-    /// The certificate is that of somebody else.
+    /// The certificate is for another name.
     #[error("its certificate is for {}, not for {expected}", names(.presented))]
     Name {
         /// The expected name.
@@ -78,10 +78,10 @@ pub enum HandshakeError {
         /// The names in the certificate.
         presented: Vec<String>,
     },
-    /// The certificate is only for the other side of connections.
+    /// The certificate's extended key usage does not allow this role (client or server).
     #[error("its certificate may not be used by a {0}: its extended key usage lacks {0}Auth")]
     Purpose(&'static str),
-    /// This side has shown no certificate.
+    /// The server requires a client certificate, and this client has presented none.
     #[error("it accepts only clients with a certificate of its CA, and this client has shown none")]
     CertificateNeeded,
     /// The client has shown no certificate.
@@ -90,24 +90,24 @@ pub enum HandshakeError {
     /// The other side refuses the certificate of this one.
     #[error("it refuses this side's certificate: {0}")]
     Refused(&'static str),
-    /// The server has no room for another connection, or another fault of its own.
+    /// The server has too many connections, or another internal error.
     #[error("it cannot take the connection now: it may have too many")]
     Busy,
     /// The other side has ended the connection.
     #[error("it ended the connection during the TLS handshake")]
     Ended,
-    /// The other side takes too long.
+    /// The handshake timed out.
     #[error("it does not answer in the TLS handshake")]
     Silent,
     /// A server without a certificate, or a client without a CA.
     #[error("no certificate is configured for this side")]
     NoKeyPair,
-    /// Something else.
+    /// Any other failure.
     #[error("the TLS handshake failed: {0}")]
     Other(String),
 }
 
-/// The reason behind `error` in words, if it is that one side does not speak TLS as the other expects.
+/// A human-readable reason for `error`, if its cause is a failed handshake or plain text sent to a TLS port.
 pub fn reason(error: &(dyn std::error::Error + 'static)) -> Option<String> {
     if let Some(handshake) = HandshakeError::behind(error) {
         return Some(handshake.to_string());
@@ -129,13 +129,13 @@ pub(crate) enum Side {
 }
 
 impl HandshakeError {
-    /// The handshake that failed, if that is behind `error`.
+    /// The handshake error in the source chain of `error`, if any.
     pub fn behind<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Self> {
         std::iter::successors(Some(error), |error| error.source())
             .find_map(|error| error.downcast_ref())
     }
 
-    /// Whether another attempt fails as well, until somebody has changed files or configurations.
+    /// Whether the error is permanent: retries fail until files or configurations are changed.
     pub fn is_lasting(&self) -> bool {
         !matches!(
             self,

@@ -1,4 +1,4 @@
-//! The files as they were read last.
+//! The cache of the certificate and key files.
 
 use crate::error::check_name;
 use crate::material::{Clients, Material};

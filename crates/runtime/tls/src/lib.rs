@@ -10,7 +10,7 @@
 //!               └─► Tls::connect       the client's side, as a channel of tonic
 //! ```
 //!
-//! A handshake that fails says why in a [`HandshakeError`], which is for people: it names what to do.
+//! A failed handshake returns a [`HandshakeError`], whose message says how to fix the problem.
 //!
 //! Members speak TLS 1.3 only. Sessions are not resumed: a certificate is checked at every connection.
 
@@ -116,7 +116,7 @@ impl Tls {
         Ok(Tls(Arc::new(Latest::open(ca, own, clients)?)))
     }
 
-    /// Makes a connection that a server has accepted one of TLS.
+    /// Performs the server's TLS handshake on an accepted connection.
     ///
     /// # Errors
     ///
@@ -134,7 +134,8 @@ impl Tls {
         }
     }
 
-    /// Whether the own certificate is for `name`, a DNS name or an IP address. If it is, each later one has to be, too.
+    /// Checks that this side's certificate is for `name`, a DNS name or an IP address. If it is, certificates loaded
+    /// later must be for that name too.
     ///
     /// # Errors
     ///

@@ -17,9 +17,9 @@ const SOON_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 pub struct Validity {
     /// The file.
     pub file: PathBuf,
-    /// The beginning.
+    /// The start of the validity period.
     pub not_before: SystemTime,
-    /// The end.
+    /// The end of the validity period.
     pub not_after: SystemTime,
 }
 

@@ -1,5 +1,5 @@
-//! The server's side of HTTP by TLS, for clients that others configure: what fails is in the log and, as far as they can
-//! read it, told to them.
+//! The server side of HTTPS, for third-party clients. Failures are logged and, where the client can read them, sent to
+//! it.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 impl Tls {
-    /// Makes a connection that a server of HTTP has accepted one of TLS. Failures are reported in the log.
+    /// Performs the TLS handshake on a connection that an HTTP server has accepted. Failures are logged.
     pub async fn accept_http(&self, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
         let address = stream.peer_addr().ok();
         let accepted = self.handshake(stream).await;

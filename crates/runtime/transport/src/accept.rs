@@ -34,9 +34,9 @@ pub(crate) const WARN_EVERY: Duration = Duration::from_secs(5);
 /// Who connects to a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Callers {
-    /// They leave the whole reserve.
+    /// Clients may not use the reserved file descriptors.
     Clients,
-    /// They may use half of it.
+    /// Peers may use half of the reserved file descriptors.
     Peers,
 }
 
@@ -176,7 +176,7 @@ pub(crate) fn goodbye(reason: &str) -> Vec<u8> {
     bytes
 }
 
-/// A connection, which ends if it says nothing at first.
+/// An accepted connection, which is closed if its first bytes do not arrive in time.
 #[derive(Debug)]
 pub struct Accepted {
     stream: TcpStream,

@@ -1,4 +1,4 @@
-//! Who the peers are, and how much they may take.
+//! Configuration of peers and their resource limits.
 
 use crate::identity::Address;
 use quorate_machine::NodeId;
@@ -7,7 +7,7 @@ use rand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a [`Transport`](crate::Transport) needs to know.
+/// The configuration of a [`Transport`](crate::Transport).
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
     /// The cluster's id; nodes of another cluster are refused.
@@ -35,7 +35,7 @@ impl PeerConfig {
     }
 }
 
-/// TLS between members. Each of them is who its certificate names.
+/// TLS between members. Each member is authenticated by the name in its certificate.
 #[derive(Clone)]
 pub struct PeerTls {
     /// This member's certificate and the CA of all, see [`Tls::of_member`].
@@ -113,8 +113,8 @@ impl Limits {
 /// bytes, a tag and a group of up to ten.
 pub(crate) const PACKET_OVERHEAD: usize = 24;
 
-/// A pause that doubles from `first` to `longest`, half of it random so that nodes which failed
-/// together do not return together.
+/// A pause that doubles from `first` to `longest`, half of it random so that nodes which failed together do not retry
+/// together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     /// The pause after the first failure.

@@ -33,7 +33,7 @@ pub enum FoundingError {
     NoMemory {
         /// The member.
         member: NodeId,
-        /// Its incarnation.
+        /// The incarnation of the member's new data directory.
         incarnation: Incarnation,
         /// The member that knows the cluster.
         peer: NodeId,
@@ -63,7 +63,7 @@ pub enum FoundingError {
         /// The member that knows the later start.
         peer: NodeId,
     },
-    /// The cluster exists, and the member is none of it.
+    /// The cluster exists, and the member has not been added to it.
     #[error("the cluster exists already, and member {} is none of it", member.0)]
     NotAdded {
         /// The member.
@@ -104,7 +104,7 @@ fn replaced(recorded: Option<Incarnation>) -> String {
 pub struct Missing {
     /// The member.
     pub member: NodeId,
-    /// What is known of it.
+    /// The reason why the member is still missing.
     pub reason: String,
 }
 

@@ -1,4 +1,4 @@
-//! What goes over a stream: a hello, then batches of packets.
+//! The frames of a stream: a hello, then batches of packets.
 //!
 //! The generated protobuf types allow more than the protocol does (a frame with neither, versions in
 //! the wrong order); this module parses them into types that do not.

@@ -1,4 +1,4 @@
-//! What tells a member from another one under the same name: its data directory.
+//! Member identity: the data directory distinguishes a member from another one with the same id.
 
 use crate::{Bytes, Malformed, proto};
 use prost::Message;
@@ -9,22 +9,22 @@ use std::num::NonZeroU64;
 
 /// The random number of a data directory, drawn when the directory is created.
 ///
-/// A member with another incarnation than before has lost its records: what it has promised, too.
+/// A member with another incarnation than before has lost its records, and with them its promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Incarnation(NonZeroU64);
 
 impl Incarnation {
-    /// A new one.
+    /// A new random incarnation.
     pub fn random() -> Self {
         Incarnation(rand::random())
     }
 
-    /// The incarnation with this number; none has the number 0.
+    /// The incarnation with this number; `None` for 0.
     pub fn new(number: u64) -> Option<Self> {
         NonZeroU64::new(number).map(Incarnation)
     }
 
-    /// Its number.
+    /// The incarnation as a number.
     pub fn get(self) -> u64 {
         self.0.get()
     }
@@ -51,24 +51,25 @@ pub struct Roster {
 /// A member's place in a [`Roster`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Seat {
-    /// The incarnation that may speak for the member, or the last one that could before it left. `None` for a member that the
-    /// cluster was founded without, or that was excluded.
+    /// The incarnation that may act as the member, or the last one that could before it left. `None` for a member that
+    /// the cluster was founded without, or that was excluded.
     pub incarnation: Option<Incarnation>,
-    /// How often the seat has changed since the founding. Of two rosters, the higher one is right.
+    /// How often the seat has changed since the founding. When two rosters differ, the seat with the higher count wins.
     pub changes: u32,
     /// The latest start with this incarnation that is known.
     pub start: Start,
-    /// When the member has come.
+    /// The member's origin: founder, or joined later.
     pub origin: Origin,
-    /// Whether the member is none any more. Its number may be given to another one.
+    /// Whether the member has left the cluster. Its number may be reused.
     pub left: bool,
-    /// Where the member is reached, as it has said itself.
+    /// The address that the member has announced.
     pub address: Option<Address>,
-    /// The name by which protocols know the member, if that is not its number: an earlier member had that.
+    /// The id that protocols use for the member, if it differs from its number because an earlier member had that
+    /// number.
     pub name: Option<NodeId>,
 }
 
-/// When a member has come.
+/// The way in which a member entered the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Origin {
     /// A founder of the cluster.
@@ -80,25 +81,25 @@ pub enum Origin {
     Newcomer,
 }
 
-/// Where a member is reached.
+/// The addresses of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Address {
-    /// By other members, `host:port`.
+    /// The address for other members, `host:port`.
     pub peer: String,
-    /// By clients; empty if nowhere.
+    /// The address for clients; empty if there is none.
     pub client: String,
-    /// What its certificate names, if that is not the host of `peer`; empty otherwise.
+    /// The name in the member's certificate, if that is not the host of `peer`; empty otherwise.
     pub certificate_name: String,
 }
 
 /// A node that asks to become a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applicant {
-    /// The number that it is to have.
+    /// The member number that the node asks for.
     pub member: NodeId,
-    /// The number of its data directory.
+    /// The incarnation of the data directory.
     pub incarnation: Incarnation,
-    /// Where it is reached.
+    /// The node's addresses.
     pub address: Address,
 }
 
@@ -108,7 +109,7 @@ pub struct Applicant {
 pub struct Start {
     /// The number of starts with this incarnation; 0 before the first.
     pub number: u32,
-    /// Drawn at random: two copies of a directory have starts of the same number.
+    /// A random value that distinguishes starts with the same number from two copies of a directory.
     pub nonce: u64,
 }
 
@@ -129,7 +130,7 @@ impl Start {
 }
 
 impl Roster {
-    /// The incarnation that may speak for `member`.
+    /// The incarnation that may act as `member`.
     pub fn incarnation(&self, member: NodeId) -> Option<Incarnation> {
         let seat = self.seats.get(&member).filter(|seat| !seat.left);
         seat.and_then(|seat| seat.incarnation)
@@ -142,7 +143,7 @@ impl Roster {
         founders.map(|(member, _)| *member)
     }
 
-    /// Those who are members now.
+    /// The current members.
     pub fn present(&self) -> impl Iterator<Item = (NodeId, &Seat)> {
         let seats = self.seats.iter();
         seats
@@ -150,7 +151,7 @@ impl Roster {
             .map(|(member, seat)| (*member, seat))
     }
 
-    /// Whether `member` is one, whichever its data directory.
+    /// Whether `member` is a current member, with any data directory.
     pub fn has(&self, member: NodeId) -> bool {
         self.seats.get(&member).is_some_and(|seat| !seat.left)
     }
@@ -194,8 +195,8 @@ impl Roster {
         self
     }
 
-    /// Gives `applicant` a seat, under a new number or that of a member that has left. A member that comes back with the
-    /// data directory that it had is who it was.
+    /// Gives `applicant` a seat, under a new number or that of a member that has left. A member that rejoins with its
+    /// previous data directory keeps its origin and start count, but gets a new `name`.
     pub fn admit(&mut self, applicant: Applicant) {
         let Applicant {
             member,
@@ -241,7 +242,7 @@ impl Roster {
     ///
     /// # Errors
     ///
-    /// If it has none.
+    /// If `bytes` is not a valid encoding of seats.
     pub fn decode_seats(bytes: Bytes) -> Result<(BTreeMap<NodeId, Seat>, u64), Malformed> {
         let seats = proto::Seats::decode(bytes);
         let seats = seats.map_err(|error| Malformed::new(error.to_string()))?;
@@ -250,7 +251,7 @@ impl Roster {
 }
 
 impl Seat {
-    /// The seat of a member that has left.
+    /// A copy of this seat, marked as left.
     #[must_use]
     pub fn vacated(&self) -> Seat {
         match self.left {
@@ -264,7 +265,7 @@ impl Seat {
     }
 }
 
-/// How far the founding of the cluster is, as one member knows it.
+/// The progress of the cluster's founding, as known to one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// A new data directory.
@@ -302,22 +303,22 @@ impl Stage {
     }
 }
 
-/// What a data directory keeps of its member.
+/// The identity of a member, as stored in its data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster's name.
     pub cluster: String,
     /// The member.
     pub member: NodeId,
-    /// The directory's own number.
+    /// The incarnation of the data directory.
     pub incarnation: Incarnation,
-    /// How far the founding is.
+    /// The progress of the founding.
     pub stage: Stage,
 }
 
 impl Identity {
-    /// The identity with one more start, to be written before the member takes part, which is reached at `address`. Only
-    /// founded clusters count starts.
+    /// The identity with one more start and with `address`; persist it before the member takes part. Only founded
+    /// clusters count starts.
     #[must_use]
     pub fn started(mut self, address: Address) -> Self {
         if let Stage::Founded(roster) = &mut self.stage
@@ -329,7 +330,7 @@ impl Identity {
         self
     }
 
-    /// Whether the member has come after the founding.
+    /// Whether the member joined after the founding.
     pub fn has_joined(&self) -> bool {
         let roster = self.stage.roster();
         let seat = roster.and_then(|roster| roster.seats.get(&self.member));
@@ -354,7 +355,7 @@ impl Identity {
     ///
     /// # Errors
     ///
-    /// If it is none.
+    /// If `bytes` is not a valid encoding of an identity.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let identity =
             proto::Identity::decode(bytes).map_err(|error| Malformed::new(error.to_string()))?;

@@ -10,22 +10,21 @@
 //! group 3 ─┘           (bounded)       one HTTP/2 stream         └─► group 3
 //! ```
 //!
-//! # The promise
+//! # Guarantees
 //!
-//! Little, and that is what protocols are checked for: a message arrives at most once, unaltered, at
-//! the node that it was sent to, from the node that it claims to be from; messages to one node arrive
-//! in the order in which they were sent, as far as they arrive at all, also when a connection replaces
-//! another. Messages are lost when the peer is not connected, when its queue is full and when a
-//! connection breaks. [`Transport::send`] never waits, so that a slow peer cannot slow down a group, and
-//! every loss on this side is counted.
+//! The guarantees are weak, and protocols are checked against them: a message arrives at most once, unaltered, at the
+//! node that it was sent to, from the node that it claims to be from; messages to one node arrive in the order in which
+//! they were sent, as far as they arrive at all, also when a connection replaces another. Messages are lost when the
+//! peer is not connected, when its queue is full and when a connection breaks. [`Transport::send`] never waits, so that
+//! a slow peer cannot slow down a group, and every loss on this side is counted.
 //!
 //! # The handshake
 //!
-//! The first frame of either side is its hello: the cluster's id, its own id, the id of the node that
-//! it means to talk to, and the protocol versions it speaks. An address that was given to another
-//! node, a node of another cluster and a version too old are refused with a status that names both
-//! values. With [`PeerTls`] the sender's certificate has to name the node that the hello does. Without, a hello is
-//! believed: the network between nodes must then be trusted.
+//! The first frame of either side is its hello: the cluster's id, its own id, the id of the node that it means to talk
+//! to, and the protocol versions it speaks. An address that was given to another node, a node of another cluster and a
+//! version too old are refused with a status that names both values. With [`PeerTls`] the sender's certificate has to
+//! name the node that the hello does. Without TLS, a hello is not authenticated: the network between nodes must then be
+//! trusted.
 //!
 //! # Members
 //!
@@ -36,7 +35,8 @@
 //!
 //! # Slow disks
 //!
-//! A node whose messages wait for its disk can [say so](Transport::notify_delay): it is up, and not to be given up.
+//! A node whose messages wait for its disk can [notify its peers](Transport::notify_delay), so that they do not treat
+//! it as failed.
 //!
 //! # Speed
 //!

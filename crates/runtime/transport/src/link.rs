@@ -1,7 +1,7 @@
 //! One peer: the queue towards it, its counters, and which of its connections is the current one.
 //!
-//! What tasks and threads share of it is an [`Outbox`]: queue and connections. The stream that HTTP/2
-//! reads frames from takes them there.
+//! Tasks and threads share the queue and the connections through an [`Outbox`], from which the HTTP/2 stream reads its
+//! frames.
 
 use crate::config::{Limits, PACKET_OVERHEAD};
 use crate::frame::{Frame, Hello};
@@ -92,7 +92,7 @@ pub(crate) struct Counters {
 pub struct PeerStats {
     /// Messages handed to the connection.
     pub sent: u64,
-    /// Messages received, whether or not anyone wanted them.
+    /// Messages received, whether or not their group runs on this node.
     pub received: u64,
     /// Messages not sent because the queue was full: the peer, or the way to it, is too slow.
     pub dropped_full: u64,
@@ -112,7 +112,7 @@ pub struct PeerStats {
     pub connected: bool,
     /// Messages that wait to be sent.
     pub queued_messages: usize,
-    /// Bytes of them.
+    /// Bytes of the queued messages.
     pub queued_bytes: usize,
 }
 

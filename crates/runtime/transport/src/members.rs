@@ -1,4 +1,4 @@
-//! What a running member knows of itself and of the others, and whom it exchanges packets with.
+//! The membership state of a running member, which decides the peers that it exchanges packets with.
 
 use crate::founding::{FoundingError, Introduced, Met, Missing, Next, View, list};
 use crate::frame::{Hello, Refusal};
@@ -29,13 +29,13 @@ const APPLICANTS_MAX: usize = 16;
 /// Writes an identity to the disk, and returns once it is durable. It may block.
 pub type Keep = Box<dyn Fn(&Identity) -> io::Result<()> + Send + Sync>;
 
-/// What a transport needs to take part in a cluster as one of its members.
+/// The settings that a transport needs to act as a member of a cluster.
 pub struct Membership {
-    /// What the member's data directory holds.
+    /// The identity stored in the member's data directory.
     pub identity: Identity,
     /// Makes a changed identity durable, before any other member learns of it.
     pub keep: Keep,
-    /// Where the member is reached.
+    /// The member's addresses.
     pub address: Address,
     /// Whether a member with a new data directory waits to be added to a cluster that exists. If not, it founds one with the
     /// others in its configuration.
@@ -47,11 +47,11 @@ pub struct Membership {
 pub enum Standing {
     /// The cluster is not founded, because of these members. Until then the member takes no part.
     Waiting(Vec<Missing>),
-    /// The same in a cluster of release 0.1: it is at work, and its members are bound to their data directories
-    /// once all of them run this release.
+    /// A cluster of release 0.1 is being upgraded and waits for these members. It keeps working, and its members are
+    /// bound to their data directories once all of them run this release.
     Upgrading(Vec<Missing>),
-    /// The member is to join a cluster that exists, which has not added it yet. If no member of that cluster can be reached,
-    /// here is why.
+    /// The member is to join a cluster that exists, which has not added it yet. If no member of that cluster can be
+    /// reached, the list has the reasons.
     Joining(Vec<Missing>),
     /// The cluster is founded and the member belongs to it.
     Founded,

@@ -25,7 +25,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a TCP connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A gRPC server with the settings that peers and clients should meet; add services to it.
+/// A gRPC server with the settings for peers and clients; add services to it.
 ///
 /// Serve it on [`incoming`] connections.
 pub fn server() -> Server {
@@ -43,13 +43,13 @@ pub fn incoming(listener: TcpListener) -> Incoming {
     Incoming::new(listener, Callers::Clients)
 }
 
-/// The same for a port that only peers connect to.
+/// Like `incoming`, for a port that only peers connect to. They may use half of the reserved file descriptors.
 pub fn incoming_peers(listener: TcpListener) -> Incoming {
     Incoming::new(listener, Callers::Peers)
 }
 
-/// Serves `router` on the connections of `incoming`, by TLS if there is any, until `stop` is ready and the requests under
-/// way have been answered.
+/// Serves `router` on the connections of `incoming`, with TLS if `tls` is set, until `stop` is ready and the requests
+/// in flight have been answered.
 ///
 /// # Errors
 ///

@@ -1,9 +1,10 @@
-//! What other members remember, for one that has lost its data directory.
+//! Transfer of the other members' records to a member that has lost its data directory.
 //!
-//! The member asks all others twice, as a new incarnation. First each readmits it, which ends the connections of its
-//! earlier life, and writes down what it had heard; then each tells its records. So whatever the member had promised is
-//! known to somebody before it speaks again. If they told their records at once, a leader could count an
-//! acknowledgement of the earlier life together with one of a member that has told its records already, and crash.
+//! The member sends two requests to all others, as a new incarnation. First each readmits it, which ends the
+//! connections of its previous incarnation, and persists what it has received; then each sends its records. So every
+//! promise of the member is known to some peer before it takes part again. If they sent their records at once, a leader
+//! could count an acknowledgement of the previous incarnation together with one of a member that has already sent its
+//! records, and crash.
 
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::identity::{Address, Identity, Incarnation};
@@ -28,21 +29,21 @@ const PART_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes of records in one part, unless a single record has more.
 const PART_BYTES: usize = 1 << 20;
 
-/// The end of an answer; an error is for the member that asks.
+/// A future that completes when a request has been handled; an error is sent to the requesting member.
 pub type Told = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 /// Answers a member that has lost its data directory.
 pub trait Memory: Send + Sync + 'static {
-    /// Readmits `member` as `incarnation`, and writes everything that was heard until then.
+    /// Readmits `member` as `incarnation`, and persists everything received until then.
     fn readmit(&self, member: NodeId, incarnation: Incarnation) -> Told;
 
-    /// Tells all records of all groups to `member`, readmitted as `incarnation`.
+    /// Sends all records of all groups to `member`, readmitted as `incarnation`.
     fn recall(&self, member: NodeId, incarnation: Incarnation, answer: Answer) -> Told;
 }
 
 type Part = Result<proto::Recollection, Status>;
 
-/// Where a [`Memory`] tells its records.
+/// The response stream to which a [`Memory`] sends its records.
 pub struct Answer {
     parts: mpsc::Sender<Part>,
     group: GroupId,
@@ -50,7 +51,7 @@ pub struct Answer {
     bytes: usize,
 }
 
-/// The member that asked has gone.
+/// The requesting member has disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member that asked has gone")]
 pub struct Gone;
@@ -65,11 +66,11 @@ impl Answer {
         }
     }
 
-    /// Tells the next record of `group`. Blocks while the receiver is slow.
+    /// Sends the next record of `group`. Blocks while the receiver is slow.
     ///
     /// # Errors
     ///
-    /// If nobody listens any more.
+    /// If the requesting member has disconnected.
     pub fn tell(&mut self, group: GroupId, record: Bytes) -> Result<(), Gone> {
         let full = self.bytes + record.len() > PART_BYTES;
         if (full || group != self.group) && !self.records.is_empty() {
@@ -91,11 +92,12 @@ impl Answer {
         self.parts.blocking_send(Ok(part)).map_err(|_| Gone)
     }
 
-    /// Ends the answer. `sender` is the member that has answered, with the roster to which the other one belongs now.
+    /// Ends the answer. `sender` is the member that has answered, with the roster to which the requesting member
+    /// belongs now.
     ///
     /// # Errors
     ///
-    /// If nobody listens any more.
+    /// If the requesting member has disconnected.
     pub fn finish(mut self, sender: Identity) -> Result<(), Gone> {
         self.flush()?;
         let last = proto::Recollection {
@@ -107,20 +109,20 @@ impl Answer {
     }
 }
 
-/// Why another member did not tell what it remembers.
+/// Why a peer's records could not be fetched.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecallError {
-    /// It cannot be reached.
+    /// The peer cannot be reached.
     #[error("it cannot be reached")]
     Unreachable,
-    /// There is no secure connection to it.
+    /// The TLS handshake with the peer failed.
     #[error("no secure connection: {0}")]
     Insecure(HandshakeError),
-    /// It runs a release that cannot do it.
+    /// The peer runs a release that cannot restore members.
     #[error("it runs a release that cannot restore members; upgrade it first")]
     Earlier,
-    /// It refuses, or has failed.
+    /// The peer refused the request, or failed.
     #[error("it refuses: {0}")]
     Refused(String),
 }
@@ -135,7 +137,7 @@ impl From<Status> for RecallError {
     }
 }
 
-/// Another member, as one asks it that has lost its data directory.
+/// A client for one peer, used by a member that has lost its data directory.
 pub struct Witness {
     client: PeerClient<Channel>,
     introduction: proto::Introduction,
@@ -178,7 +180,7 @@ impl Witness {
         })
     }
 
-    /// Who the peer is, and whom it knows.
+    /// Fetches the peer's identity, including its roster.
     ///
     /// # Errors
     ///
@@ -190,7 +192,7 @@ impl Witness {
         Identity::try_from(sender).map_err(|error| refused(error.to_string()))
     }
 
-    /// Has the peer end its connections to the earlier life of this member.
+    /// Asks the peer to readmit this member, which ends its connections to the previous incarnation.
     ///
     /// # Errors
     ///

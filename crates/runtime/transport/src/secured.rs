@@ -1,4 +1,4 @@
-//! Accepted connections that become connections of TLS.
+//! TLS handshakes on accepted connections.
 
 use crate::accept::{Accepted, Incoming, WARN_EVERY, goodbye};
 use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls, TlsStream};

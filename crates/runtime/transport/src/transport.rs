@@ -1,4 +1,4 @@
-//! The transport's handle, and what happens to what arrives.
+//! The transport's handle, and the dispatch of incoming messages.
 
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::frame::{Frame, Hello, Refusal};
@@ -24,7 +24,7 @@ use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 use tonic::{Code, Status, Streaming};
 
-/// Takes the messages of one group.
+/// The receiver of one group's messages.
 pub trait Inbound: Send + Sync + 'static {
     /// A message arrived from `from`. Called on the connection's task: it must not block.
     ///
@@ -71,7 +71,7 @@ impl Transport {
     /// A transport without connections: [`Transport::dial`] makes some, [`Transport::service`]
     /// accepts the others.
     ///
-    /// Its node has no identity, as in release 0.1: it exchanges packets with whoever says to be a peer.
+    /// Its node has no identity, as in release 0.1: it exchanges packets with any node that claims to be a peer.
     pub fn new(config: PeerConfig) -> Self {
         Self::create(config, None, None)
     }
@@ -131,8 +131,8 @@ impl Transport {
         });
     }
 
-    /// Queues a message for the group's part on node `to`. Never waits: a message that cannot be
-    /// queued is dropped and counted. One to a node that is no peer, no more or not yet, is dropped.
+    /// Queues a message for the group's part on node `to`. Never waits: a message that cannot be queued is dropped and
+    /// counted. A message to a node that is not currently a peer is dropped.
     pub fn send(&self, to: NodeId, group: GroupId, payload: Bytes) {
         match self.0.links.get(to) {
             Some(link) => link.send(group, payload),
@@ -140,15 +140,15 @@ impl Transport {
         }
     }
 
-    /// Tells `to` that messages for it wait for this node's slow disk. Members of release 0.1 do not know such notices, so
-    /// none are sent before all members have left it.
+    /// Notifies `to` that messages for it wait for this node's slow disk. Members of release 0.1 do not know such
+    /// notices, so none are sent before all members are upgraded.
     pub fn notify_delay(&self, to: NodeId) {
         if self.standing().borrow().all_upgraded() == Some(true) {
             self.send(to, DELAYED, Bytes::new());
         }
     }
 
-    /// The peers that have sent such a notice within the last `valid`.
+    /// The peers that have sent a delay notice within the last `valid`.
     pub fn delayed(&self, valid: Duration) -> Vec<NodeId> {
         let links = self.0.links.all();
         let delayed = links.iter().filter(|link| link.is_delayed(valid));
@@ -201,21 +201,21 @@ impl Transport {
         self.0.members.as_ref()?.roster()
     }
 
-    /// The nodes that have asked this one lately to become members.
+    /// The nodes that have recently asked this one to add them to the cluster.
     pub fn applicants(&self) -> Vec<Applicant> {
         let members = self.0.members.as_ref();
         members.map_or_else(Vec::new, |members| members.applicants())
     }
 
-    /// Takes over what a replicated log says of the members. It counts when this returns, without waiting for the disk: to be
-    /// called for each change in the order of the log, and for the last one after a start.
+    /// Applies the membership that a replicated log has decided. It is in effect when this returns, without waiting for
+    /// the disk: call it for each change in the order of the log, and for the last one after a start.
     pub fn decide(&self, seats: BTreeMap<NodeId, Seat>) {
         if let Some(members) = &self.0.members {
             members.decide(seats);
         }
     }
 
-    /// Whether this member takes part in its cluster, now and later. A node without an identity always does.
+    /// A watch of whether this member takes part in its cluster. A node without an identity always does.
     pub fn standing(&self) -> watch::Receiver<Standing> {
         match &self.0.members {
             Some(members) => members.standing(),
@@ -231,19 +231,19 @@ impl Transport {
         }
     }
 
-    /// What the member's data directory holds. `None` for a node without an identity.
+    /// The identity stored in the member's data directory. `None` for a node without an identity.
     pub fn identity(&self) -> Option<Identity> {
         Some(self.0.members.as_ref()?.identity())
     }
 
-    /// Answers members that have lost their data directories by `memory`. The first one counts.
+    /// Sets the handler that answers members that have lost their data directories. Only the first call has an effect.
     pub fn remember(&self, memory: impl Memory) {
         // A second one is the caller's mistake and changes nothing.
         let _ = self.0.memory.set(Box::new(memory));
     }
 
-    /// Lets the data directory `incarnation` speak for the peer `member` from now on, or none. Connections of
-    /// another one end, and it is refused. Durable when it returns; blocks on the disk.
+    /// Lets the data directory `incarnation` act as the peer `member` from now on, or none. Connections of another one
+    /// end, and it is refused. Durable when it returns; blocks on the disk.
     ///
     /// # Errors
     ///

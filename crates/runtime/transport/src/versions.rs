@@ -21,8 +21,8 @@ pub(crate) fn overlap(ours: &RangeInclusive<u32>, theirs: &RangeInclusive<u32>) 
 }
 
 impl Standing {
-    /// Whether all members run a release that reads everything that this one writes: to be asked before anything is sent or
-    /// written that release 0.1 does not know. `None` if this member takes no part in a cluster, now or at all.
+    /// Whether all members run a release that reads everything that this one writes: check it before anything is sent
+    /// or written that release 0.1 does not know. `None` if this member takes no part in a cluster, now or at all.
     pub fn all_upgraded(&self) -> Option<bool> {
         match self {
             Standing::Founded => Some(true),

@@ -1,7 +1,7 @@
-//! Between a machine's types and bytes.
+//! Byte encodings of a machine's types.
 //!
-//! A machine works on domain types. They become bytes in two places, on the wire and on disk, and
-//! come back as values that are parsed once, at the edge: whatever [`Wire::decode`] returns is valid.
+//! A machine works on domain types. They become bytes in two places, on the wire and on disk, and are parsed back once,
+//! at the edge: whatever [`Wire::decode`] returns is valid.
 
 pub mod protobuf;
 
@@ -24,17 +24,17 @@ pub trait Wire: Sized {
     /// Appends the encoding of `self` to `out`.
     fn encode(&self, out: &mut BytesMut);
 
-    /// The value whose whole encoding is `bytes`. What it keeps of them may be slices, not copies.
+    /// Decodes a value from all of `bytes`. The value may keep slices of them instead of copies.
     fn decode(bytes: Bytes) -> Result<Self, Malformed>;
 }
 
-/// Bytes that are not the encoding of a value: the fault of whoever sent or stored them.
+/// Bytes that are not the encoding of a value: the fault of the side that sent or stored them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("does not parse: {0}")]
 pub struct Malformed(Cow<'static, str>);
 
 impl Malformed {
-    /// Says in which way the bytes are wrong.
+    /// An error with the reason why the bytes are invalid.
     pub fn new(reason: impl Into<Cow<'static, str>>) -> Self {
         Malformed(reason.into())
     }

@@ -1,9 +1,9 @@
-//! For types whose bytes are a protobuf message: what their conversions have in common.
+//! Shared helpers for types that are encoded as protobuf messages.
 
 use crate::{Malformed, Wire};
 use bytes::{Bytes, BytesMut};
 
-/// A field that every message of its kind has.
+/// The error for a missing required field.
 pub fn missing(field: &'static str) -> Malformed {
     Malformed::new(format!("{field} is missing"))
 }
@@ -25,7 +25,7 @@ pub fn write(message: &impl prost::Message, out: &mut BytesMut) {
 ///
 /// # Errors
 ///
-/// If the bytes are no such message.
+/// If the bytes are not a valid message of this type.
 pub fn read<T: prost::Message + Default>(bytes: Bytes) -> Result<T, Malformed> {
     T::decode(bytes).map_err(|error| Malformed::new(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! The model: who asks what, and what must hold.
+//! The model: client requests and properties.
 
 use crate::register::{Command, Config, Held, Output, Register};
 use quorate::simulator::{self, Random};
@@ -35,8 +35,8 @@ pub fn scenario(copies: usize) -> Scenario<Register> {
         })
 }
 
-/// What must happen in the end: a write that the primary has on its disk is acknowledged, although nodes
-/// crash and messages are lost, since the primary repeats what is not confirmed.
+/// Liveness: a write that the primary has on its disk is acknowledged, although nodes crash and messages are lost,
+/// since the primary repeats what is not confirmed.
 pub fn progress(copies: usize) -> Scenario<Register> {
     Scenario::<Register>::new("a write, a crash and a loss", 3, configured(copies))
         .bounds(Bounds {
@@ -90,7 +90,7 @@ fn written(output: &Output) -> Option<&Held> {
     }
 }
 
-/// Whatever was acknowledged so far.
+/// The writes acknowledged so far.
 fn acknowledged(state: &State<Scenario<Register>>) -> impl Iterator<Item = &Held> {
     state.clients().outputs().filter_map(written)
 }

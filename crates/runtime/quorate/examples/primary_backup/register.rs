@@ -1,14 +1,14 @@
 //! The protocol: a register with a primary, which copies every write to its backups.
 //!
-//! Every node knows the number of the current view, and view *v* belongs to node *v* mod *n*: its
-//! primary. When a primary has died, an operator promotes another node, which begins the next view
-//! that is its own. Whoever has heard of a view ignores the primaries of earlier ones.
+//! Every node knows the number of the current view, and view *v* belongs to node *v* mod *n*: its primary. When a
+//! primary has died, an operator promotes another node, which begins the next view that is its own. A node that knows
+//! of a view ignores the primaries of earlier ones.
 
 use quorate::{Effects, Event, Machine, NodeId, wire_by_serde};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What a node holds, the same in memory, on disk and on the wire; later ones compare greater.
+/// A node's register, identical in memory, on disk and on the wire; later versions compare greater.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
@@ -22,7 +22,7 @@ pub struct Held {
 pub enum Command {
     Write(u32),
     Read,
-    /// The operator says: the primary is dead, you are the next.
+    /// The operator makes this node the primary, because the old one is dead.
     Promote,
 }
 
@@ -55,7 +55,7 @@ pub struct Config {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Register {
     pub held: Held,
-    /// The backups that hold the same, as far as the primary knows.
+    /// The backups that hold the same write, as far as the primary knows.
     backups: BTreeSet<NodeId>,
 }
 

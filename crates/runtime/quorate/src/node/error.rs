@@ -1,4 +1,4 @@
-//! What can go wrong with a node and its groups.
+//! Errors of a node and its groups.
 
 use crate::{GroupId, NodeId};
 use quorate_storage::OpenError;
@@ -7,7 +7,7 @@ use std::io;
 /// Why a node did not open.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The options contradict each other.
+    /// The node's id is not among the configured members.
     #[error("invalid configuration: {0} is not among the members of the cluster")]
     NotAMember(NodeId),
     /// Two members have the same address.
@@ -18,7 +18,7 @@ pub enum NodeError {
     Listen {
         /// The address.
         address: String,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The record log cannot be opened.
@@ -29,7 +29,7 @@ pub enum NodeError {
 /// Why a node does not take part in a group.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
-    /// Its part runs already.
+    /// The group already runs on this node.
     #[error("{0} runs on this node already")]
     Runs(GroupId),
     /// The node was shut down.

@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: at first those in the configuration, later those of whom a replicated log says so.
+//! Cluster membership: taken from the configuration at first, later from a replicated log.
 
 use super::{Node, identity};
 use crate::{Member, NodeId, NodeOptions};
@@ -42,9 +42,9 @@ impl Node {
         }
     }
 
-    /// Whether this node was not there when the cluster was founded: it has come later, or is yet to be
-    /// [added](crate::Replica::change_members). It has no part in groups whose members do not change, and none in those that
-    /// [follow](crate::Follower) before it was added.
+    /// Whether this node is not a founder of the cluster: it joined later, or is yet to be
+    /// [added](crate::Replica::change_members). It has no part in groups whose members do not change, and none in those
+    /// that [follow](crate::Follower) before it was added.
     pub fn has_joined(&self) -> bool {
         let identity = self.0.transport.identity();
         identity.is_some_and(|own| match own.stage {
@@ -53,7 +53,7 @@ impl Node {
         })
     }
 
-    /// The nodes that have asked this one lately to become members.
+    /// The nodes that have recently asked this one to add them to the cluster.
     pub fn applicants(&self) -> Vec<Applicant> {
         self.0.transport.applicants()
     }
@@ -77,7 +77,7 @@ impl Node {
 }
 
 impl NodeOptions {
-    /// As [`Node::founders`], of a node that may not run: as its data directory has them, or else the configuration.
+    /// As [`Node::founders`], without a running node: from the data directory, or else from the configuration.
     pub fn founders(&self) -> Vec<NodeId> {
         let recorded = identity::recorded(self);
         match recorded.as_ref().and_then(|own| own.stage.roster()) {
@@ -86,7 +86,7 @@ impl NodeOptions {
         }
     }
 
-    /// As [`Node::has_joined`], of a node that may not run.
+    /// As [`Node::has_joined`], without a running node.
     pub fn has_joined(&self) -> bool {
         identity::recorded(self).is_some_and(|own| own.has_joined())
     }

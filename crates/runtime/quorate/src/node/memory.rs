@@ -1,11 +1,11 @@
-//! Whether the process has memory for what clients want to have stored.
+//! The check that the process has enough memory for client writes.
 //!
-//! Services keep in memory what they store, and a process that takes more than its machine or its cgroup has is killed: most
-//! likely on all members at once. So it is warned, and refuses writes, before:
+//! Services keep in memory what they store, and a process that takes more than its machine or its cgroup has is killed:
+//! most likely on all members at once. So the node warns and refuses writes before that happens:
 //!
 //! 1. above three eighths of the limit a warning says that memory fills up;
-//! 2. above half of it services refuse what clients want to have stored. The other half is for snapshots: a copy of the
-//!    state while it is written, and another that is being replaced.
+//! 2. above half of it services refuse client writes. The other half is for snapshots: a copy of the state while it is
+//!    written, and another that is being replaced.
 //!
 //! Deleting is possible meanwhile, and replicas take their snapshots sooner, which frees what was deleted.
 
@@ -26,7 +26,7 @@ const FILLS: u64 = 6;
 const SHORT: u64 = 8;
 const ENOUGH: u64 = 7;
 
-/// The process uses half of the memory that it may. A service should refuse to store more until there is less.
+/// The process uses more than half of its memory limit. A service should refuse to store more until usage falls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "member {} uses {} MiB of memory, more than half of its limit of {} MiB: delete something, or give all members more \
@@ -40,14 +40,14 @@ pub struct MemoryFull {
     pub member: NodeId,
     /// Memory of the process, without files that are mapped into it.
     pub used_bytes: u64,
-    /// Memory that it may use.
+    /// The memory limit of the process.
     pub limit_bytes: u64,
 }
 
-/// The memory of the process when it was last looked at.
+/// The latest measurement of the process's memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// Without files that are mapped into it.
+    /// Memory in use, excluding memory-mapped files.
     pub used_bytes: u64,
     /// The limit: set by hand, or that of the machine and its cgroups.
     pub limit_bytes: u64,
@@ -136,12 +136,12 @@ impl Node {
         *self.memory_watch().set_bytes.lock() = Some(bytes);
     }
 
-    /// The memory of the process. Nothing before [`Node::connect`], and where the system does not tell.
+    /// The memory of the process. `None` before [`Node::connect`], and where the system does not report it.
     pub fn memory(&self) -> Option<MemoryUse> {
         *self.memory_watch().latest.lock()
     }
 
-    /// To be asked before a service stores something for a client. Costs next to nothing: the memory is looked at once a
+    /// Checks that there is enough memory; call it before storing data for a client. Cheap: memory is measured once a
     /// second.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! What a node is opened with.
+//! Options for opening a node.
 
 use crate::{NodeError, NodeId};
 use quorate_transport::PeerTls;
@@ -11,8 +11,8 @@ use std::time::Duration;
 pub struct Member {
     /// The address at which its peers reach it, `host:port`. It listens there, unless its [`Network`] has another one.
     pub peer: String,
-    /// Where clients reach its services; empty if nowhere. The node does not use it: services tell their
-    /// clients where else to try.
+    /// The address at which clients reach its services; empty if there is none. The node does not use it: services
+    /// redirect their clients to it.
     pub client: String,
 }
 
@@ -26,28 +26,28 @@ impl<T: Into<String>> From<T> for Member {
     }
 }
 
-/// The network of a node that is not reached in plain text at its own address among the members, or that joins a cluster.
+/// Optional network settings of a node: a separate listen address, TLS, and joining an existing cluster.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Network {
     /// The address at which the node listens for its peers, `host:port`, if they reach it at another one: in a container, or
     /// behind NAT.
     pub listen: Option<String>,
-    /// The members speak TLS with each other. All of them must.
+    /// TLS between members. Either all members use it, or none.
     pub tls: Option<PeerTls>,
-    /// The cluster exists already, and will [add](crate::Replica::change_members) this node. It counts for a node with a new
-    /// data directory only.
+    /// Whether the cluster exists already, and will [add](crate::Replica::change_members) this node. Applies only to a
+    /// node with a new data directory.
     pub joins: bool,
 }
 
 impl Network {
-    /// Plain text, at the node's own address.
+    /// The defaults: plain text, listening at the node's own member address.
     pub fn new() -> Self {
         Network::default()
     }
 }
 
-/// Which node of which cluster to be.
+/// The configuration of a node: its cluster, id and data directory.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
     /// The cluster's name: nodes of another cluster are refused.
@@ -60,8 +60,8 @@ pub struct NodeOptions {
     pub data: PathBuf,
     /// The length of a timer tick; ten milliseconds by default.
     pub tick: Duration,
-    /// A directory in which to record every event of every group, for
-    /// [`replay`](quorate_driver::replay()); nowhere if `None`. It costs more than the work itself.
+    /// A directory in which to record every event of every group, for [`replay`](quorate_driver::replay()); disabled if
+    /// `None`. Recording costs more than processing the events.
     pub event_log: Option<PathBuf>,
 }
 

@@ -1,4 +1,4 @@
-//! The return of a member that has lost its data directory, see [`Node::restore`].
+//! Recovery of a member that has lost its data directory, see [`Node::restore`].
 
 use super::{Groups, Network, Node, NodeError, PeerTls, failed, identity};
 use crate::{GroupError, GroupId, NodeId, NodeOptions};
@@ -36,7 +36,7 @@ pub enum RestoreError {
     /// The node cannot be opened.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The data directory is no empty one.
+    /// The data directory is not empty.
     #[error(
         "{} holds the data of member {}, which needs no restoring. If that data is lost or damaged, move the \
          directory away first", dir.display(), member.0
@@ -50,7 +50,7 @@ pub enum RestoreError {
     /// Another member did not answer.
     #[error("all other members have to answer, and member {} does not: {reason}", member.0)]
     NoAnswer {
-        /// The other.
+        /// The member that did not answer.
         member: NodeId,
         /// The reason.
         reason: RecallError,
@@ -85,10 +85,10 @@ fn lost(group: GroupId) -> GroupError {
 }
 
 impl Node {
-    /// Opens a member that has lost its data directory: with an empty one, and with what all other members remember.
+    /// Opens a member that has lost its data directory, from an empty directory and the records of all other members.
     ///
-    /// Start its groups as ever; each takes what it needs and writes it down. The member returns with
-    /// [`Node::connect`], and what it had promised still holds. A group whose protocol cannot take back a member
+    /// Start its groups as usual; each recovers the records that it needs and persists them. The member rejoins with
+    /// [`Node::connect`], and what it had promised still holds. A group whose protocol cannot restore a member
     /// ([`Machine::restore`](crate::Machine::restore)) does not start, now or later: see [`Node::has_lost`].
     ///
     /// # Errors

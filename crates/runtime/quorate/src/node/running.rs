@@ -26,8 +26,7 @@ impl<M: DrivenMachine> Running<M> {
         Ok(Running { handle, outputs })
     }
 
-    /// Gives the machine a command, once there is room for it. What becomes of it, the machine's
-    /// outputs tell.
+    /// Submits a command, waiting for room in the inbox. Any result arrives as an output of the machine.
     ///
     /// # Errors
     ///

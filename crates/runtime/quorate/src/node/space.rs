@@ -1,4 +1,4 @@
-//! Whether the node's disk has space for what clients want to have written.
+//! The check that the node's disk has space for client writes.
 
 use crate::{MemoryFull, Node, NodeId};
 
@@ -19,7 +19,7 @@ pub struct DiskFull {
     pub needed_bytes: u64,
 }
 
-/// Why a service should refuse what clients want to have stored.
+/// Why a service should refuse client writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoRoom {
     /// The disk is nearly full.
@@ -41,9 +41,10 @@ impl Node {
         Ok(self.check_memory()?)
     }
 
-    /// To be asked before a client's write is accepted. Costs next to nothing: the disk is looked at once a second.
+    /// Checks that there is enough disk space; call it before accepting a client's write. Cheap: free space is measured
+    /// once a second.
     ///
-    /// A service that does not ask goes on writing until the disk is full; its writes then wait until there is space.
+    /// A service that does not check goes on writing until the disk is full; its writes then wait until there is space.
     ///
     /// # Errors
     ///

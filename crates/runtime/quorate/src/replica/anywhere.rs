@@ -30,15 +30,15 @@ impl<S> Replica<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    /// Applies `command` once, and returns the state machine's response. Any member may be asked: a follower hands the
-    /// command to the leader.
+    /// Applies `command` once, and returns the state machine's response. Any member may be asked: a follower forwards
+    /// the command to the leader.
     ///
     /// The response comes from this member's own state machine, after a majority has the command on disk. If the leader
     /// changes meanwhile, the next one is asked, and the command is still applied once. That takes up to five
     /// [election timeouts](Replica::election_timeout), unless the caller gives up before.
     ///
-    /// A process that dies forgets what it has asked. A caller that must know about an order across restarts gives it a
-    /// number of its own, and has the state machine remember it.
+    /// A process that crashes forgets its pending commands. To learn a command's outcome across restarts, give it a
+    /// unique id and have the state machine remember that id.
     ///
     /// # Errors
     ///
@@ -114,8 +114,9 @@ where
         }
     }
 
-    /// Answers `query` from this member's own state, which reflects every command that was answered before this call, on
-    /// whichever member. Any member may be asked: a follower asks the leader how far its state must have come.
+    /// Answers `query` from this member's own state, which reflects every command that was answered before this call,
+    /// on whichever member. Any member may be asked: a follower asks the leader up to which index it must have applied
+    /// the log.
     ///
     /// # Errors
     ///
@@ -131,7 +132,8 @@ where
     ///
     /// # Errors
     ///
-    /// See [`SubmitError`]. [`SubmitError::NotLeader`] names a leader if that one is of release 0.1, which must be asked itself.
+    /// See [`SubmitError`]. [`SubmitError::NotLeader`] names a leader if that leader runs release 0.1 and must be asked
+    /// directly.
     pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
         if self.status().role == RoleName::Leader {
             match timeout(self.patience(), self.read_at(query.clone())).await {

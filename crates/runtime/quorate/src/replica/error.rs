@@ -1,4 +1,4 @@
-//! What can go wrong, one enum per boundary.
+//! Errors of a replica, one enum per boundary.
 
 use crate::{GroupError, NodeId, NotReady, Rejected};
 use quorate_raft::{ConfigError, Refusal};
@@ -6,7 +6,7 @@ use quorate_raft::{ConfigError, Refusal};
 /// Why a replica did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The options cannot work.
+    /// The configuration is invalid.
     #[error("invalid configuration: {0}")]
     Config(#[from] ConfigError),
     /// The node does not take part in the group.
@@ -20,10 +20,11 @@ pub enum SubmitError {
     /// This member does not lead. The request had no effect and will have none.
     #[error("this member does not lead{}", names(*.leader))]
     NotLeader {
-        /// Where to try next, if known.
+        /// The leader to try next, if known.
         leader: Option<NodeId>,
     },
-    /// Too much is waiting. The request had no effect and will have none.
+    /// Too many requests or bytes are pending, a command is too long, or a leadership transfer failed. The request had
+    /// no effect and will have none.
     #[error("too much is waiting")]
     Busy,
     /// Leadership was lost, or the replica stopped, while the request waited: it may or may not happen.
@@ -57,11 +58,12 @@ fn names(leader: Option<NodeId>) -> String {
     leader.map_or_else(String::new, |leader| format!("; {leader} does"))
 }
 
-/// Why a command or a query that any member takes was not answered.
+/// The error of `Replica::apply` and `Replica::query`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// No leader took the request: which members are missing, for example. It had no effect and will have none.
+    /// No leader accepted the request, for example because members are unreachable. It had no effect and will have
+    /// none.
     #[error(transparent)]
     NotReady(#[from] NotReady),
     /// The leader may run release 0.1, which takes no requests of other members. The request had no effect and will have
@@ -71,15 +73,15 @@ pub enum RequestError {
         /// The leader.
         leader: NodeId,
     },
-    /// Too much is waiting. The request had no effect and will have none.
+    /// Too many requests or bytes are pending. The request had no effect and will have none.
     #[error("too much is waiting")]
     Busy,
-    /// Members could not tell each other of such a command. It had no effect and will have none.
+    /// The command is too long to be replicated. It had no effect and will have none.
     #[error("a command of {bytes} bytes is too long: it may have {most}")]
     TooLong {
-        /// Its length.
+        /// The length of the command in bytes.
         bytes: usize,
-        /// The longest that there may be.
+        /// The maximum length in bytes.
         most: usize,
     },
     /// The leader was lost, or the replica stopped, while the request waited: a command may or may not take effect.
@@ -100,10 +102,11 @@ fn because(missing: Option<&NotReady>) -> String {
     )
 }
 
-/// A subscriber was too slow: changes are missing. The subscription goes on after the gap.
+/// Changes are missing: the subscriber was too slow, or a snapshot replaced them. The subscription goes on after the
+/// gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{missed} changes were missed by a slow subscriber")]
 pub struct Lagged {
-    /// How many.
+    /// The number of missed changes.
     pub missed: u64,
 }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 /// A group that follows the members of a replica, see [`Replica::lead`]. Its machine is one of [`views`](crate::views).
 pub trait Follower: Send + 'static {
-    /// The members are these now. Called again with the same ones after a start.
+    /// Reports the current members. Called again with the same view after a restart.
     fn enter(&self, view: View);
 
     /// The number of the latest view that a majority of its members has entered; 0 at first.

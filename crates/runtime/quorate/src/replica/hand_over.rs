@@ -1,4 +1,4 @@
-//! A member that lets another one lead: when it is asked to, and before it stops.
+//! Leadership transfer: on request, and before a member stops.
 
 use super::{Relay, Replica, SubmitError};
 use crate::{NodeId, RoleName, StateMachine, Wire};
@@ -8,8 +8,9 @@ impl<S> Replica<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    /// Lets another member lead: `to`, or the one that has most of the log. Returns once this member leads no more, after
-    /// some milliseconds. Requests are not lost: [`Replica::apply`] and [`Replica::query`] go on at the new leader.
+    /// Transfers leadership to `to`, or else to the member that has most of the log. Returns once this member leads no
+    /// more, after some milliseconds. Requests are not lost: [`Replica::apply`] and [`Replica::query`] go on at the new
+    /// leader.
     ///
     /// A node that is [shut down](crate::Node::shutdown) does so first.
     ///

@@ -1,4 +1,4 @@
-//! Who takes part in a replica's group: what its log says, and how that is changed.
+//! Membership of a replica's group: the members according to its log, and membership changes.
 
 use super::{Relay, Replica, SubmitError};
 use crate::{Bytes, Index, NodeId, RoleName, Standing, StateMachine, View, Wire, majority};
@@ -13,12 +13,12 @@ use tokio::time::sleep;
 /// The pause before a leader is asked again that has just been elected.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Members that come, and members that go, all at once.
+/// Members to add and to remove in one change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembersChange {
     /// Nodes that have asked to become members, see [`Node::applicants`](crate::Node::applicants).
     pub add: Vec<Applicant>,
-    /// Members that are to be none any more.
+    /// Members to remove.
     pub remove: BTreeSet<NodeId>,
 }
 
@@ -41,7 +41,7 @@ pub enum ChangeError {
     /// No member would be left.
     #[error("no member would be left")]
     Nobody,
-    /// Too few of those who would be members answer: the cluster would stand still.
+    /// Too few members of the new configuration answer: the cluster would be unavailable.
     #[error("the cluster would stand still: of its {members} members then {answering} would answer, and {} are needed", majority(*members))]
     TooFew {
         /// The number of members after the change.
@@ -52,7 +52,7 @@ pub enum ChangeError {
     /// Another change has to end first.
     #[error("another change has not ended yet: {0:?}")]
     UnderWay(Arc<Members>),
-    /// New members were to learn the log first, and one of them does not answer.
+    /// The change was aborted: a new member, which must first catch up with the log, does not answer.
     #[error(
         "a new member does not answer, and the change was given up. Start the new one again, with --join"
     )]
@@ -148,12 +148,13 @@ impl<S> Replica<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    /// Changes who the members are, and returns the new ones once that can no longer be taken back. Only the leader does it; if
-    /// another one is elected meanwhile, that one ends the change. The same change may be asked for again, of any leader.
+    /// Changes the membership, and returns the new members once the change is irreversible. Only the leader accepts
+    /// this call; if another leader is elected meanwhile, it completes the change. The same change may be retried at
+    /// any leader.
     ///
-    /// New members are sent the state and the log first, and then get a vote. However many members come and go at once, no
-    /// moment is unsafe. With [followers](Replica::lead) it is done in as many steps as they need, and ends when they have followed. Other
-    /// replicas of a node change their members one by one.
+    /// New members are sent the state and the log first, and then get a vote. The change is safe however many members
+    /// are added and removed at once. With [followers](Replica::lead) it is done in as many steps as they need, and
+    /// ends when they have followed. Other replicas of a node change their members one by one.
     ///
     /// # Errors
     ///
@@ -162,7 +163,7 @@ where
         self.see_through(change, false).await
     }
 
-    /// Waits for the end of a change that was seen under way. It is not begun again if it was given up meanwhile.
+    /// Waits for the end of a change that was seen in progress. Does not restart it if it was aborted meanwhile.
     ///
     /// # Errors
     ///
@@ -285,7 +286,7 @@ where
         Ok(roster.encode_seats(changes + u64::from(known.members.is_settled())))
     }
 
-    /// The members that have a vote, as this member knows.
+    /// The voting members, as known to this member.
     pub fn voters(&self) -> Vec<NodeId> {
         self.0.relay.members().borrow().members.voters.clone()
     }

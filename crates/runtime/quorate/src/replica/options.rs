@@ -1,4 +1,4 @@
-//! How a replica behaves.
+//! Options of a replica.
 
 use crate::{NodeId, StateMachine};
 use quorate_raft::Config;
@@ -10,7 +10,7 @@ pub(crate) const PROMISE: Duration = Duration::from_millis(500);
 /// How long a leader counts on its followers' word before it has it anew.
 const LEASE: Duration = Duration::from_millis(200);
 
-/// How a leader makes sure that nobody has taken its place before it answers a query.
+/// The method by which a leader confirms that it still leads before it answers a query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reads {
     /// The leader asks a majority each time: a round trip for all queries that wait at the moment.
@@ -19,14 +19,15 @@ pub enum Reads {
     /// A majority has promised to vote for nobody else for half a second, and does so again with every heartbeat: the leader
     /// answers at once. A follower that was restarted votes for nobody for as long.
     ///
-    /// This rests on clocks: that of the leader must run at four fifths of the speed of any other at least, and must not stand
-    /// still. A machine that is suspended is noticed; a virtual machine that is paused together with its clocks is not, and may
-    /// give one outdated answer when it goes on. The same on every member, or else leaders ask as they do without it.
+    /// This rests on clocks: that of the leader must run at four fifths of the speed of any other at least, and must
+    /// not stand still. A machine that is suspended is noticed; a virtual machine that is paused together with its
+    /// clocks is not, and may give one outdated answer when it goes on. Set it on every member; otherwise leaders fall
+    /// back to asking a majority.
     Leased,
 }
 
 impl Reads {
-    /// Sets the machine's configuration, whose ticks have this length: for a [replay](quorate_driver::replay()).
+    /// Applies this read mode to `config`, whose ticks last `tick`: for a [replay](quorate_driver::replay()).
     pub fn configure<S: StateMachine>(self, tick: Duration, config: &mut Config<S>) {
         if self == Reads::Leased {
             let ticks = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);

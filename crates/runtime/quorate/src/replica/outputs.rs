@@ -1,7 +1,7 @@
-//! From the machine's outputs to those who wait for them.
+//! Dispatch of the machine's outputs to waiting callers and subscribers.
 //!
-//! Outputs arrive in order on the driver's task, tens of thousands a second, so what is done with one
-//! is little: a look into a map, and nothing for those who are not there.
+//! Outputs arrive in order on the driver's task, tens of thousands a second, so each must be cheap: one map lookup, and
+//! no work for absent subscribers.
 
 use crate::replica::members::Known;
 use crate::replica::snapshots::{Growth, Told};
@@ -22,16 +22,16 @@ use tokio_stream::wrappers::errors::BroadcastStreamRecvError;
 /// How many changes a subscriber may be behind. Their bytes are shared with the log.
 const CHANGES_BEHIND: usize = 4096;
 
-/// What a member knows.
+/// The Raft status of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This member.
     pub id: NodeId,
     /// The latest term that it has entered; 0 until it takes part after a start.
     pub term: Term,
-    /// Its role.
+    /// The member's role.
     pub role: RoleName,
-    /// The leader that it believes in.
+    /// The current leader, as known to this member.
     pub leader: Option<NodeId>,
     /// The last command or opening of a session that it has applied.
     pub applied: Index,
@@ -40,11 +40,11 @@ pub struct Status {
 /// A command that was applied, and was not a retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change<S: StateMachine> {
-    /// Where in the log.
+    /// The log index of the command.
     pub index: Index,
     /// The command.
     pub command: S::Command,
-    /// What came of it.
+    /// The state machine's response.
     pub response: S::Response,
 }
 

@@ -1,4 +1,4 @@
-//! A member that may have promised its vote, and does not know of it any more.
+//! Lease promises that a member may have made before a restart.
 //!
 //! With [`Reads::Leased`] the machine itself keeps a promise over a restart. Without it the machine knows nothing of promises. So the
 //! first start without it waits until all have ended; a file in the data directory says that there may be some.

@@ -13,7 +13,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotReady {
-    /// The cluster begins once all of its members have met.
+    /// The cluster is not founded yet (all its members must meet first), or has not added this member yet.
     #[error("{0}")]
     NotFounded(Standing),
     /// The member cannot take part with its data directory.
@@ -69,8 +69,8 @@ where
     ///
     /// # Errors
     ///
-    /// What is missing after `patience`, or at once why it will never be ready. Once it has been ready, a patience of zero
-    /// tells whether it is still.
+    /// The reason why the member is not ready after `patience`; at once if it never will be. Once the member has been
+    /// ready, a `patience` of zero checks whether it still is.
     pub async fn ready(&self, patience: Duration) -> Result<(), NotReady> {
         let ready = timeout(patience, self.becomes_ready()).await;
         ready.unwrap_or_else(|_| Err(self.what_is_missing()))

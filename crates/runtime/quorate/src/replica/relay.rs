@@ -1,4 +1,4 @@
-//! Requests that a follower hands to the leader, over the members' own connections.
+//! Requests that a follower forwards to the leader, over the members' own connections.
 //!
 //! ```text
 //! follower                                         leader
@@ -11,8 +11,8 @@
 //!             └─────── its own state, up to there ◄─── "up to entry 7" ┘
 //! ```
 //!
-//! No response travels: a follower applies every command as well, so it knows what came of its own. The leader says how
-//! far the state must have come that answers a query, and why it did not take a request.
+//! Responses are not sent back: a follower applies every command too, so it computes them itself. The leader sends only
+//! the read index for a query, or the reason why it refused a request.
 //!
 //! These messages have a group of their own. Members of release 0.1 do not know it, so none are sent before all members have
 //! left that release.

@@ -6,14 +6,14 @@ use quorate_raft::Raft;
 use quorate_storage::{Disk, OpenError, Options, ReadError, RecordLog};
 use std::path::{Path, PathBuf};
 
-/// Why a data directory has no state to offer.
+/// Why no state can be recovered from a data directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SalvageError {
-    /// The log cannot be opened; its member may run.
+    /// The log cannot be opened; its member may still be running.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// The records are damaged, or of something else.
+    /// The records are damaged, or belong to another kind of machine.
     #[error(transparent)]
     Records(#[from] ReadError),
     /// The directory has no records of the group.
@@ -36,8 +36,8 @@ where
     /// The state that a stopped member has in its data directory `data`, and the last entry that it reflects. For when a majority of the
     /// disks is lost, and the cluster with them: a new cluster can begin with it.
     ///
-    /// It reflects every command on this disk. Some of them may never have been answered, and some that were may be missing: they were on
-    /// the lost disks alone.
+    /// The state reflects every command on this disk. Some of them may never have been answered, and some that were may
+    /// be missing: they were on the lost disks alone.
     ///
     /// # Errors
     ///

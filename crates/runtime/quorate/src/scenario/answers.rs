@@ -1,4 +1,4 @@
-//! The answers to the clients of a scenario, and the state that clients find.
+//! The answers to the clients of a scenario, and the state that a query would see.
 
 use super::Callers;
 use crate::{Index, StateMachine};
@@ -9,8 +9,8 @@ use std::hash::{Hash, Hasher};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
-/// The answers that clients of a [`ReplicaScenario`](crate::ReplicaScenario) were given so far, and the state that they find:
-/// what [`always_told`](crate::ReplicaScenario::always_told) judges.
+/// The answers that clients of a [`ReplicaScenario`](crate::ReplicaScenario) were given so far, and the state that a
+/// query would see: the input of [`always_told`](crate::ReplicaScenario::always_told).
 pub struct Answers<'a, S: StateMachine> {
     told: &'a Told<S>,
     scripts: &'a [Vec<S::Command>],

@@ -1,4 +1,4 @@
-//! What a faulty disk does wrong, decided by the test while it runs.
+//! Disk faults that a test injects while it runs.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How a disk fails.
+/// The error that an injected fault returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskError {
     /// `EIO`.
@@ -52,12 +52,12 @@ struct Plan {
 }
 
 impl Faults {
-    /// None yet.
+    /// An empty set of faults.
     pub fn new() -> Faults {
         Faults::default()
     }
 
-    /// The `nth` write from now, from 1, puts down `prefix` bytes and fails.
+    /// The `nth` write from now, from 1, writes `prefix` bytes and fails.
     pub fn fail_write(&self, nth: u64, prefix: usize, error: DiskError) {
         let mut plan = self.0.lock();
         plan.write_failure = Some((plan.writes + nth, prefix, error));
@@ -83,15 +83,13 @@ impl Faults {
         self.0.lock().sync_delay = delay;
     }
 
-    /// The disk has so much space left from now on. Files that grow take from it; without any left, writes fail with
-    /// `ENOSPC`.
+    /// Sets the free space of the disk. Files that grow take from it; without any left, writes fail with `ENOSPC`.
     pub fn set_free_bytes(&self, bytes: u64) {
         self.0.lock().free_bytes = Some(bytes);
     }
 
-    /// The power goes: of the bytes that no sync has covered, in the order of the files, the first
-    /// `keep` stay and the rest are gone; zeros are where a failed sync has dropped something. Whatever the node still
-    /// tries fails.
+    /// Simulates a power failure. Of the unsynced bytes, in file order, the first `keep` stay and the rest are lost;
+    /// bytes dropped by a failed sync become zeros. All later operations fail.
     ///
     /// # Errors
     ///

@@ -30,12 +30,12 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// The operating system's.
+    /// The real file system.
     pub fn real() -> Disk {
         Disk { faults: None }
     }
 
-    /// The operating system's, failing as `faults` says. For tests of whatever stands on the log.
+    /// The real file system with `faults` injected. For tests of code that uses the log.
     pub fn faulty(faults: &Faults) -> Disk {
         Disk {
             faults: Some(faults.clone()),

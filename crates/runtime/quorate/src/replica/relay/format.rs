@@ -1,6 +1,6 @@
-//! What replicas tell each other, as bytes.
+//! The encoding of relay messages between replicas.
 //!
-//! They are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
+//! The messages are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
 
 use super::Message;
 use crate::{Bytes, BytesMut, Index, Malformed, SessionId};
