@@ -1,4 +1,4 @@
-//! Slow is not dead: nodes whose disks keep messages back say so, and timers wait for them.
+//! Slow disks: a node whose disk delays its messages notifies its peers, and their timers wait for it.
 //!
 //! A promise that waits for a disk looks to its receiver like a node that has stopped. So a node with a slow disk sends
 //! notices to all for whom promises wait, and a timer stands still where its machine [waits for](Machine::waits_for) such
@@ -20,7 +20,7 @@ const VALID_TICKS: u32 = 30;
 /// A disk that has stood still for so many ticks may never move again: nobody is asked to wait for it any longer.
 const HUNG_TICKS: u32 = 2_000;
 
-/// How long a node's disk has kept it waiting, in moments `I` of its clock.
+/// Tracks how long a node has waited for its disk. `I` is an instant of the node's clock.
 #[derive(Clone, Debug)]
 pub struct Delays<I> {
     tick: Duration,
@@ -32,7 +32,7 @@ pub struct Delays<I> {
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Delays<I> {
-    /// A node that starts now, with ticks of this length.
+    /// The tracker for a node that starts at `now`, with ticks of length `tick`.
     pub fn new(now: I, tick: Duration) -> Self {
         Delays {
             tick,
@@ -42,14 +42,14 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Dela
         }
     }
 
-    /// The time for which a notice of a peer counts.
+    /// The time for which a peer's slow-disk notice is valid.
     pub fn valid(&self) -> Duration {
         self.tick * VALID_TICKS
     }
 
-    /// Begins a turn, before anything is stepped in it. `delayed` are the peers whose notices count, `synced` is the number of
-    /// records that have become durable since the last turn, which `host` does not know yet. Where the machine waits, the
-    /// time since then does not pass for the timer.
+    /// Begins a turn, before anything is stepped in it. `delayed` are the peers whose notices are valid, `synced` is
+    /// the number of records that have become durable since the last turn, which `host` does not know yet. Timers that
+    /// wait for a delayed node are postponed by the time since the last turn.
     pub fn begin_turn<M: Machine>(
         &mut self,
         now: I,

@@ -1,19 +1,19 @@
-//! What a machine wants done, collected by the caller.
+//! The effects of a step: records, messages, outputs and timer changes, collected by the caller.
 
 use crate::{Machine, NodeId, Ticks};
 use std::collections::VecDeque;
 
-/// Something that leaves the node: a promise once the records before it are durable, anything else at once.
+/// A message or output. It leaves the node once the records before it are durable, or at once if it is immediate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Promise<M: Machine> {
     /// A message; to the node itself if `to` is its own id.
     Send {
         /// The receiver.
         to: NodeId,
-        /// What it is told.
+        /// The message.
         message: M::Message,
     },
-    /// A word to the application.
+    /// An output to the application.
     Output(M::Output),
 }
 
@@ -77,10 +77,10 @@ impl<M: Machine> Effects<M> {
             .push_back((self.records.len(), Promise::Output(output)));
     }
 
-    /// Tells the application `output` at once, ahead of records and promises that still wait.
+    /// Hands `output` to the application at once, ahead of records and promises that still wait.
     ///
-    /// Right only for a word that claims nothing about this node's disk that is not durable yet, and that may be heard
-    /// before every output that is promised.
+    /// Correct only for an output that claims nothing about this node's disk that is not durable yet, and that may
+    /// overtake every promised output.
     pub fn output_before_sync(&mut self, output: M::Output) {
         self.immediate.push(Promise::Output(output));
     }
@@ -112,7 +112,7 @@ impl<M: Machine> Effects<M> {
             .map(|(records, promise)| (*records, promise))
     }
 
-    /// What does not wait for the disk, in order.
+    /// The messages and outputs that do not wait for the disk, in order.
     pub fn immediate(&self) -> &[Promise<M>] {
         &self.immediate
     }
@@ -127,16 +127,15 @@ impl<M: Machine> Effects<M> {
         self.timers.drain(..)
     }
 
-    /// Takes what does not wait for the disk.
+    /// Takes the messages and outputs that do not wait for the disk.
     pub fn drain_immediate(&mut self) -> impl Iterator<Item = Promise<M>> + '_ {
         self.immediate.drain(..)
     }
 
     /// Takes over the effects of a machine that is a part of this one, each translated, in their order.
     ///
-    /// What the part tells *its* application is told to the caller by `output`, at once: what this machine promises
-    /// because of it leaves after the part's records are durable. What it lets go at once does not wait for them, and
-    /// must not need to.
+    /// The part's outputs are passed to `output` at once. Promises that this machine makes in response leave after the
+    /// part's records are durable. Immediate messages and outputs do not wait for these records, and must not need to.
     pub fn embed<N: Machine>(
         &mut self,
         part: &mut Effects<N>,
@@ -151,7 +150,7 @@ impl<M: Machine> Effects<M> {
         });
     }
 
-    /// Takes over the effects of a machine around which this one is, each translated, in their order, outputs included.
+    /// Takes over the effects of a machine that this one wraps, each translated, in their order, outputs included.
     pub fn enclose<N: Machine>(
         &mut self,
         inner: &mut Effects<N>,

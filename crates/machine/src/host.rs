@@ -1,13 +1,13 @@
-//! A node without I/O: the only code that carries out what a machine wants done.
+//! A node without I/O: the only code that carries out a machine's effects.
 //!
 //! [`Gate`] knows when a promise may leave; this module knows in which order a step's effects do.
 
 use crate::{Effects, Event, Gate, Machine, NodeId, Promise, Ticks, TimerEffect};
 use std::collections::VecDeque;
 
-/// What is around a [`Host`]: clocks, a disk, a network, an application. Whoever runs a machine implements it.
+/// The environment of a [`Host`]: clocks, disk, network and application. Every driver of a machine implements it.
 pub trait Outside<M: Machine> {
-    /// Shows what the machine wants done, before any of it is. Event logs are written here.
+    /// Observes the effects of a step before any is carried out. Event logs are written here.
     fn effects(&mut self, _effects: &Effects<M>) {}
 
     /// Arms `timer` to fire once after a number of ticks drawn from `ticks`; replaces an armed one.
@@ -26,12 +26,12 @@ pub trait Outside<M: Machine> {
     fn output(&mut self, output: M::Output);
 }
 
-/// The way out of a node: its [`Gate`], and its messages to itself.
+/// The outgoing path of a node: its [`Gate`], and its messages to itself.
 ///
 /// All effects pass here, so that the rules are the same everywhere because the code is:
 ///
 /// 1. timers are armed and disarmed in the order of the step,
-/// 2. what does not wait for the disk leaves,
+/// 2. immediate messages and outputs leave,
 /// 3. the records of the step go to the disk together,
 /// 4. promises leave once the records before them are durable.
 ///
@@ -45,7 +45,7 @@ pub struct Exit<M: Machine> {
 }
 
 impl<M: Machine> Exit<M> {
-    /// The way out of node `id`, which has just started.
+    /// The outgoing path of node `id`, which has just started.
     pub fn new(id: NodeId) -> Self {
         Exit {
             id,
@@ -76,8 +76,7 @@ impl<M: Machine> Exit<M> {
         self.release(outside);
     }
 
-    /// The oldest `records` that were written and not known to be durable are durable now: what has waited for them
-    /// leaves.
+    /// Marks the oldest `records` outstanding records as durable, and releases the promises that waited for them.
     ///
     /// # Panics
     ///
@@ -87,7 +86,7 @@ impl<M: Machine> Exit<M> {
         self.release(outside);
     }
 
-    /// The node's oldest message to itself that is due, as the event that it is.
+    /// Takes the node's oldest due message to itself, as an event.
     pub fn next_own(&mut self) -> Option<Event<M>> {
         let from = self.id;
         let message = self.own.pop_front()?;
@@ -146,7 +145,7 @@ impl<M: Machine> Host<M> {
         host
     }
 
-    /// The node.
+    /// The node's id.
     pub fn id(&self) -> NodeId {
         self.exit.id
     }

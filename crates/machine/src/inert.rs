@@ -1,4 +1,4 @@
-//! A machine for tests of what is around machines: it does nothing.
+//! A machine that does nothing, for tests of the code that drives machines.
 
 use crate::{Effects, Event, Machine, NodeId};
 

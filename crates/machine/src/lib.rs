@@ -11,13 +11,13 @@
 //!
 //! | | |
 //! |---|---|
-//! | [`Config`](Machine::Config) | what does not change while the node runs: its id, its peers, its limits |
-//! | [`Command`](Machine::Command) | what a local client asks |
-//! | [`Message`](Machine::Message) | what a peer says |
+//! | [`Config`](Machine::Config) | the node's fixed configuration: its id, its peers, its limits |
+//! | [`Command`](Machine::Command) | a request from a local client |
+//! | [`Message`](Machine::Message) | a message between peers |
 //! | [`Timer`](Machine::Timer) | a closed enum; one timer is armed per value |
 //! | [`Record`](Machine::Record) | one durable write |
-//! | [`Durable`](Machine::Durable) | the fold of all records: what a crash leaves |
-//! | [`Output`](Machine::Output) | what the application is told |
+//! | [`Durable`](Machine::Durable) | the fold of all records: the state that survives a crash |
+//! | [`Output`](Machine::Output) | an output to the application |
 //!
 //! [`Machine::apply`] folds a record into the durable state, [`Machine::start`] builds the machine from
 //! it (first start and every recovery alike), [`Machine::step`] handles an event, and
@@ -125,53 +125,54 @@ use std::ops::RangeInclusive;
 /// A number of timer ticks, both ends included; the driver draws one of them.
 pub type Ticks = RangeInclusive<u32>;
 
-/// What a machine's types must offer: they are copied, compared, hashed and printed by checkers.
+/// The bounds on a machine's types: checkers clone, compare, hash and print them.
 pub trait Value: Clone + Debug + Eq + Hash + Send + Sync + 'static {}
 impl<T: Clone + Debug + Eq + Hash + Send + Sync + 'static> Value for T {}
 
-/// What happens to a machine.
+/// An input to a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event<M: Machine> {
-    /// A local client asks.
+    /// A request from a local client.
     Command(M::Command),
     /// A message arrived. `from` is authenticated by the transport; its content is only claimed.
     Receive {
         /// The sender, possibly this node itself.
         from: NodeId,
-        /// What it says.
+        /// The message.
         message: M::Message,
     },
     /// An armed timer fired; it is no longer armed.
     Timeout(M::Timer),
 }
 
-/// How a log of records ends: what a [record](Machine::checkpoint) says of the need for those before it.
+/// The role of a [record](Machine::checkpoint) in log compaction: whether the records before it are still needed.
 ///
-/// Released records are usually gone at the next start, but after a crash they may be there once more: [`Machine::apply`] must
-/// come to the same with and without them.
+/// Released records are usually gone at the next start, but after a crash they may be there once more:
+/// [`Machine::apply`] must produce the same state with and without them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
-    /// From this record on, records are about to say everything anew.
+    /// The start of a checkpoint: the records from here on restate the whole durable state.
     Begins,
-    /// They have: once this record is durable, those before the last one that [begins](Checkpoint::Begins) are released.
+    /// The end of a checkpoint: once this record is durable, those before the last one that
+    /// [begins](Checkpoint::Begins) are released.
     Completes,
 }
 
 /// A deterministic state machine of one node of a protocol. See the [crate's introduction](crate).
 pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
-    /// What does not change while the node runs. Passed to every call, never hashed.
+    /// The configuration, fixed while the node runs. Passed to every call, never hashed.
     type Config: Send + Sync + 'static;
-    /// What a local client asks.
+    /// A request from a local client.
     type Command: Value;
-    /// What a peer says: a domain type, parsed at the edge.
+    /// A message between peers: a domain type, parsed at the edge.
     type Message: Value;
     /// A closed enum of the machine's timers; one is armed per value.
     type Timer: Value + Copy;
     /// One durable write.
     type Record: Value;
-    /// The fold of all records: what a crash leaves.
+    /// The fold of all records: the state that survives a crash.
     type Durable: Value + Default;
-    /// What the application is told.
+    /// An output to the application.
     type Output: Value;
 
     /// Folds one record into the durable state.
@@ -183,49 +184,50 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Handles one event. Must not panic on any event.
     fn step(&mut self, config: &Self::Config, event: Event<Self>, fx: &mut Effects<Self>);
 
-    /// What `record` says of the need for those before it. By default all records are needed for ever.
+    /// Whether `record` begins or completes a checkpoint. By default none does, and all records are kept for ever.
     fn checkpoint(_record: &Self::Record) -> Option<Checkpoint> {
         None
     }
 
-    /// Records that say anew what this node's disk holds: the next few of them, after those that end in `last`. None once
-    /// everything was said, which is the default at once.
+    /// The next few records that restate this node's durable state, after the batch that ended in `last`. Empty once
+    /// the whole state is restated; always empty by default.
     ///
     /// When records that are not needed any more fill the disk, the driver asks for these, a few at a time and with the
-    /// node's steps in between, and writes them. Once all are durable, the records before the first of them are released.
-    /// So [`Machine::apply`] must come to the same from all records and from those since the first of these. A machine with
-    /// [checkpoints](Machine::checkpoint) of its own may do without.
+    /// node's steps in between, and writes them. Once all are durable, the records before the first of them are
+    /// released. So [`Machine::apply`] must produce the same state from all records and from those since the first of
+    /// these. A machine with [checkpoints](Machine::checkpoint) of its own may do without.
     fn restate(&self, _config: &Self::Config, _last: Option<&Self::Record>) -> Vec<Self::Record> {
         Vec::new()
     }
 
-    /// Whether the time of `timer` stands still while messages of the `delayed` nodes wait for their slow disks. This node can be
-    /// one of them. A timer by which this node would give others up waits for those that are only slow; one that keeps
-    /// others informed must not wait, and none does by default.
+    /// Whether `timer` is paused while messages of the `delayed` nodes wait for their slow disks. This node can be one
+    /// of them. A timer that detects failures waits for nodes that are only slow; one that keeps others informed, like
+    /// a heartbeat, must not wait. By default none waits.
     fn waits_for(&self, _config: &Self::Config, _timer: Self::Timer, _delayed: &[NodeId]) -> bool {
         false
     }
 
-    /// Two messages that say the same as `message`, one after the other. The driver asks for them where a message is too long for
-    /// the network, which would never take it. By default there are none.
+    /// Splits `message` into two that, in this order, are equivalent to it. The driver calls this for a message that is
+    /// too long for the network. `None` by default.
     fn split(_message: &Self::Message) -> Option<[Self::Message; 2]> {
         None
     }
 
     /// Whether the sender's disk supports what `message`, addressed to `to`, claims about it.
     ///
-    /// Checkers evaluate it for every message on the wire, in every state until the message arrives, so it must stay true while the
-    /// sender's disk goes on; and it must be false for a message that escaped before the record that it speaks of.
+    /// Checkers evaluate it for every message on the wire, in every state until the message arrives, so it must stay
+    /// true while the sender's disk receives more records; and it must be false for a message that escaped before the
+    /// record that it depends on.
     fn backed(to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool;
 
     /// The records by which a node that has lost its disk learns what the disk of a peer holds; `None` if the
     /// protocol cannot take such a node back.
     ///
-    /// `durable` is what the node has learned so far, at first nothing. It starts again when it has learned from
-    /// *every* other node that still has its memory: together they know of each promise that the lost disk backed.
-    /// None is asked before all hear nothing more of the node's earlier life, and have written down what they had
-    /// heard: a peer may have counted on that and crash, when only those know of it that had answered already. Each
-    /// answers with all that it has persisted by then.
+    /// `durable` is the state recovered so far, empty at first. The node restarts when it has learned from *every*
+    /// other node that still has its state: together they know of each promise that the lost disk backed. No peer is
+    /// asked until all have stopped receiving from the node's earlier incarnation and have persisted what they
+    /// received: a peer may have relied on such a message and then crash, when only peers that have already answered
+    /// know of it. Each peer answers with all that it has persisted by then.
     fn restore(
         _config: &Self::Config,
         _durable: &Self::Durable,

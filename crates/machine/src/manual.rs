@@ -1,4 +1,4 @@
-//! What is around a node in tests, in lists.
+//! A node's environment for tests, kept in plain lists.
 
 use crate::{Machine, NodeId, Outside, Promise, Ticks};
 use std::collections::VecDeque;
@@ -66,7 +66,7 @@ impl<M: Machine> Outside<M> for ManualOutside<M> {
     }
 }
 
-/// A log in memory that ends as a driver's does, for tests of [`Machine::restate`].
+/// A log in memory that is compacted like a driver's, for tests of [`Machine::restate`].
 #[derive(Clone, Debug)]
 pub struct ManualLog<M: Machine> {
     records: Vec<M::Record>,
@@ -107,12 +107,12 @@ impl<M: Machine> ManualLog<M> {
         true
     }
 
-    /// A crash: what was being restated is so from the beginning again.
+    /// Simulates a crash: a restatement in progress starts over.
     pub fn crash(&mut self) {
         self.restated = None;
     }
 
-    /// What a start may find.
+    /// The durable states that a restart may find, with and without the released records.
     pub fn found(&self) -> impl Iterator<Item = M::Durable> {
         self.beginnings.iter().map(|first| {
             let mut durable = M::Durable::default();

@@ -4,7 +4,7 @@ use crate::{Event, Host, Machine};
 use std::ops::Add;
 use std::time::Duration;
 
-/// How often messages to itself and timers of zero ticks take turns within one turn. A machine that batches needs one
+/// How often messages to itself and timers of zero ticks alternate within one turn. A machine that batches needs one
 /// round; what a machine does beyond these, it does in the next turn.
 const ROUNDS: usize = 8;
 
@@ -57,7 +57,7 @@ impl<T: Copy + Eq, I: Copy + Ord> Timers<T, I> {
         self.armed.iter().filter_map(|(_, due)| *due).min()
     }
 
-    /// Moves every moment, as a clock that jumps does.
+    /// Moves every deadline, as a clock jump does.
     pub fn shift(&mut self, moved: impl Fn(I) -> I) {
         for due in self.armed.iter_mut().filter_map(|(_, due)| due.as_mut()) {
             *due = moved(*due);
@@ -94,8 +94,8 @@ impl<T: Copy + Eq, I: Copy + Ord> Timers<T, I> {
     }
 }
 
-/// What a node does in one turn after the events that were at hand: the timers that are due, then its messages to
-/// itself and timers of zero ticks, until there are none; but only so often, so that a machine which never stops cannot
+/// The rest of a node's turn after its queued events: the timers that are due, then its messages to itself and timers
+/// of zero ticks, until there are none. The number of rounds is limited, so that a machine which never stops cannot
 /// keep the turn.
 ///
 /// Events go first: a node that was late must not call an election because the heartbeat that it has already received

@@ -5,12 +5,12 @@ use quorate_machine::{NodeId, Value};
 use std::fmt;
 use std::sync::Arc;
 
-/// How many messages of each member: the unit of every clock here.
+/// A vector clock that counts the messages of each member.
 pub type Clock = VectorClock<NodeId>;
 
-/// What is broadcast: opaque, but its size counts against limits.
+/// The content of a broadcast message: opaque, but its size counts against limits.
 pub trait Payload: Value {
-    /// Its bytes in memory, roughly.
+    /// The approximate size in memory, in bytes.
     fn size_bytes(&self) -> usize {
         size_of::<Self>()
     }
@@ -35,7 +35,7 @@ impl Payload for Arc<[u8]> {
 /// all, and are delivered one after the other.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Batch<P> {
-    /// Who broadcast it.
+    /// The member that broadcast it.
     pub sender: NodeId,
     /// The sequence number of its first message. A sender's messages are numbered from 1, without gaps.
     pub first: u64,
@@ -48,8 +48,7 @@ pub struct Batch<P> {
 }
 
 impl<P> Batch<P> {
-    /// The sequence number of its last message; `None` if it has no messages, or numbers that nobody gets
-    /// to by counting.
+    /// The sequence number of its last message; `None` if it has no messages, or if its numbers are out of range.
     pub fn last(&self) -> Option<u64> {
         let more = (self.payloads.len() as u64).checked_sub(1)?;
         let last = self.first.checked_add(more)?;
@@ -91,13 +90,13 @@ pub struct Delivery<P> {
 /// One message of a [`Delivery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered<'a, P> {
-    /// Its place in this member's order.
+    /// The position in this member's delivery order.
     pub position: u64,
-    /// Who broadcast it.
+    /// The member that broadcast it.
     pub sender: NodeId,
-    /// Its number among the sender's messages.
+    /// The sequence number among the sender's messages.
     pub sequence: u64,
-    /// What it says.
+    /// The content.
     pub payload: &'a P,
 }
 
@@ -108,7 +107,7 @@ impl<P> Delivery<P> {
         self.position.saturating_add(messages).saturating_sub(1)
     }
 
-    /// Its messages in order.
+    /// The delivered messages, in order.
     pub fn messages(&self) -> impl ExactSizeIterator<Item = Delivered<'_, P>> {
         let numbered = self.batch.payloads.iter().enumerate();
         numbered.map(|(at, payload)| Delivered {

@@ -1,4 +1,4 @@
-//! What does not change while a node runs.
+//! The configuration, fixed while a node runs.
 
 use quorate_machine::NodeId;
 use std::fmt;
@@ -10,9 +10,9 @@ pub struct Config {
     pub id: NodeId,
     /// All members, this node included, each once, ascending. Another machine changes them: `crates/protocols/views`.
     pub members: Vec<NodeId>,
-    /// Whether there were other members before. What they have broadcast is passed on.
+    /// Whether the group may have former members. Their messages are still relayed.
     pub has_former: bool,
-    /// The time between two looks at who lacks what, in ticks.
+    /// The interval between two checks for messages that peers lack, in ticks.
     pub repair_ticks: u32,
     /// Messages in one batch, at most: what one command broadcasts must fit.
     pub batch_messages: usize,
@@ -21,7 +21,7 @@ pub struct Config {
     /// Own messages that some member does not have yet, or that the own application has not consumed,
     /// at most. Beyond it broadcasts are refused.
     pub window_messages: usize,
-    /// Bytes of them, at most.
+    /// The limit of that window in bytes of payloads.
     pub window_bytes: usize,
 }
 
@@ -43,7 +43,7 @@ impl Config {
         }
     }
 
-    /// The same after the members have changed `changes` times.
+    /// This configuration after `changes` membership changes.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
@@ -74,12 +74,12 @@ impl Config {
         self.window_messages.saturating_mul(2)
     }
 
-    /// Bytes of them, at most.
+    /// Bytes of one sender's payloads that a node holds, at most: two windows.
     pub fn hold_bytes(&self) -> usize {
         self.window_bytes.saturating_mul(2)
     }
 
-    /// Checks what a node cannot run with.
+    /// Checks that a node can run with this configuration.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if !self.members.contains(&self.id) {
             return Err(ConfigError::NotAMember(self.id));

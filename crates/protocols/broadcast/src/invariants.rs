@@ -1,4 +1,4 @@
-//! What must hold: of a member at any time, of a step, and of a whole group.
+//! Invariants of a member, of a step, and of a whole group.
 //!
 //! The names are those of `specs/broadcast`. The model checker evaluates them in every state; debug builds
 //! evaluate [`node`] after every step.
@@ -6,11 +6,11 @@
 use crate::{Broadcast, Clock, Config, Ledger, Payload};
 use quorate_machine::NodeId;
 
-/// What must hold of one member by itself.
+/// Checks the invariants of a single member.
 ///
 /// # Errors
 ///
-/// What does not.
+/// The violated invariant.
 pub fn node<P: Payload>(config: &Config, member: &Broadcast<P>) -> Result<(), &'static str> {
     let ledger = member.ledger();
     ledger.consistent()?;
@@ -30,11 +30,11 @@ fn covers(more: &Clock, less: &Clock) -> bool {
         .all(|(member, number)| more.get(member) >= number)
 }
 
-/// What a step may do to one member: nothing that it has, has delivered or has consumed is taken back.
+/// Checks a step of one member: no receipt, delivery or consumption of a message is undone.
 ///
 /// # Errors
 ///
-/// What the step must not do.
+/// The violated invariant.
 pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(), &'static str> {
     let (was, is) = (before.ledger(), after.ledger());
     if !covers(is.holds(), was.holds()) {
@@ -56,13 +56,13 @@ pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(
     Ok(())
 }
 
-/// What a step may add to the messages that are held: a member broadcasts only what fits into its window, and takes of
-/// another only what is within the limit. One that has lost its disk may return with more than that, as it takes over what
-/// each of the others holds.
+/// Checks a step against the limits on stored messages: a member broadcasts only what fits into its window, and accepts
+/// another's messages only within the limit. One that has lost its disk may return with more than that, as it takes
+/// over what each of the others holds.
 ///
 /// # Errors
 ///
-/// What the step must not do.
+/// The violated invariant.
 pub fn window<P: Payload>(
     config: &Config,
     before: &Broadcast<P>,
@@ -85,7 +85,7 @@ pub fn window<P: Payload>(
     }
 }
 
-/// Garbage collection: what a member takes for held by all is on every disk but perhaps its own.
+/// Garbage collection: messages that a member considers stable are on the disk of every other member.
 pub fn floor_is_held<'a, P: Payload>(
     id: NodeId,
     floor: &Clock,

@@ -1,9 +1,8 @@
-//! What a member has: the messages of every sender, what of them is delivered, and in which order.
+//! A member's ledger: the messages of every sender, which of them are delivered, and in which order.
 //!
-//! The ledger is both what is in memory and what a crash leaves. Records say which batches were taken, and
-//! [`Ledger::take`] is all that decides about delivery, so folding the records gives the same deliveries in
-//! the same order at the same positions as the first time. No record says "delivered", and none can be
-//! missing.
+//! The ledger is both the state in memory and the durable state. Records say which batches were taken, and
+//! [`Ledger::take`] is all that decides about delivery, so folding the records gives the same deliveries in the same
+//! order at the same positions as the first time. No record says "delivered", and none can be missing.
 //!
 //! ```text
 //! one sender's messages          consumed ≤ delivered ≤ held
@@ -50,7 +49,7 @@ impl<P> Stream<P> {
     }
 }
 
-/// What a member has, in memory or on its disk.
+/// The messages that a member has received and their delivery state, in memory or on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ledger<P> {
     /// Ordered by sender; those who never broadcast are absent.
@@ -87,7 +86,7 @@ impl<P> Default for Ledger<P> {
 }
 
 impl<P: Payload> Ledger<P> {
-    /// How many messages of each member are held or were: all up to this number.
+    /// The number of messages received from each member, without gaps, including those discarded since.
     pub fn holds(&self) -> &Clock {
         &self.holds
     }
@@ -97,12 +96,12 @@ impl<P: Payload> Ledger<P> {
         &self.delivered
     }
 
-    /// How many messages of each member every member holds, as far as is known here.
+    /// The number of stable messages of each member: those known to have reached every member.
     pub fn floor(&self) -> &Clock {
         &self.floor
     }
 
-    /// How many messages of each member the application has consumed: all of whole batches.
+    /// How many messages of each member the application has consumed: whole batches only.
     pub fn consumed_of_each(&self) -> &Clock {
         &self.consumed
     }
@@ -126,7 +125,7 @@ impl<P: Payload> Ledger<P> {
         })
     }
 
-    /// What is delivered and not consumed, in order.
+    /// The deliveries that are not consumed yet, in order.
     pub fn unconsumed(&self) -> impl ExactSizeIterator<Item = &Arc<Delivery<P>>> {
         self.unconsumed.iter()
     }
@@ -153,7 +152,7 @@ impl<P: Payload> Ledger<P> {
         self.stream(sender).map_or(0, |stream| stream.pending)
     }
 
-    /// What is kept of `sender`'s messages with greater numbers than `number`.
+    /// The stored batches of `sender` that begin after the sequence number `number`.
     pub fn kept_after(
         &self,
         sender: NodeId,
@@ -245,7 +244,7 @@ impl<P: Payload> Ledger<P> {
         }
     }
 
-    /// Of former members, the first message that is lost.
+    /// The number of the first lost message of each former member.
     pub(crate) fn lost(&self) -> &Clock {
         &self.lost
     }
@@ -285,7 +284,7 @@ impl<P: Payload> Ledger<P> {
         forgotten
     }
 
-    /// Every member holds so many messages of each.
+    /// Marks the messages up to `floor` as stable, and discards those that are also consumed.
     pub fn collect(&mut self, floor: &Clock) {
         self.floor.merge(floor);
         self.forget();

@@ -1,36 +1,35 @@
 //! Reliable causal broadcast as one deterministic [`Machine`].
 //!
-//! Every member of a group may broadcast, and every member delivers every message to its application: an
-//! answer never before the question, whoever asked and whoever answered. It is the causal broadcast of
-//! Birman, Schiper and Stephenson ("Lightweight Causal and Atomic Group Multicast", 1991), in the terms of
-//! Cachin, Guerraoui and Rodrigues (2011, section 3.9) for processes that crash and come back with their
-//! disks. How it goes, from top to bottom:
+//! Every member of a group may broadcast, and every member delivers every message to its application: an answer never
+//! before the question, whoever asked and whoever answered. It is the causal broadcast of Birman, Schiper and
+//! Stephenson ("Lightweight Causal and Atomic Group Multicast", 1991), in the terms of Cachin, Guerraoui and Rodrigues
+//! (2011, section 3.9) for processes that crash and recover with their disks. How it goes, from top to bottom:
 //!
-//! **Broadcasting** (`spread.rs`). Messages gather until [`Timer::Flush`], a timer of zero ticks, fires at
-//! the end of the driver's turn; then they become one [`Batch`], one record and one [`Message::Update`] to
-//! each peer. A batch names its causes: how many messages of each member its sender had delivered before.
-//! It is durable before it leaves, which [`Effects::send`] sees to, so a member that comes back never gives
-//! a number to two messages.
+//! **Broadcasting** (`spread.rs`). Messages gather until [`Timer::Flush`], a timer of zero ticks, fires at the end of
+//! the driver's turn; then they become one [`Batch`], one record and one [`Message::Update`] to each peer. A batch
+//! names its causes: how many messages of each member its sender had delivered before. It is durable before it leaves,
+//! which [`Effects::send`] sees to, so a member that restarts never gives a number to two messages.
 //!
-//! **Delivery** (`ledger.rs`). A member takes the batches of each sender in the order of their numbers, and
-//! delivers each when all of its causes are delivered. Both follow from the records alone; so a member that
-//! comes back finds the same order, and the same position for each message. The application says what it
-//! has [consumed](Command::Consumed); what it has not is delivered again. That is: **at least once, always
-//! in the same order, and exactly once for an application that remembers the last position it has seen.**
+//! **Delivery** (`ledger.rs`). A member takes the batches of each sender in the order of their numbers, and delivers
+//! each when all of its causes are delivered. Both follow from the records alone; so a member that restarts finds the
+//! same order, and the same position for each message. The application says what it has [consumed](Command::Consumed);
+//! what it has not is delivered again. That is: **at least once, always in the same order, and exactly once for an
+//! application that remembers the last position it has seen.**
 //!
-//! **Repair** (`repair.rs`). Whoever delivers a message holds it on its disk until every member does, and
-//! supplies it to whoever lacks it. So a message that one member delivered reaches all that are up or come
-//! back, even if its sender never does. Every message between members tells what its sender holds (Wuu and
-//! Bernstein's two-dimensional time table, 1984, of which each member keeps the rows that it has heard
-//! directly); who, by that, lacks something is sent an offer now and then.
+//! **Repair** (`repair.rs`). A member that delivers a message keeps it on disk until every member has it, and supplies
+//! it to members that lack it. So a message that one member delivered reaches all that are up or recover, even if its
+//! sender never does. Every message between members reports what its sender has received (a matrix clock: Wuu and
+//! Bernstein's two-dimensional time table, 1984, of which each member keeps the rows that it has received directly). A
+//! member whose row shows that it lacks messages is sent an offer periodically.
 //!
-//! **Limits.** A member keeps, per sender, what is pending, what somebody lacks and what its application has
-//! not consumed, up to a limit; beyond it nothing is taken, nothing acknowledged, and so nothing lost. A
-//! sender counts what of its own is not held by all, and refuses broadcasts beyond a window. So **a member
-//! that stays down stops the group** once every window is full: [`Refusal::Full`] names it.
+//! **Limits.** A member keeps, per sender, what is pending, what somebody lacks and what its application has not
+//! consumed, up to a limit; beyond it nothing is taken, nothing acknowledged, and so nothing lost. A sender counts its
+//! own messages that are not stable yet, and refuses broadcasts beyond a window. So **a member that stays down stops
+//! the group** once every window is full: [`Refusal::Full`] names it.
 //!
-//! **Former members.** The machine of `crates/protocols/views` changes the members. What former ones have broadcast goes on to all that lack
-//! it, from whoever has it. What nobody has is [lost](Output::Lost), and nothing waits for it.
+//! **Former members.** The machine of `crates/protocols/views` changes the members. Any member that has messages of
+//! former members relays them to all that lack them. A message that no member has is [lost](Output::Lost), and nothing
+//! waits for it.
 //!
 //! **A lost disk** (`restore.rs`). The member takes over what the others keep and delivers it, perhaps once more and at
 //! new positions, which are beyond all that it ever gave. Lost are its own messages that had reached nobody.
@@ -67,46 +66,46 @@ pub struct Broadcast<P> {
     rows: Vec<Clock>,
     /// What will be broadcast at the end of the turn.
     outbox: spread::Outbox<P>,
-    /// Whether something was taken since all peers were told.
+    /// Whether a batch was received since the last update to all peers.
     untold: bool,
-    /// Whether something was asked for, and neither came nor was given up.
+    /// Whether a request for missing batches is outstanding.
     asking: bool,
     /// Whether [`Ledger::floor`] or [`Ledger::consumed`] has grown since the last record.
     unrecorded: bool,
 }
 
 impl<P: Payload> Broadcast<P> {
-    /// What this member has, including what is not durable yet.
+    /// This member's ledger, including changes that are not durable yet.
     pub fn ledger(&self) -> &Ledger<P> {
         &self.ledger
     }
 
-    /// What each member is known to have on its disk, in the order of [`Config::members`].
+    /// The matrix clock: the messages that each member is known to have on disk, in the order of [`Config::members`].
     pub fn rows(&self) -> &[Clock] {
         &self.rows
     }
 
-    /// How many messages gather for the next batch.
+    /// The number of messages queued for broadcast.
     pub fn gathered(&self) -> usize {
         self.outbox.messages
     }
 
-    /// What gathers for the next batch.
+    /// The payloads queued for broadcast.
     pub fn outbox(&self) -> impl Iterator<Item = &P> {
         self.outbox.payloads()
     }
 
-    /// Whether something was taken since all peers were told.
+    /// Whether a batch was received since the last update to all peers.
     pub fn is_untold(&self) -> bool {
         self.untold
     }
 
-    /// Whether something was asked for, and neither came nor was given up.
+    /// Whether a request for missing batches is outstanding.
     pub fn is_asking(&self) -> bool {
         self.asking
     }
 
-    /// Whether something was let go, or can be, since the last record.
+    /// Whether more messages have become stable or were consumed since the last record.
     pub fn is_unrecorded(&self) -> bool {
         self.unrecorded
     }

@@ -1,20 +1,20 @@
-//! What goes in and out of the machine.
+//! The machine's commands, outputs, messages, records and timers.
 
 use crate::{Batch, Clock, Delivery};
 use quorate_machine::NodeId;
 use std::fmt;
 use std::sync::Arc;
 
-/// What the application asks.
+/// A request from the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<P> {
     /// Broadcast these messages, one after the other and all or none. Answered by [`Output::Accepted`] or
-    /// [`Output::Refused`]; if the node crashes before, by neither, and then it is not known whether the
-    /// messages are broadcast: they are if they are delivered to their own sender once it is back.
+    /// [`Output::Refused`]; if the node crashes before, by neither, and then it is not known whether the messages are
+    /// broadcast: they are if they are delivered to their own sender after its restart.
     Broadcast {
         /// Chosen by the caller to recognise the answer.
         id: u64,
-        /// At least one.
+        /// The messages; at least one.
         payloads: Vec<P>,
     },
     /// The application needs nothing up to this position any more: it will not be delivered again after a
@@ -27,22 +27,22 @@ pub enum Command<P> {
     },
 }
 
-/// Why a broadcast was not taken. It had no effect and will have none.
+/// Why a broadcast was refused. It had no effect and will have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
     /// The window is full: too many messages of this node are not yet held by every member.
     Full {
-        /// Who holds the fewest of them: a member that is down or slow, or this node if it is its own
-        /// application that does not consume.
+        /// The member that has the fewest of them: one that is down or slow, or this node if it is its own application
+        /// that does not consume.
         waiting_for: NodeId,
     },
-    /// More than one batch may hold.
+    /// The messages do not fit into one batch.
     TooLarge,
     /// There is nothing to broadcast.
     Empty,
 }
 
-/// What the application is told.
+/// An output to the application.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Output<P> {
     /// The messages are durable here and will reach every member.
@@ -56,7 +56,7 @@ pub enum Output<P> {
     Refused {
         /// The caller's id.
         id: u64,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
     /// Messages are delivered, in causal order, each at its position; own ones as well. At least once:
@@ -90,30 +90,30 @@ impl<P: fmt::Debug> fmt::Debug for Output<P> {
     }
 }
 
-/// What a peer says. Every message tells what its sender holds on its disk, and so acknowledges.
+/// A message between peers. Each reports, and so acknowledges, the messages that its sender has on disk.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<P> {
-    /// What the sender holds, and what it broadcast just now.
+    /// The sender's acknowledgements, and its new batch if there is one.
     Update {
-        /// How many messages of each member.
+        /// The number of messages of each member that the sender has on disk.
         holds: Clock,
-        /// Its own next batch.
+        /// The sender's own next batch.
         news: Option<Arc<Batch<P>>>,
     },
-    /// The receiver may lack something of this, as far as the sender knows. Answered by [`Message::Ask`],
-    /// or by [`Message::Update`] if nothing is lacking.
+    /// An offer of messages that the receiver may lack, as far as the sender knows. Answered by [`Message::Ask`], or by
+    /// [`Message::Update`] if nothing is lacking.
     Offer {
-        /// How many messages of each member.
+        /// The number of messages of each member that the sender has on disk.
         holds: Clock,
     },
-    /// The sender lacks what follows on this. Answered by [`Message::Supply`].
+    /// A request for the messages after `holds`. Answered by [`Message::Supply`].
     Ask {
-        /// How many messages of each member.
+        /// The number of messages of each member that the sender has on disk.
         holds: Clock,
     },
-    /// What was asked for, or as much of it as one message may carry.
+    /// The requested batches, or as many of them as fit into one message.
     Supply {
-        /// How many messages of each member.
+        /// The number of messages of each member that the sender has on disk.
         holds: Clock,
         /// Batches of any member, those of each member in order.
         batches: Vec<Arc<Batch<P>>>,
@@ -121,7 +121,7 @@ pub enum Message<P> {
 }
 
 impl<P> Message<P> {
-    /// What the sender holds on its disk.
+    /// The number of messages of each member that the sender has on disk.
     pub fn holds(&self) -> &Clock {
         match self {
             Message::Update { holds, .. }
@@ -158,18 +158,18 @@ impl<P: fmt::Debug> fmt::Debug for Message<P> {
     }
 }
 
-/// One durable write: what a step took, and how far everybody else is by then.
+/// One durable write: the batches that a step accepted, and which messages are stable and consumed by then.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Record<P> {
     /// Batches that were taken, in this order; own ones must be durable before anybody hears of them.
     pub batches: Vec<Arc<Batch<P>>>,
-    /// What every member holds: it can be forgotten.
+    /// The stable messages: every member has them, so they can be discarded once they are consumed.
     pub floor: Clock,
     /// The position up to which the application has consumed.
     pub consumed: u64,
-    /// In the first record of a log that was written anew: of some senders the causes of what is not kept.
+    /// The causes of discarded messages, by sender. Only in the first record of a compacted log.
     pub causes: Vec<(NodeId, Clock)>,
-    /// Of former members, the first message that is lost.
+    /// The number of the first lost message of each former member.
     pub lost: Clock,
 }
 
@@ -207,8 +207,8 @@ impl<P: fmt::Debug> fmt::Debug for Record<P> {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// The end of a turn: what has gathered becomes one batch and one message for each peer; of zero ticks.
+    /// The end of a turn (zero ticks): queued messages become one batch, and one update for each peer.
     Flush,
-    /// Somebody may lack something.
+    /// The periodic check for messages that peers lack.
     Repair,
 }

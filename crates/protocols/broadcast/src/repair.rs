@@ -1,9 +1,8 @@
-//! Who lacks what, and how it gets it.
+//! Repair: finding the messages that a member lacks, and supplying them.
 //!
-//! Nothing is retransmitted in the dark: [`Message::Offer`] says what there is, the receiver asks for what
-//! it lacks, and is supplied with so much as a message may carry, again and again. So a batch that was lost
-//! travels once more, and not once from each member that has it; a member that was down for long is
-//! supplied as fast as it takes.
+//! Nothing is retransmitted unrequested: [`Message::Offer`] says what there is, the receiver asks for what it lacks,
+//! and is supplied with as much as a message may carry, again and again. So a batch that was lost travels once more,
+//! and not once from each member that has it; a member that was down for long is supplied as fast as it can receive.
 
 use crate::{Batch, Broadcast, Clock, Config, Message, Output, Payload, Record, Timer};
 use quorate_clocks::Causality;

@@ -1,4 +1,4 @@
-//! The end of the log: records that come to the same as all before them.
+//! Log compaction: records that produce the same state as all before them.
 //!
 //! Deliveries follow from the order of the records, so these are one step: no other record may stand between them. What is
 //! kept must be little, therefore. Usually it is, as every member has the rest; as long as it is not, the log is not much more

@@ -1,4 +1,4 @@
-//! The return of a member that has lost its disk.
+//! Recovery of a member that has lost its disk.
 //!
 //! Whatever it had acknowledged is still held by its sender, or was forgotten because every member had it. So from all
 //! others together it gets everything that somebody may lack; what is forgotten it passes over.

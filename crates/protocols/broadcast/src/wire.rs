@@ -1,8 +1,8 @@
 //! Causal broadcast's types and their bytes.
 //!
-//! What a peer or a disk says is parsed here, once: clocks name each member once and count to what can be
-//! counted, a batch has at least one payload and a number for each, and its payloads are as long together
-//! as it says. Payloads are the application's own encoding, and slices of the message that was received.
+//! Input from a peer or a disk is parsed here, once: clocks name each member once and have counts within range, a batch
+//! has at least one payload and a number for each, and its payloads are as long together as it says. Payloads are the
+//! application's own encoding, and slices of the message that was received.
 
 use crate::{Batch, Clock, Command, Message, Record, Timer};
 use bytes::{Bytes, BytesMut};

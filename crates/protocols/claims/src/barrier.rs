@@ -7,13 +7,13 @@ use rpds::RedBlackTreeMapSync as Map;
 /// How a round has ended for all of its parties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// All have come, or have left.
+    /// All parties have arrived, or all have left.
     Open,
-    /// One of them was lost or has given up, so it can never be complete.
+    /// A party has lost its lease or has given up, so the round can never complete.
     Broken,
 }
 
-/// How a party stands at a barrier.
+/// The status of a party at a barrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Place {
     /// Others are still missing.
@@ -23,19 +23,19 @@ pub enum Place {
         /// The number of parties that have not come.
         missing: u32,
     },
-    /// All have had the same answer.
+    /// The round has ended, with the same outcome for all parties.
     Ended {
         /// The round.
         round: u64,
-        /// Which answer.
+        /// The outcome.
         outcome: Outcome,
     },
-    /// The other parties of the round expect another number of them.
+    /// The round expects a different number of parties.
     Unlike {
-        /// So many.
+        /// The number of parties that the round expects.
         parties: u32,
     },
-    /// It has no place there.
+    /// The party is in no round of this barrier.
     None,
 }
 
@@ -229,7 +229,7 @@ impl Claims {
         }
     }
 
-    /// How a party stands at a barrier: until the round opens, or, if it is `leaving`, until all have left.
+    /// The status of a party at a barrier: until the round opens, or, if it is `leaving`, until all have left.
     pub fn place(&self, lease: LeaseId, name: &Bytes, leaving: bool) -> Place {
         let places = self.leases.get(&lease).map(|lease| &lease.places);
         let Some(id) = places.and_then(|places| places.get(name)).copied() else {

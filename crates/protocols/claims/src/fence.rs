@@ -1,9 +1,9 @@
-//! Resources that refuse earlier holders.
+//! Fencing: resources that refuse the tokens of earlier lock holders.
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// A later holder has been here: the request comes from one that has lost its lock and does not know it yet.
+/// A stale fencing token: the resource has seen a later holder, so the requester has lost its lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outdated {
     /// The token of the request.
@@ -30,14 +30,14 @@ pub trait Protected {
     /// The highest token that was remembered of a lock; 0 if none was.
     fn highest(&self, lock: &Bytes) -> u64;
 
-    /// From now on `token` is the highest one of a lock. Written together with the change that comes with it.
+    /// Stores `token` as the highest one of a lock. Must be written together with the change that it guards.
     fn remember(&mut self, lock: &Bytes, token: u64);
 
-    /// Lets a change pass whose holder is not earlier than any before.
+    /// Admits a change whose token is at least the highest one seen so far.
     ///
     /// # Errors
     ///
-    /// If it is: the change must not happen.
+    /// If the token is lower: the change must not happen.
     fn admit(&mut self, lock: &Bytes, token: u64) -> Result<(), Outdated> {
         let highest = self.highest(lock);
         if token < highest {

@@ -1,4 +1,4 @@
-//! What holds in every state, whatever the log says.
+//! Invariants of the state, for any sequence of commands.
 
 use crate::{Claims, LeaseId};
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ impl Claims {
     ///
     /// # Errors
     ///
-    /// In words, with the values.
+    /// A description of the inconsistency, with its values.
     pub fn check(&self) -> Result<(), String> {
         for (name, queue) in self.queues.iter() {
             let most = queue.held.values().map(|holder| holder.holders).min();

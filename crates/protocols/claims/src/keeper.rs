@@ -1,15 +1,15 @@
-//! How a leader keeps the time of leases.
+//! Lease deadlines, which the leader tracks.
 //!
-//! Clocks of two members are never compared. A leader gives every lease its whole time from the moment in which its reign is in
-//! the log, so a change of leader only makes leases longer. A client counts its lease from the moment in which it *sent* the last
-//! sign that was answered, and the leader from when that sign came: the client stops first, unless its clock runs slower than the
-//! leader's by more than what it leaves as a margin.
+//! Clocks of two members are never compared. A leader gives every lease its full time to live from the moment in which
+//! its reign is in the log, so a change of leader only makes leases longer. A client counts its lease from the moment
+//! in which it *sent* the last keep-alive that was answered, and the leader from when that keep-alive arrived: the
+//! client stops first, unless its clock runs slower than the leader's by more than what it leaves as a margin.
 
 use crate::{Claims, LeaseId};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The times of a leader's leases. Its times are milliseconds on any clock that does not go back.
+/// The lease deadlines that a leader tracks, in milliseconds on any monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Keeper {
     leases: BTreeMap<LeaseId, Kept>,
@@ -27,7 +27,7 @@ struct Kept {
 }
 
 impl Keeper {
-    /// Learns which leases there are. New ones get their whole time from now on.
+    /// Updates the tracked leases from `claims`. New ones get their full time to live from now on.
     pub fn follow(&mut self, now_ms: u64, claims: &Claims) {
         let gone: Vec<LeaseId> = self
             .leases
@@ -68,7 +68,7 @@ impl Keeper {
         true
     }
 
-    /// The leases whose time is up. The log has to be told, and each is named once.
+    /// Takes the leases that have expired, each once. The caller must append their expiry to the log.
     pub fn take_due(&mut self, now_ms: u64) -> Vec<LeaseId> {
         let later = self.due.split_off(&(now_ms.saturating_add(1), LeaseId(0)));
         let due = std::mem::replace(&mut self.due, later);
@@ -81,7 +81,7 @@ impl Keeper {
         due
     }
 
-    /// The log could not be told that a lease has ended: it will be named again.
+    /// Puts back a lease whose expiry could not be appended to the log: `take_due` returns it again.
     pub fn put_back(&mut self, id: LeaseId) {
         if let Some(kept) = self.leases.get(&id) {
             self.due.insert((kept.until_ms, id));

@@ -4,7 +4,7 @@ use crate::{Answer, Applied, CLAIMS_MAX, Claims, Command, LEASES_MAX, LeaseId};
 use bytes::Bytes;
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
-/// A lease lives at least so long without a sign of its client: shorter ones would end with every change of leader.
+/// The minimum time to live of a lease: shorter ones would expire with every change of leader.
 pub const TTL_MIN_MS: u64 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -96,17 +96,17 @@ impl Claims {
         self.leases.iter().map(|(id, lease)| (*id, lease.ttl_ms))
     }
 
-    /// The entry with which the present leader began to keep the time.
+    /// The index of the entry with which the current leader began to track lease deadlines.
     pub fn reign(&self) -> u64 {
         self.reign
     }
 
-    /// Whether nothing is there, which costs a log without leases nothing.
+    /// Whether there is no lease and no reign, so that a log without leases pays nothing for this state.
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty() && self.reign == 0
     }
 
-    /// From now on a key ends with `lease`, or with none. False if there is no such lease, and nothing has changed.
+    /// Attaches a key to `lease`, or detaches it for `None`. False, with no change, if there is no such lease.
     pub fn own(&mut self, key: &Bytes, lease: Option<LeaseId>) -> bool {
         if lease.is_some_and(|lease| !self.has(lease)) {
             return false;
@@ -126,19 +126,19 @@ impl Claims {
         true
     }
 
-    /// The number of keys that end with a lease.
+    /// The number of keys that are attached to a lease.
     pub fn owned(&self) -> usize {
         self.owners.size()
     }
 
-    /// The lease with which a key ends.
+    /// The lease to which a key is attached.
     pub fn owner(&self, key: &Bytes) -> Option<LeaseId> {
         self.owners.get(key).copied()
     }
 }
 
 impl Command {
-    /// Whether it may need more space than it frees.
+    /// Whether the command may need more space than it frees.
     pub fn stores(&self) -> bool {
         matches!(
             self,
@@ -146,7 +146,7 @@ impl Command {
         )
     }
 
-    /// The length of what it holds.
+    /// The length of the command's name and value, in bytes.
     pub fn size_bytes(&self) -> usize {
         match self {
             Command::Claim { name, value, .. } => name.len() + value.len(),

@@ -1,12 +1,13 @@
-//! Leases, and what is held by them: locks, permits, offices, places at a barrier, keys.
+//! Leases, and what is held by them: locks, permits, leaderships, places at a barrier, keys.
 //!
 //! [`Claims`] is replicated state: it changes by the commands of a log, each with its index, and is the same on every
-//! member. Time is not in it. Who leads keeps the time ([`Keeper`]) and says in the log which leases have ended.
+//! member. Time is not in it. The leader tracks the deadlines ([`Keeper`]) and appends expiries to the log.
 //!
-//! - A **lease** ends when its client closes it, or when the leader has not heard of it for its time to live. All that was held
-//!   by it ends in the same entry.
-//! - A **claim** asks for a name, to be held alone (a lock, an office) or by at most so many (readers, permits). Claims are
-//!   granted in the order of the log. The **token** of a grant is the index of its entry, so it grows.
+//! - A **lease** ends when its client closes it, or when the leader has received no keep-alive for its time to live.
+//!   All that was held by it ends in the same entry.
+//! - A **claim** asks for a name, to be held alone (a lock, a leadership) or by a limited number of holders (readers,
+//!   permits). Claims are granted in the order of the log. The **token** of a grant is the index of its entry, so it
+//!   grows.
 //! - A **barrier** lets nobody pass before all parties of a round have come. Everybody in a round gets the same answer.
 //!
 //! A lease cannot stop a client that has been paused from acting when it wakes up. So a resource refuses the token of an earlier
@@ -34,78 +35,78 @@ use lease::Lease;
 use queue::Queue;
 use rpds::RedBlackTreeMapSync as Map;
 
-/// A name is at most so long.
+/// The maximum length of a name, in bytes.
 pub const NAME_BYTES_MAX: usize = 1 << 10;
-/// What a holder says of itself is at most so long.
+/// The maximum length of a holder's value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 4 << 10;
-/// There are at most so many leases.
+/// The maximum number of leases.
 pub const LEASES_MAX: usize = 1 << 20;
-/// A lease has at most so many claims at a time, and so many places at barriers.
+/// The maximum number of claims that a lease has at a time, and likewise of its places at barriers.
 pub const CLAIMS_MAX: usize = 1 << 10;
 
 /// A lease, by the index of the entry that opened it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub u64);
 
-/// A claim, by its lease and a number that the client gives to each of its claims, from 1 on. Made again, it is the same claim; once it
-/// was given back, its number is spent: a request that was on its way for long must not take a lock that nobody gives back.
+/// A claim, by its lease and a number that the client gives to each of its claims, from 1 on. A repeated request is the
+/// same claim; once it is released, its number is spent: a delayed request must not take a lock that nobody releases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClaimId {
     /// The lease by which it is held.
     pub lease: LeaseId,
-    /// Which of the lease's claims.
+    /// The number among the lease's claims.
     pub number: u64,
 }
 
-/// A change.
+/// A command of the log that changes leases, claims or barriers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
-    /// Opens a lease that ends unless it is heard of within this time.
+    /// Opens a lease that expires unless it is renewed within its time to live.
     Open {
-        /// In milliseconds.
+        /// The time to live, in milliseconds.
         ttl_ms: u64,
     },
     /// Ends a lease, as its client asks.
     Close {
-        /// Which one.
+        /// The lease.
         lease: LeaseId,
     },
-    /// A leader begins to keep the time: from now on only it may say that leases have ended.
+    /// A new leader begins to track lease deadlines: from now on only this leader may expire leases.
     Reign,
-    /// Ends a lease of which the leader has not heard in time.
+    /// Ends a lease that was not renewed in time.
     Expire {
-        /// Which one.
+        /// The lease.
         lease: LeaseId,
-        /// The entry with which the leader's reign began. An expiry of an earlier leader, which comes late, is void: its successor
-        /// has given every lease its whole time anew.
+        /// The entry with which the leader's reign began. An expiry of an earlier leader, which comes late, is void:
+        /// its successor has given every lease its full time to live again.
         reign: u64,
     },
-    /// Asks for a name.
+    /// Requests a lock, a leadership or a permit.
     Claim {
-        /// Which claim.
+        /// The claim.
         id: ClaimId,
-        /// The name of the lock, office or semaphore.
+        /// The name of the lock, election or semaphore.
         name: Bytes,
-        /// The number of holders at a time: [`ALONE`], [`TOGETHER`], or so many permits.
+        /// The number of holders at a time: [`ALONE`], [`TOGETHER`], or a number of permits.
         holders: u32,
         /// The holder's text for observers.
         value: Bytes,
-        /// Whether to wait if it is not to be had at once.
+        /// Whether to wait if the claim cannot be granted at once.
         waits: bool,
     },
-    /// Gives a claim back, granted or not.
+    /// Releases a claim, granted or not.
     Release {
-        /// Which claim.
+        /// The claim.
         id: ClaimId,
     },
-    /// Says something else of a holder.
+    /// Replaces a holder's value.
     Proclaim {
-        /// Which claim, a granted one.
+        /// The claim, which must be granted.
         id: ClaimId,
         /// The holder's new text for observers.
         value: Bytes,
     },
-    /// Comes to a barrier.
+    /// Arrives at a barrier.
     Arrive {
         /// The lease of the party that comes.
         lease: LeaseId,
@@ -113,7 +114,7 @@ pub enum Command {
         name: Bytes,
         /// The number of parties that have to come.
         parties: u32,
-        /// The last round of this barrier that the party has had an answer of; 0 at first.
+        /// The last round of this barrier whose outcome the party has received; 0 at first.
         after: u64,
     },
     /// Leaves a round that has opened.
@@ -136,38 +137,38 @@ pub enum Command {
     },
 }
 
-/// What came of a change.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Answer {
     /// A lease was opened.
     Opened(LeaseId),
-    /// How a claim stands.
+    /// The status of a claim.
     Claim(Standing),
-    /// How a party stands at a barrier.
+    /// The status of a party at a barrier.
     Place(Place),
-    /// It was done, now or before.
+    /// The command was carried out, now or earlier.
     Done,
-    /// There is no such lease any more, or it never was.
+    /// The lease has ended or never existed.
     NoLease,
-    /// There is a limit, which this would exceed.
+    /// The command would exceed a limit.
     TooMany,
 }
 
-/// Who may want to know of a change.
+/// A notification for clients that wait or observe.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Notice {
     /// This claim was granted.
     Granted(ClaimId),
-    /// Other holders, other things that they say of themselves, or a round that has ended.
+    /// The holders of this name or their values may have changed, or a round of this barrier has ended.
     Changed(Bytes),
 }
 
-/// All that a change has led to.
+/// All results of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Applied {
-    /// For the client that asked.
+    /// The answer to the requesting client.
     pub answer: Answer,
-    /// For others.
+    /// The notifications for other clients.
     pub notices: Vec<Notice>,
     /// Keys that have ended with their lease.
     pub keys: Vec<Bytes>,

@@ -9,24 +9,24 @@ use bytes::Bytes;
 /// A part of the state. Leases come before what is held by them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The entry with which the present leader began to keep the time.
+    /// The index of the entry with which the current leader began to track lease deadlines.
     Reign(u64),
     /// A lease.
     Lease {
-        /// Which one.
+        /// The lease.
         id: LeaseId,
-        /// Its time to live.
+        /// The time to live, in milliseconds.
         ttl_ms: u64,
         /// The highest number of its claims.
         last: u64,
-        /// Lower ones that have not come yet.
+        /// The lower claim numbers that have not been used yet.
         missing: Vec<u64>,
         /// The keys that end with it.
         keys: Vec<Bytes>,
     },
     /// A claim.
     Claim {
-        /// The name of the lock, office or semaphore.
+        /// The name of the lock, election or semaphore.
         name: Bytes,
         /// The entry that asked for it.
         asked: u64,
@@ -37,15 +37,15 @@ pub enum Part {
     Round {
         /// The barrier.
         name: Bytes,
-        /// Which round.
+        /// The round's id: the index of the entry with which the first party arrived.
         id: u64,
         /// The number of parties that have to come.
         parties: u32,
-        /// Those who have not gone on, and whether they have left.
+        /// The parties that still have a place in the round, each with whether it has left.
         present: Vec<(LeaseId, bool)>,
-        /// The answer to all who came; `None` while some are missing.
+        /// The outcome of entering; `None` while parties are missing.
         entered: Option<Outcome>,
-        /// The answer to all who leave; `None` while some are inside.
+        /// The outcome of leaving; `None` while parties are inside.
         left: Option<Outcome>,
     },
 }
@@ -98,7 +98,7 @@ impl Claims {
             .chain(rounds)
     }
 
-    /// Puts a part there as it was saved. False if it belongs to a lease that is not there.
+    /// Restores a saved part. False if it belongs to a lease that does not exist.
     pub fn restore(&mut self, part: Part) -> bool {
         match part {
             Part::Reign(reign) => self.reign = reign,

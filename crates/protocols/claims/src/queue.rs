@@ -1,28 +1,29 @@
-//! Names that are held alone or together, in the order in which they were asked for.
+//! Queues of exclusive and shared claims, granted in the order of their requests.
 
 use crate::{Answer, CLAIMS_MAX, ClaimId, Claims, Notice};
 use bytes::Bytes;
 use rpds::RedBlackTreeMapSync as Map;
 
-/// One holder at a time: a lock, an office.
+/// One holder at a time: a lock, a leadership.
 pub const ALONE: u32 = 1;
 /// Any number of holders: readers.
 pub const TOGETHER: u32 = u32::MAX;
 
-/// How a claim stands.
+/// The status of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Standing {
-    /// It was granted, by the entry at this index of the log.
+    /// The claim is granted.
     Held {
-        /// Greater than that of each earlier holder; those who were granted together share it, so it protects what is held alone.
+        /// The fencing token: the index of the granting entry, greater than that of each earlier holder. Claims that
+        /// were granted together share it, so it protects exclusive claims.
         token: u64,
     },
-    /// Others come first.
+    /// The claim is queued behind others.
     Waiting {
         /// The number of claims that wait before this one.
         ahead: u32,
     },
-    /// There is no such claim: it was not to wait, was given back, or ended with its lease.
+    /// There is no such claim: it was refused without waiting, was released, or ended with its lease.
     None,
 }
 
@@ -37,13 +38,13 @@ pub(crate) struct Asked {
 /// A holder of a name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Holder {
-    /// By which claim.
+    /// The claim.
     pub id: ClaimId,
     /// The index of the entry that granted it.
     pub token: u64,
-    /// How many may hold the name together with it.
+    /// The maximum number of holders at a time, this one included.
     pub holders: u32,
-    /// What it says of itself.
+    /// The holder's text for observers.
     pub value: Bytes,
 }
 
@@ -168,7 +169,7 @@ impl Claims {
         notices.push(Notice::Changed(name.clone()));
     }
 
-    /// How a claim stands.
+    /// The status of a claim.
     pub fn standing(&self, id: ClaimId) -> Standing {
         let lease = self.leases.get(&id.lease);
         let Some(&(ref name, asked)) = lease.and_then(|lease| lease.claims.get(&id.number)) else {
@@ -187,20 +188,21 @@ impl Claims {
         }
     }
 
-    /// Who holds a name, in the order in which they asked for it.
+    /// The holders of a name, in the order of their requests.
     pub fn holders(&self, name: &Bytes) -> impl Iterator<Item = &Holder> {
         let queue = self.queues.get(name);
         queue.into_iter().flat_map(|queue| queue.held.values())
     }
 
-    /// How many wait for a name.
+    /// The number of claims that wait for a name.
     pub fn waiting(&self, name: &Bytes) -> usize {
         self.queues
             .get(name)
             .map_or(0, |queue| queue.waiting.size())
     }
 
-    /// Whether the holder of a name with this token still holds it: what is in the same log need not remember tokens.
+    /// Whether the holder of a name with this token still holds it: a resource in the same log need not remember
+    /// tokens.
     pub fn is_held(&self, name: &Bytes, token: u64) -> bool {
         self.holders(name).any(|holder| holder.token == token)
     }

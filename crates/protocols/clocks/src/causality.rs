@@ -9,7 +9,7 @@ pub enum Causality {
     Before,
     /// The second happens before the first.
     After,
-    /// They are the same.
+    /// The two are equal.
     Equal,
     /// Neither happens before the other.
     Concurrent,
@@ -27,7 +27,7 @@ impl Causality {
         }
     }
 
-    /// The same relation seen from the second to the first.
+    /// The relation with the first and the second swapped.
     #[must_use]
     pub fn reverse(self) -> Self {
         match self {

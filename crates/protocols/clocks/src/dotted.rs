@@ -2,12 +2,12 @@
 //! Clocks for Optimistic Replication"; Almeida, Baquero, Gonçalves, Preguiça, Fonte 2014, "Scalable and
 //! Accurate Causality Tracking for Eventually Consistent Stores").
 //!
-//! A store keeps of a key what nobody has overwritten: one value, or several *siblings* that were written
-//! without knowing of each other. A reader is given them with a *context*, everything that was known; who
-//! writes hands the context back, and what is within it is overwritten. Two clients that write through the
-//! same replica with the same context are concurrent, and a plain vector clock with one entry per replica
-//! cannot say so: the second would seem to have seen the first. One entry per client says it, and grows
-//! for ever. Hence the *dot*: the identity of a write, apart from what the write has seen.
+//! A store keeps the values of a key that are not overwritten: one value, or several *siblings* that were written
+//! without knowing of each other. A reader is given them with a *context*, everything that was known; a writer hands
+//! the context back, and what is within it is overwritten. Two clients that write through the same replica with the
+//! same context are concurrent, and a plain vector clock with one entry per replica cannot say so: the second would
+//! seem to have seen the first. One entry per client says it, and grows for ever. Hence the *dot*: the identity of a
+//! write, apart from what the write has seen.
 //!
 //! [`DottedVersion`] is the clock of one value, a dot and a context. [`Siblings`] keeps all values of a key
 //! under one clock (the paper's DVVSet): per replica how many writes are known, and the values of the newest
@@ -21,9 +21,9 @@ use crate::{COUNT_MAX, Causality, VectorClock};
 /// The identity of an event: the `count`-th of a process, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot<P> {
-    /// Whose event.
+    /// The process of the event.
     pub process: P,
-    /// Its number there.
+    /// The event's number in that process.
     pub count: u64,
 }
 
@@ -32,7 +32,7 @@ pub struct Dot<P> {
 pub struct DottedVersion<P> {
     /// The write.
     pub dot: Dot<P>,
-    /// What it had seen. The dot is not among it, and may be beyond it by more than one.
+    /// The events that the write had seen. The dot is not among them, and may be beyond them by more than one.
     pub context: VectorClock<P>,
 }
 
@@ -99,7 +99,7 @@ pub struct Siblings<P, V> {
 }
 
 impl<P, V> Siblings<P, V> {
-    /// Of a key that was never written.
+    /// The empty set, for a key that was never written.
     pub const fn new() -> Self {
         Siblings {
             entries: Vec::new(),
@@ -114,8 +114,8 @@ impl<P, V> Default for Siblings<P, V> {
 }
 
 impl<P: Copy + Ord, V> Siblings<P, V> {
-    /// As they came from outside: of each replica, in any order, how many of its writes are known and the
-    /// values of the last of them, the newest first. How much there may be is for the caller to limit.
+    /// Builds siblings from untrusted entries: for each replica, in any order, how many of its writes are known and the
+    /// values of the last of them, the newest first. The caller must limit the size.
     pub fn from_entries(
         entries: impl IntoIterator<Item = (P, u64, Vec<V>)>,
     ) -> Result<Self, InvalidSiblings<P>> {
@@ -148,7 +148,7 @@ impl<P: Copy + Ord, V> Siblings<P, V> {
         Ok(Siblings { entries })
     }
 
-    /// What a reader is given with the values, and hands back with its write.
+    /// The causal context, which a reader receives with the values and passes back with its write.
     pub fn context(&self) -> VectorClock<P> {
         let mut context = VectorClock::new();
         for entry in &self.entries {
@@ -207,7 +207,7 @@ impl<P: Copy + Ord, V> Siblings<P, V> {
         &mut self.entries[at]
     }
 
-    /// Learns what another replica has: what one of the two knows to be overwritten is, the rest stays.
+    /// Merges another replica's siblings: values that either side knows to be overwritten are dropped, the rest stay.
     pub fn merge(&mut self, other: Self) {
         let mut entries = Vec::with_capacity(self.entries.len().max(other.entries.len()));
         let mut mine = std::mem::take(&mut self.entries).into_iter().peekable();
@@ -244,7 +244,7 @@ fn join<P: Copy, V>(mine: Entry<P, V>, theirs: Entry<P, V>) -> Entry<P, V> {
     newer
 }
 
-/// Why what came from outside are no siblings.
+/// The reason why entries are not valid siblings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidSiblings<P> {
     /// A replica is named twice.

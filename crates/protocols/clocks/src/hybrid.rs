@@ -25,10 +25,10 @@
 //!
 //! - a **peer** whose timestamp is beyond the limit is refused, or one machine with a wrong clock would drag
 //!   everybody's into the future, for good;
-//! - an **own** past beyond the limit means that the machine's clock was set back, or the counter carried for
-//!   that long. To wait as long as the error says mends it; to go back would not.
+//! - an **own** past beyond the limit means that the machine's clock was set back, or the counter carried for that
+//!   long. Waiting as long as the error says resolves it; going back would not.
 //!
-//! The limit is to be some times what the clocks' synchronisation promises; 500 ms is usual for NTP.
+//! The limit should be several times the error that the clocks' synchronisation promises; 500 ms is usual for NTP.
 
 use std::fmt;
 
@@ -42,15 +42,15 @@ const COUNTER_BITS: u32 = 16;
 const PHYSICAL_MAX_MS: u64 = u64::MAX >> COUNTER_BITS;
 
 impl HybridTime {
-    /// Before every other.
+    /// The earliest timestamp.
     pub const ZERO: HybridTime = HybridTime(0);
 
-    /// From its 64 bits, which order as numbers do.
+    /// The timestamp with these 64 bits, which order as numbers do.
     pub const fn from_bits(bits: u64) -> Self {
         HybridTime(bits)
     }
 
-    /// Its 64 bits: 48 of milliseconds, 16 of the counter.
+    /// The timestamp's 64 bits: 48 of milliseconds, 16 of the counter.
     pub const fn to_bits(self) -> u64 {
         self.0
     }
@@ -60,7 +60,7 @@ impl HybridTime {
         self.0 >> COUNTER_BITS
     }
 
-    /// Which event of its millisecond, from zero.
+    /// The logical counter within the millisecond, from zero.
     pub const fn counter(self) -> u16 {
         self.0 as u16
     }
@@ -90,7 +90,7 @@ impl fmt::Debug for HybridTime {
     }
 }
 
-/// A process's hybrid logical clock. It is told physical time, and reads none.
+/// A process's hybrid logical clock. Physical time is an argument: it reads no clock.
 ///
 /// ```
 /// use quorate_clocks::HybridClock;
@@ -114,7 +114,7 @@ impl HybridClock {
         HybridClock::resume(HybridTime::ZERO, ahead_max_ms)
     }
 
-    /// Goes on after a timestamp that was kept: after a restart too, time does not go back.
+    /// Resumes after a stored timestamp, so that time does not go back across a restart.
     pub const fn resume(last: HybridTime, ahead_max_ms: u64) -> Self {
         HybridClock { last, ahead_max_ms }
     }
@@ -178,21 +178,21 @@ fn after(time: HybridTime, physical_ms: u64, limit_ms: u64) -> Result<HybridTime
 pub enum HybridClockError {
     /// A peer's timestamp is too far ahead of this machine's clock: one of the two clocks is wrong.
     PeerAhead {
-        /// How far.
+        /// The timestamp's lead over this machine's clock, in milliseconds.
         by_ms: u64,
-        /// How far it may be.
+        /// The largest lead that is allowed, in milliseconds.
         limit_ms: u64,
     },
     /// The own last timestamp is too far ahead of this machine's clock, which was set back.
     Ahead {
-        /// How far.
+        /// The timestamp's lead over this machine's clock, in milliseconds.
         by_ms: u64,
-        /// How far it may be.
+        /// The largest lead that is allowed, in milliseconds.
         limit_ms: u64,
     },
-    /// This machine's clock says a time that 48 bits of milliseconds do not hold.
+    /// This machine's physical time does not fit into 48 bits of milliseconds.
     OutOfRange {
-        /// What it says.
+        /// The physical time, in milliseconds since 1970.
         physical_ms: u64,
     },
 }
@@ -203,7 +203,7 @@ impl HybridClockError {
         matches!(self, HybridClockError::PeerAhead { .. })
     }
 
-    /// After how long this machine's clock has caught up with what it gave out.
+    /// The time until this machine's clock is within the limit of its own timestamps again; `None` for other errors.
     pub fn wait_ms(&self) -> Option<u64> {
         match self {
             HybridClockError::Ahead { by_ms, limit_ms } => Some(by_ms - limit_ms),

@@ -25,12 +25,12 @@ pub struct LamportClock {
 }
 
 impl LamportClock {
-    /// Before the first event.
+    /// A clock before its first event.
     pub const fn new() -> Self {
         LamportClock { time: 0 }
     }
 
-    /// Goes on from a time that was kept.
+    /// Resumes from a stored time.
     pub const fn resume(time: u64) -> Self {
         LamportClock { time }
     }
@@ -42,15 +42,15 @@ impl LamportClock {
 
     /// The time of an event of this process: something inside it, or a message that it sends.
     ///
-    /// `u64::MAX` stays, but nobody gets there by counting, and [`observe`](Self::observe) takes nobody
-    /// near it.
+    /// The time saturates at `u64::MAX`, which counting never reaches; [`observe`](Self::observe) refuses times near
+    /// it.
     pub fn tick(&mut self) -> u64 {
         self.time = self.time.saturating_add(1);
         self.time
     }
 
-    /// The time of the receipt of a message that was sent at `sent`. A time that nobody reaches by counting
-    /// is refused, and the clock stays as it was.
+    /// The time of the receipt of a message that was sent at `sent`. A time above `COUNT_MAX` is refused, and the clock
+    /// stays as it was.
     pub fn observe(&mut self, sent: u64) -> Result<u64, ImplausibleTime> {
         if sent > COUNT_MAX {
             return Err(ImplausibleTime { sent });
@@ -60,10 +60,10 @@ impl LamportClock {
     }
 }
 
-/// A peer claims a time that nobody reaches by counting.
+/// A peer's time is above `COUNT_MAX`, which counting never reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImplausibleTime {
-    /// What it claims.
+    /// The time that the peer sent.
     pub sent: u64,
 }
 

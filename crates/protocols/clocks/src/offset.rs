@@ -2,17 +2,17 @@
 //!
 //! # One server
 //!
-//! A client notes when it asks (T1) and when the answer arrives (T4); the server says when the question
-//! arrived (T2) and the answer left (T3), by its own clock. Then (RFC 5905, section 8)
+//! A client notes when it asks (T1) and when the answer arrives (T4); the server says when the request arrived (T2) and
+//! the answer left (T3), by its own clock. Then (RFC 5905, section 8)
 //!
 //! ```text
 //! offset = ((T2 − T1) + (T3 − T4)) / 2      what the client's clock is behind by
 //! delay  =  (T4 − T1) − (T3 − T2)           what was spent on the way, both ways
 //! ```
 //!
-//! The offset is right if both ways took the same time. If they did not it is wrong by at most half the delay,
-//! to which comes what the server owns to be off by itself. That sum is the sample's *distance*: the truth is
-//! within it of the offset, unless the server is mistaken or lies.
+//! The offset is right if both ways took the same time. If they did not it is wrong by at most half the delay, plus the
+//! error that the server reports for its own clock. That sum is the sample's *distance*: the truth is within it of the
+//! offset, unless the server is mistaken or lies.
 //!
 //! # Several servers
 //!
@@ -34,30 +34,29 @@ use std::fmt;
 /// The four timestamps of an exchange, in nanoseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exchange {
-    /// T1: the question left, by the client's clock.
+    /// T1: the request left, by the client's clock.
     pub asked_ns: i64,
-    /// T2: it arrived, by the server's clock.
+    /// T2: the request arrived, by the server's clock.
     pub received_ns: i64,
     /// T3: the answer left, by the server's clock.
     pub answered_ns: i64,
-    /// T4: it arrived, by the client's clock.
+    /// T4: the answer arrived, by the client's clock.
     pub arrived_ns: i64,
 }
 
-/// What one server says of the client's clock.
+/// A measurement of the client's clock against one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
-    /// What the client's clock is behind by; negative if it is ahead.
+    /// The amount by which the client's clock is behind; negative if it is ahead.
     pub offset_ns: i64,
-    /// What was spent on the way, both ways.
+    /// The round-trip network delay.
     pub delay_ns: u64,
-    /// How far the offset is from the truth at most, if the server is right about itself.
+    /// The maximum error of the offset, if the server reports its own error correctly.
     pub distance_ns: u64,
 }
 
 impl Exchange {
-    /// Offset and delay. `server_ns` is what the server is off by itself at most, and whatever else is to
-    /// be allowed for.
+    /// Computes offset and delay. `server_ns` is the maximum error of the server's clock, plus any other allowance.
     pub fn sample(&self, server_ns: u64) -> Result<Sample, InvalidExchange> {
         let Exchange {
             asked_ns,
@@ -106,7 +105,7 @@ impl Sample {
 /// Why four timestamps cannot be those of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidExchange {
-    /// The answer arrived before the question was asked: the client's clock was set back in between.
+    /// The answer arrived before the request was sent: the client's clock was set back in between.
     ArrivedBeforeAsked,
     /// The server says that it answered before it was asked.
     AnsweredBeforeReceived,
@@ -133,40 +132,40 @@ impl fmt::Display for InvalidExchange {
 
 impl std::error::Error for InvalidExchange {}
 
-/// What several samples say together.
+/// The combined result of several samples.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Judgement {
-    /// Of each sample, in their order.
+    /// The verdict on each sample, in the order of the samples.
     pub verdicts: Vec<Verdict>,
     /// The offset, if a majority of the samples that are near enough agree.
     pub estimate: Option<Estimate>,
 }
 
-/// What becomes of a sample.
+/// The classification of a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It agrees with a majority and counts.
+    /// The sample agrees with a majority and counts.
     Kept,
-    /// It agrees with no majority: it is wrong, or all of that majority are.
+    /// The sample agrees with no majority: it is wrong, or all of that majority are.
     Outvoted,
-    /// It says too little: its distance is beyond the limit.
+    /// The sample is too imprecise: its distance is beyond the limit.
     TooDistant,
 }
 
 /// How far the clock is off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Estimate {
-    /// What the clock is behind by, most likely: the median of the samples that were kept. Negative if it is
+    /// The most likely amount by which the clock is behind: the median of the samples that were kept. Negative if it is
     /// ahead.
     pub offset_ns: i64,
-    /// It is not behind by less, if a majority is right.
+    /// The lower bound of the offset, if a majority is right.
     pub low_ns: i64,
-    /// It is not behind by more, if a majority is right.
+    /// The upper bound of the offset, if a majority is right.
     pub high_ns: i64,
 }
 
-/// Which samples agree, and on what. Samples whose distance is beyond `distance_max_ns` do not vote. The time
-/// taken is quadratic in the number of samples.
+/// Selects the samples that agree, and estimates the offset from them. Samples whose distance is beyond
+/// `distance_max_ns` do not vote. The time taken is quadratic in the number of samples.
 pub fn judge(samples: &[Sample], distance_max_ns: u64) -> Judgement {
     let is_near = |sample: &&Sample| sample.distance_ns <= distance_max_ns;
     let voters: Vec<Sample> = samples.iter().filter(is_near).copied().collect();

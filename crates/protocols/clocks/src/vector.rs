@@ -15,8 +15,7 @@ use std::fmt;
 
 use crate::Causality;
 
-/// The greatest count that is believed of somebody else. Whoever merges it has as many events again before
-/// his own count ends.
+/// The greatest count that is accepted from a peer. A clock that merges it can still count as many events again.
 pub const COUNT_MAX: u64 = u64::MAX / 2;
 
 /// How many events of each process are known.
@@ -27,7 +26,7 @@ pub struct VectorClock<P> {
 }
 
 impl<P> VectorClock<P> {
-    /// Of somebody who knows of no event.
+    /// An empty clock: no event is known.
     pub const fn new() -> Self {
         VectorClock {
             entries: Vec::new(),
@@ -36,8 +35,8 @@ impl<P> VectorClock<P> {
 }
 
 impl<P: Copy + Ord> VectorClock<P> {
-    /// A clock as it came from outside: processes in any order, each at most once, with a count from 1 to
-    /// [`COUNT_MAX`]. How many there may be is for the caller to limit.
+    /// Builds a clock from untrusted entries: processes in any order, each at most once, with a count from 1 to
+    /// [`COUNT_MAX`]. The caller must limit their number.
     pub fn from_entries(
         entries: impl IntoIterator<Item = (P, u64)>,
     ) -> Result<Self, InvalidClock<P>> {
@@ -76,8 +75,8 @@ impl<P: Copy + Ord> VectorClock<P> {
 
     /// Counts an event of a process, and returns its number: the first is 1.
     ///
-    /// A count of `u64::MAX` stays, but nobody gets there by counting, and [`VectorClock::from_entries`]
-    /// takes nobody near it.
+    /// A count saturates at `u64::MAX`, which counting never reaches; [`VectorClock::from_entries`] refuses counts near
+    /// it.
     pub fn increment(&mut self, process: P) -> u64 {
         match self.find(process) {
             Ok(at) => {
@@ -92,7 +91,7 @@ impl<P: Copy + Ord> VectorClock<P> {
         }
     }
 
-    /// Learns what another clock knows: of each process the greater count. Linear in both.
+    /// Merges another clock: takes the greater count of each process. Linear in both.
     pub fn merge(&mut self, other: &Self) {
         let missing = self.raise(other);
         if missing > 0 {
@@ -208,10 +207,10 @@ impl<P: fmt::Debug> fmt::Debug for VectorClock<P> {
     }
 }
 
-/// Why what came from outside is not a clock.
+/// The reason why entries are not a valid clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidClock<P> {
-    /// A process has a count of zero, which is said by leaving it out.
+    /// A process has a count of zero; such a process must be omitted.
     Zero(P),
     /// A process is named twice.
     Duplicate(P),

@@ -1,9 +1,11 @@
 //! Participants whose coordinator is no member any more.
 //!
-//! What is not to block is decided by consensus, as ever. Anything else was decided on the coordinator's disk, and only those know it who were
-//! told. So the participants ask each other. Who has decided tells it, and who has not voted yes gives up its vote. If all that are members
-//! have voted yes, nobody can tell any more: then they **commit**, since the coordinator may have told its caller that it had. It may also have
-//! aborted in its last moment, for want of a vote that came too late, or because a participant refused that has left as well.
+//! A non-blocking transaction is still decided by consensus. A blocking one was decided on the coordinator's disk, and
+//! only the participants that were notified know the decision. So the participants ask each other. One that has decided
+//! reports the decision, and one that has not voted yes gives up its vote. If all that are members have voted yes,
+//! nobody can know any more: then they **commit**, since the coordinator may have told its caller that it had. It may
+//! also have aborted in its last moment, for want of a vote that came too late, or because a participant refused that
+//! has left as well.
 //!
 //! Nobody else remembers the decision. So a participant keeps it until all others have decided.
 

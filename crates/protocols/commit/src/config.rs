@@ -1,4 +1,4 @@
-//! What does not change while a node runs.
+//! The configuration, fixed while a node runs.
 
 use quorate_machine::{NodeId, Ticks};
 use quorate_paxos as paxos;
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 /// More restarts than there are between two changes of the members.
 const EPOCHS_APART: u64 = 1_000_000;
 
-/// The epochs of transactions that begin after so many changes of the members are above this one.
+/// The epochs of transactions that begin after `changes` membership changes are above this one.
 pub fn epochs_above(changes: u64) -> u64 {
     changes.saturating_mul(EPOCHS_APART)
 }
@@ -23,10 +23,10 @@ pub struct Config {
     pub changes: u64,
     /// How long a coordinator waits for votes.
     pub vote_ticks: Ticks,
-    /// After how long a participant says again what it has decided.
+    /// How long a participant that has decided waits before it repeats its acknowledgement or output.
     pub repeat_ticks: Ticks,
-    /// How long an uncertain participant waits before it asks, or has a non-blocking transaction aborted; longer
-    /// than a coordinator waits for votes, since who has not voted yet gives up its vote when it is asked.
+    /// How long an uncertain participant waits before it asks, or has a non-blocking transaction aborted; longer than a
+    /// coordinator waits for votes, since a participant that has not voted yet gives up its vote when it is asked.
     pub patience_ticks: Ticks,
     /// Transactions that may be open at this coordinator; more are refused as busy.
     pub max_coordinated: usize,
@@ -37,7 +37,7 @@ pub struct Config {
     /// How many committed transactions a coordinator still knows when all is done, to answer callers that ask
     /// or repeat their request.
     pub remembered: usize,
-    /// The consensus that decides what is not to block.
+    /// The configuration of the consensus that decides non-blocking transactions.
     pub consensus: paxos::Config,
 }
 
@@ -62,7 +62,7 @@ impl Config {
         }
     }
 
-    /// The same after the members have changed `changes` times.
+    /// This configuration after `changes` membership changes.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {

@@ -1,4 +1,4 @@
-//! The consensus that decides what is not to block: one more machine, a part of this one.
+//! The consensus that decides non-blocking transactions: a machine embedded in this one.
 
 use crate::durable::Consensus;
 use crate::{Commit, Config, Decision, Durable, Message, Phase, Record, Timer, TxnId, Work};
@@ -132,8 +132,8 @@ fn embed<W: Work>(coordinator: NodeId, part: &mut Effects<Consensus>, fx: &mut F
     );
 }
 
-/// The records by which a node takes over from another one what that knows of the consensus, when the members change. All else that a node
-/// keeps is about itself.
+/// The records by which a node takes over a peer's consensus state when the members change. All else that a node keeps
+/// is about itself.
 pub fn take_over(config: &Config, durable: &Durable, peer: &Durable) -> Vec<Record> {
     let parts = peer.consensus.iter().flat_map(|(coordinator, theirs)| {
         let ours = durable.consensus.get(coordinator).cloned();

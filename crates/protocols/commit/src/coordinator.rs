@@ -10,7 +10,7 @@ use quorate_machine::{Effects, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// What a coordinator holds in memory.
+/// A coordinator's state in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Coordinator {
     /// The last epoch that was written.
@@ -32,24 +32,24 @@ pub struct Coordinator {
 /// An open transaction at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Open {
-    /// Where it is decided.
+    /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
-    /// The caller's name for it.
+    /// The caller's request id.
     pub request: RequestId,
-    /// Who takes part, ascending.
+    /// The participants, ascending.
     pub participants: Vec<NodeId>,
-    /// How far it is.
+    /// The current stage.
     pub stage: Stage,
 }
 
-/// How far an open transaction is.
+/// The stage of an open transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// These have not voted.
+    /// Votes are being collected; these participants have not voted.
     Voting(BTreeSet<NodeId>),
     /// All have voted yes, and it is proposed to commit it.
     Proposed,
-    /// It is committed, and these have not acknowledged it.
+    /// The transaction is committed; these participants have not acknowledged it.
     Committed(BTreeSet<NodeId>),
 }
 
@@ -89,12 +89,12 @@ impl Coordinator {
         }
     }
 
-    /// The epoch of the last life that has begun a transaction, this one or an earlier one.
+    /// The epoch of the last incarnation that has begun a transaction, this one or an earlier one.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// The last transaction that this life of a node has begun.
+    /// The last transaction that this incarnation of a node has begun.
     pub fn last(&self, id: NodeId) -> Option<TxnId> {
         (self.begun > 0).then_some(TxnId {
             coordinator: id,
@@ -103,8 +103,8 @@ impl Coordinator {
         })
     }
 
-    /// Whether the next question leaves at once, whatever waits for the disk: the epoch is known to be durable,
-    /// and all questions before have left.
+    /// Whether the next prepare request leaves at once, whatever waits for the disk: the epoch is known to be durable,
+    /// and all earlier prepare requests have left.
     pub fn is_prompt(&self) -> bool {
         self.prompt
     }
@@ -119,7 +119,7 @@ impl Coordinator {
         open.map(|(txn, open)| (*txn, open))
     }
 
-    /// How far an open transaction is.
+    /// The stage of an open transaction.
     pub fn stage(&self, txn: TxnId) -> Option<&Stage> {
         self.open.get(&txn).map(|open| &open.stage)
     }

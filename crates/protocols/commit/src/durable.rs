@@ -1,4 +1,4 @@
-//! What the disk holds.
+//! The records and the durable state.
 
 use crate::{Decision, Mode, RequestId, TxnId};
 use quorate_machine::{Machine, NodeId};
@@ -8,18 +8,18 @@ use std::collections::BTreeMap;
 /// One durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
-    /// As a coordinator: this life has this epoch.
+    /// As a coordinator: the epoch of this incarnation.
     Epoch(u64),
     /// As a coordinator: committed. This is the moment at which a transaction commits, unless consensus
     /// decides it; then it is about to be proposed.
     Committed {
         /// The transaction.
         txn: TxnId,
-        /// Where it is decided.
+        /// The commit mode: blocking or non-blocking.
         mode: Mode,
-        /// The caller's name for it.
+        /// The caller's request id.
         request: RequestId,
-        /// Who must acknowledge.
+        /// The participants, which must all acknowledge.
         participants: Vec<NodeId>,
     },
     /// As a coordinator: every participant has committed.
@@ -35,13 +35,12 @@ pub enum Record {
     Voted {
         /// The transaction.
         txn: TxnId,
-        /// Where it is decided.
+        /// The commit mode: blocking or non-blocking.
         mode: Mode,
-        /// All who take part.
+        /// All participants.
         participants: Vec<NodeId>,
     },
-    /// As a participant: of this coordinator's transactions up to this one, none will be voted on that is
-    /// not yet.
+    /// As a participant: no new yes vote on this transaction, or on earlier ones of its coordinator.
     Refused(TxnId),
     /// As a participant: the decision is known.
     Decided {
@@ -52,11 +51,11 @@ pub enum Record {
     },
     /// As a participant: done, and nobody will ask.
     Forgotten(TxnId),
-    /// As a member: one of the consensus's own.
+    /// As a member: a record of the embedded consensus.
     Consensus(paxos::Record<TxnId, Decision>),
 }
 
-/// What a crash leaves.
+/// The durable state, which survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Durable {
     /// The last epoch of this coordinator; 0 before the first.
@@ -65,37 +64,37 @@ pub struct Durable {
     pub committed: BTreeMap<TxnId, Committed>,
     /// Committed and acknowledged, and still known for callers.
     pub ended: BTreeMap<TxnId, RequestId>,
-    /// The latest transaction that was committed and is not known any more. What is later and not known was
-    /// never committed.
+    /// The latest transaction that was committed and is not known any more. A later one that is unknown was never
+    /// committed.
     pub forgotten: Option<TxnId>,
     /// The transactions that this node has voted yes on and not yet forgotten.
     pub votes: BTreeMap<TxnId, Joined>,
     /// Of each coordinator, the latest transaction that this node has voted yes on or refused for good. It
     /// never goes back.
     pub latest: BTreeMap<NodeId, TxnId>,
-    /// What this member knows of the consensus on the transactions of each coordinator.
+    /// This member's consensus state for the transactions of each coordinator.
     pub consensus: BTreeMap<NodeId, paxos::Durable<TxnId, Decision>>,
 }
 
 /// A transaction at its coordinator that is committed, or, if consensus decides it, may be.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Committed {
-    /// Where it is decided.
+    /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
-    /// The caller's name for it.
+    /// The caller's request id.
     pub request: RequestId,
-    /// Who must acknowledge.
+    /// The participants, which must all acknowledge.
     pub participants: Vec<NodeId>,
 }
 
 /// A transaction at a participant that has voted yes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Joined {
-    /// Where it is decided.
+    /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
-    /// All who take part.
+    /// All participants.
     pub participants: Vec<NodeId>,
-    /// What was decided, if it is known.
+    /// The decision, if it is known.
     pub decision: Option<Decision>,
 }
 

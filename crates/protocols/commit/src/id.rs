@@ -1,20 +1,20 @@
-//! Names: of transactions, of requests, and of what becomes of them.
+//! Identifiers of transactions and requests; votes, decisions and outcomes.
 
 use quorate_machine::NodeId;
 use std::fmt;
 
 /// A transaction's identity, never used twice.
 ///
-/// A coordinator counts its transactions, in memory alone: what is begun leaves no record. So that a restarted
-/// coordinator does not use a number again, each of its lives that begins a transaction has an epoch, durable
+/// A coordinator counts its transactions, in memory alone: beginning one leaves no record. So that a restarted
+/// coordinator does not use a number again, each of its incarnations that begins a transaction has an epoch, durable
 /// before any message names it. Identities of one coordinator are ordered by the time at which they were begun.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TxnId {
-    /// Who coordinates it.
+    /// The coordinating node.
     pub coordinator: NodeId,
-    /// In which of its lives.
+    /// The coordinator's incarnation that began the transaction.
     pub epoch: u64,
-    /// Counted from 1 in each life.
+    /// The number within the epoch, from 1.
     pub number: u64,
 }
 
@@ -31,7 +31,7 @@ impl fmt::Debug for TxnId {
     }
 }
 
-/// A caller's name for what it asks: who repeats a request repeats its name.
+/// A request's id, chosen by the caller. A retry uses the same id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
@@ -48,40 +48,40 @@ impl fmt::Debug for RequestId {
     }
 }
 
-/// What a participant says of its own part.
+/// A participant's vote on its share of the work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Vote {
-    /// It can commit, whatever crashes: from now on it may not abort by itself.
+    /// The participant can commit, whatever crashes: from now on it may not abort by itself.
     Yes,
-    /// It cannot: the transaction is aborted.
+    /// The participant cannot commit: the transaction is aborted.
     No,
 }
 
-/// What becomes of a transaction, everywhere.
+/// The decision on a transaction, the same at every participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Decision {
-    /// All of it takes effect.
+    /// The whole transaction takes effect.
     Commit,
-    /// None of it does.
+    /// No part of the transaction takes effect.
     Abort,
 }
 
 /// Where a transaction is decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mode {
-    /// On the coordinator's disk: two rounds of messages and two syncs, and participants that may have to wait
-    /// for the coordinator to come back.
+    /// On the coordinator's disk: two rounds of messages and two syncs, and participants that may have to wait for the
+    /// coordinator to recover.
     Blocking,
     /// By consensus of the members: as long as a majority of them is up, nobody waits for anybody in particular.
     NonBlocking,
 }
 
-/// What a caller is told of a transaction.
+/// The result of a transaction, as reported to a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It has committed, or will at every participant that comes back.
+    /// The transaction is committed; a participant that is down commits it when it recovers.
     Committed,
-    /// It has no effect anywhere.
+    /// The transaction has no effect anywhere.
     Aborted(Reason),
     /// This node does not know, or does not know yet: ask later, or look at the data.
     Unknown,
@@ -94,16 +94,16 @@ pub enum Reason {
     Refused(NodeId),
     /// Not every participant voted in time.
     TimedOut,
-    /// A participant lost patience with the coordinator, which then could not commit any more.
+    /// A participant timed out waiting for the coordinator, and consensus decided to abort.
     Overtaken,
-    /// Its coordinator crashed before it had decided, or what else it was has been forgotten.
+    /// Presumed abort: the coordinator crashed before it had decided, or the original reason is forgotten.
     Presumed,
 }
 
 /// Why a transaction was not even begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rejection {
-    /// As many transactions as this node takes are open: try again later.
+    /// This node has reached its limit of open transactions: try again later.
     Busy,
     /// No participants, too many, one twice, or one that is no member.
     Invalid,

@@ -1,4 +1,4 @@
-//! What must hold: of a node at any time, of what a step does to it, and of all disks together.
+//! Invariants of a node, of a step, and of all disks together.
 //!
 //! The names AC1 to AC5 are those of Bernstein, Hadzilacos and Goodman, section 7.3, and of `specs/commit`. The
 //! model checker and the simulator evaluate these; debug builds evaluate [`node`] after every step.
@@ -8,11 +8,11 @@ use quorate_machine::NodeId;
 use quorate_paxos as paxos;
 use std::collections::BTreeMap;
 
-/// What must hold of one node by itself.
+/// Checks the invariants of a single node.
 ///
 /// # Errors
 ///
-/// What does not.
+/// The violated invariant.
 pub fn node<W: Work>(commit: &Commit<W>) -> Result<(), &'static str> {
     let (coordinator, participant) = (commit.coordinator(), commit.participant());
     for (txn, open) in coordinator.open() {
@@ -35,12 +35,12 @@ pub fn node<W: Work>(commit: &Commit<W>) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// What a step may do to one node: a participant leaves uncertainty by a decision alone, no decision is
-/// changed, a committed transaction ends by acknowledgement alone, and marks never go back.
+/// Checks a step of one node: a participant leaves uncertainty by a decision alone, no decision is changed, a committed
+/// transaction ends by acknowledgement alone, and marks never go back.
 ///
 /// # Errors
 ///
-/// What it must not do.
+/// The violated invariant.
 pub fn step<W: Work>(before: &Commit<W>, after: &Commit<W>) -> Result<(), &'static str> {
     let (was, is) = (before.participant(), after.participant());
     for (txn, part) in was.joined() {
@@ -102,7 +102,7 @@ pub fn agreement<'a>(disks: impl IntoIterator<Item = &'a Durable>) -> bool {
     })
 }
 
-/// Whether memory says what the disk says, for a node all of whose records are durable.
+/// Whether memory agrees with the disk, for a node all of whose records are durable.
 pub fn memory_is_disk<W: Work>(commit: &Commit<W>, disk: &Durable) -> bool {
     let coordinator = commit.coordinator();
     let committed = coordinator
@@ -134,8 +134,8 @@ pub fn memory_is_disk<W: Work>(commit: &Commit<W>, disk: &Durable) -> bool {
         && consensus.eq(disk.consensus.iter().map(|(node, known)| (*node, known)))
 }
 
-/// Every vote that a resource gave, and what resources and callers were told: what AC1 to AC3 are said of,
-/// beyond all forgetting.
+/// A history of all votes, and of the decisions reported to resources and callers. AC1 to AC3 are checked against it,
+/// even after the nodes have forgotten a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Witness {
     votes: BTreeMap<(TxnId, NodeId), Vote>,
@@ -143,21 +143,21 @@ pub struct Witness {
 }
 
 impl Witness {
-    /// Nothing was seen.
+    /// An empty history.
     pub fn new() -> Self {
         Witness::default()
     }
 
-    /// The resource of `node` votes.
+    /// Records the vote of the resource of `node`.
     pub fn votes(&mut self, node: NodeId, txn: TxnId, vote: Vote) {
         self.votes.entry((txn, node)).or_insert(vote);
     }
 
-    /// Somebody, anywhere, is told what was decided.
+    /// Records that a decision was reported to a resource or a caller, on any node.
     ///
     /// # Errors
     ///
-    /// If somebody was told otherwise before (AC1, AC2), or it is to be committed although one of its
+    /// If a different decision was reported before (AC1, AC2), or it is to be committed although one of its
     /// `participants` has not voted yes (AC3).
     pub fn told(
         &mut self,
@@ -175,13 +175,13 @@ impl Witness {
         }
     }
 
-    /// What was told of a transaction.
+    /// The decision that was reported for a transaction.
     pub fn decision(&self, txn: TxnId) -> Option<Decision> {
         self.told.get(&txn).copied()
     }
 }
 
-/// No two are told differently.
+/// Agreement: all reported decisions on a transaction are the same.
 pub const AC1: &str = "AC1: participants that decide decide the same";
 /// Unanimity.
 pub const AC3: &str = "AC3: commit only if all have voted yes";

@@ -32,19 +32,19 @@
 //! - **Abort is presumed.** Nothing is written before that moment, and nothing for an abort: a coordinator that does
 //!   not know a transaction answers that it is aborted. So a committed one is known until every participant has
 //!   acknowledged it.
-//! - **Who waits asks.** A participant that is uncertain repeats its vote and asks the other participants; whoever
-//!   has decided answers, and whoever has not voted yes gives up its right to, for good, and then answers
-//!   "aborted". A participant that has committed repeats its acknowledgement until it is told to forget. The
-//!   coordinator repeats nothing.
+//! - **Participants retry.** A participant that is uncertain repeats its vote and asks the other participants; one that
+//!   has decided answers, and one that has not voted yes gives up its right to, for good, and then answers "aborted". A
+//!   participant that has committed repeats its acknowledgement until it is told to forget. The coordinator repeats
+//!   nothing.
 //!
 //! # How little has to be remembered
 //!
-//! Transactions of one coordinator have identities that grow. A participant keeps one mark for each coordinator:
-//! the latest transaction that it has voted yes on or refused for good ([`Durable::latest`]). A question about a
-//! transaction that is not later, and that it does not know, gets no yes any more. So a duplicate of an old
-//! question cannot prepare anything twice, and a refusal needs no record of its own to be kept. The price: a
-//! question that is overtaken by one of a later transaction of the same coordinator is refused. Links between nodes
-//! keep their order, so that does not happen without a fault.
+//! Transactions of one coordinator have identities that grow. A participant keeps one mark for each coordinator: the
+//! latest transaction that it has voted yes on or refused for good ([`Durable::latest`]). A prepare request for a
+//! transaction that is not later, and that it does not know, gets no yes any more. So a duplicate of an old prepare
+//! request cannot prepare anything twice, and a refusal needs no record of its own to be kept. The price: a prepare
+//! request that is overtaken by one of a later transaction of the same coordinator is refused. Links between nodes keep
+//! their order, so that does not happen without a fault.
 //!
 //! A coordinator remembers the last [`Config::remembered`] committed transactions that have ended, and of those
 //! before them which was the latest. So it can tell a caller of every transaction of its own, whenever it is asked:
@@ -54,13 +54,13 @@
 //! # What waits for the disk
 //!
 //! A promise waits for every record before it, and under load there are always some: those of other transactions. A
-//! question claims nothing of the disk but the epoch that makes its transaction's identity unique. So the first ones of
-//! a life are promises. Once all have said yes to the latest of them, the epoch is known to be durable and no question
-//! is left behind: from then on they leave at once ([`Coordinator::is_prompt`]). What a resource is asked claims nothing
-//! of its node's disk at all, and neither does what it is told: the decision is durable where it was made. (Where a
-//! node gives up its own vote, the refusal is the decision: that is durable first.) So a transaction in blocking mode
-//! waits for two syncs until the last resource is told, however many others there are: one at each participant, for
-//! the vote, and one at the coordinator, for the decision.
+//! prepare request claims nothing of the disk but the epoch that makes its transaction's identity unique. So the first
+//! ones of an incarnation are promises. Once all have said yes to the latest of them, the epoch is known to be durable
+//! and no prepare request is still waiting: from then on they leave at once ([`Coordinator::is_prompt`]). A prepare
+//! request to a resource claims nothing of its node's disk at all, and neither does a commit or abort: the decision is
+//! durable where it was made. (Where a node gives up its own vote, the refusal is the decision: that is durable first.)
+//! So a transaction in blocking mode waits for two syncs until the last resource is notified, however many others there
+//! are: one at each participant, for the vote, and one at the coordinator, for the decision.
 //!
 //! # Blocking
 //!
@@ -75,8 +75,8 @@
 //!
 //! - The coordinator, once all have voted yes, *proposes* to commit. Nobody else ever does.
 //! - A participant that is uncertain for too long proposes to abort.
-//! - What is decided rules, whoever learns it. With a majority of the members up and in touch every participant
-//!   that is up decides, whether the coordinator comes back or not.
+//! - The decision binds every node that learns it. With a majority of the members up and connected every participant
+//!   that is up decides, whether the coordinator recovers or not.
 //!
 //! The record by which a coordinator commits is now the one by which it remembers that it has proposed to, durable
 //! before the proposal leaves. So abort is still presumed: a transaction that the coordinator does not know was
@@ -95,10 +95,10 @@
 //! # What is assumed of others
 //!
 //! - A resource that has answered [`Command::Prepared`] with yes can commit and can abort, whatever crashes. It takes
-//!   [`Output::Commit`] and [`Output::Abort`] any number of times, and answers [`Command::Done`] once its disk has
-//!   it. After a restart it says `Prepared` again of what it is in doubt about. What a crash has taken the vote of is
-//!   refused then, for good: the resource undoes it, and the question may come a second time.
-//! - Members do not lie. What makes no sense is ignored, and nothing panics.
+//!   [`Output::Commit`] and [`Output::Abort`] any number of times, and answers [`Command::Done`] once its disk has it.
+//!   After a restart it says `Prepared` again for each transaction that is in doubt. A transaction whose vote was lost
+//!   in a crash is refused then, for good: the resource undoes it, and the prepare request may come a second time.
+//! - Members do not lie. Invalid messages are ignored, and nothing panics.
 
 mod alone;
 mod config;

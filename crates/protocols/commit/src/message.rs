@@ -1,32 +1,31 @@
-//! What nodes, callers and resources say to each other.
+//! The messages, commands and outputs between nodes, callers and resources.
 
 use crate::{Decision, Mode, Outcome, Rejection, RequestId, TxnId, Vote};
 use quorate_machine::{NodeId, Value};
 use quorate_paxos as paxos;
 
-/// What a peer says. `W` is a participant's share of the work.
+/// A message between peers. `W` is a participant's share of the work.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message<W> {
-    /// The coordinator asks for a vote, once: a transaction whose question is lost is aborted.
+    /// The coordinator asks for a vote, once: a transaction whose prepare request is lost is aborted.
     Prepare {
         /// The transaction.
         txn: TxnId,
-        /// Where it is decided.
+        /// The commit mode: blocking or non-blocking.
         mode: Mode,
-        /// All who take part, ascending.
+        /// All participants, ascending.
         participants: Vec<NodeId>,
-        /// What the receiver is to do.
+        /// The receiver's share of the work.
         work: W,
     },
-    /// A participant votes. Who has voted yes and hears nothing votes again: it is how the coordinator is asked
-    /// for its decision.
+    /// A participant's vote. A participant repeats an unanswered yes vote to ask the coordinator for its decision.
     Voted {
         /// The transaction.
         txn: TxnId,
         /// The vote.
         vote: Vote,
     },
-    /// The coordinator tells its decision.
+    /// The coordinator's decision.
     Decided {
         /// The transaction.
         txn: TxnId,
@@ -48,20 +47,20 @@ pub enum Message<W> {
         /// The transaction.
         txn: TxnId,
     },
-    /// The answer of one who knows, or who sees to it that it is so.
+    /// The answer to an inquiry, from a participant that knows the decision or forces an abort by refusing to vote yes.
     Answered {
         /// The transaction.
         txn: TxnId,
         /// The decision.
         decision: Decision,
     },
-    /// Of the coordinator's transactions that are earlier, none is open: whoever is uncertain of one of them may
-    /// take it for aborted.
+    /// No earlier transaction of the coordinator is open: a participant that is uncertain of one may treat it as
+    /// aborted.
     Release {
         /// The earliest that may be open.
         below: TxnId,
     },
-    /// What the members say to decide a transaction that is not to block.
+    /// A message of the consensus that decides non-blocking transactions.
     Consensus(paxos::Message<TxnId, Decision>),
 }
 
@@ -82,63 +81,63 @@ impl<W> Message<W> {
     }
 }
 
-/// What a caller or this node's resource says.
+/// A request from a caller, or a reply from this node's resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<W> {
-    /// A caller wants this done, all of it or nothing.
+    /// A caller begins a transaction.
     ///
     /// A request that is repeated while its transaction is open, or committed and not yet forgotten, is the same
     /// transaction. An aborted one is tried anew.
     Begin {
-        /// The caller's name for it.
+        /// The caller's request id.
         request: RequestId,
-        /// Where it is decided.
+        /// The commit mode: blocking or non-blocking.
         mode: Mode,
-        /// What each participant is to do, in any order.
+        /// Each participant's share of the work, in any order.
         work: Vec<(NodeId, W)>,
     },
-    /// A caller asks what has become of a transaction; answered at once.
+    /// A caller asks for the outcome of a transaction; answered at once.
     Ask {
-        /// The caller's name for the question.
+        /// The caller's request id.
         request: RequestId,
         /// The transaction.
         txn: TxnId,
     },
-    /// The resource has prepared its share, durably, or refuses it. After a restart a resource says it again
-    /// of all that it has prepared and knows no decision of.
+    /// The resource has prepared its share, durably, or refuses it. After a restart a resource repeats this for every
+    /// prepared transaction whose decision it does not know.
     Prepared {
         /// The transaction.
         txn: TxnId,
-        /// What it would vote.
+        /// The resource's vote.
         vote: Vote,
     },
-    /// The resource has carried out what it was told, durably.
+    /// The resource has carried out the commit or abort, durably.
     Done {
         /// The transaction.
         txn: TxnId,
     },
 }
 
-/// What the application is told: a caller, or this node's resource.
+/// An output to a caller or to this node's resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<W> {
     /// To the caller: its transaction has this identity, by which it can ask.
     Begun {
-        /// The caller's name for it.
+        /// The caller's request id.
         request: RequestId,
         /// The transaction.
         txn: TxnId,
     },
-    /// To the caller: it was not begun, and has no effect.
+    /// To the caller: the transaction was not begun, and has no effect.
     Rejected {
-        /// The caller's name for it.
+        /// The caller's request id.
         request: RequestId,
-        /// Why.
+        /// The reason.
         rejection: Rejection,
     },
-    /// To the caller: what has become of its transaction.
+    /// To the caller: the outcome of its transaction.
     Finished {
-        /// The caller's name for what it asked.
+        /// The caller's request id.
         request: RequestId,
         /// The transaction.
         txn: TxnId,
@@ -157,9 +156,9 @@ pub enum Output<W> {
         /// The transaction.
         txn: TxnId,
     },
-    /// To the resource: undo, if there is anything, and answer with [`Command::Done`]. Of what it has voted on it is
-    /// repeated like [`Output::Commit`]; of anything else whenever the resource says that it has prepared it. Of a
-    /// transaction that it knows nothing of there is nothing to undo.
+    /// To the resource: undo, if there is anything, and answer with [`Command::Done`]. After a yes vote it is repeated
+    /// like [`Output::Commit`]; otherwise whenever the resource reports the transaction as prepared. For an unknown
+    /// transaction there is nothing to undo.
     Abort {
         /// The transaction.
         txn: TxnId,
@@ -173,11 +172,11 @@ pub enum Timer {
     Votes(TxnId),
     /// A participant has waited long enough: for a decision, for its resource, or to be allowed to forget.
     Waiting(TxnId),
-    /// The consensus on transactions of a coordinator.
+    /// A timer of the consensus on transactions of a coordinator.
     Consensus {
-        /// Whose transactions.
+        /// The coordinator of the transactions.
         coordinator: NodeId,
-        /// Its own timer.
+        /// The Paxos timer.
         timer: paxos::Timer,
     },
 }

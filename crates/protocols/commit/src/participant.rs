@@ -8,7 +8,7 @@ use quorate_machine::{Effects, NodeId, Ticks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// What a participant holds in memory.
+/// A participant's state in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Participant {
     joined: BTreeMap<TxnId, Part>,
@@ -19,17 +19,17 @@ pub struct Participant {
 /// A transaction in which this node takes part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Part {
-    /// Where it is decided.
+    /// The commit mode: blocking or non-blocking.
     pub mode: Mode,
-    /// All who do, ascending.
+    /// All participants, ascending.
     pub participants: Vec<NodeId>,
-    /// How far it is here.
+    /// The phase at this node.
     pub phase: Phase,
-    /// Of a transaction whose coordinator has left: other participants that are known to be as far.
+    /// The other participants that are known to have reached this phase. Used only if the coordinator has left.
     pub as_far: BTreeSet<NodeId>,
 }
 
-/// How far a transaction is at a participant.
+/// The phase of a transaction at a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     /// The resource is preparing its share. The node may still abort by itself.
@@ -40,7 +40,7 @@ pub enum Phase {
     Decided {
         /// The decision.
         decision: Decision,
-        /// Whether the resource has carried it out, as far as this life of the node knows.
+        /// Whether the resource has carried it out, as far as this incarnation of the node knows.
         done: bool,
     },
 }
@@ -80,7 +80,7 @@ impl Participant {
         joined.map(|(txn, part)| (*txn, part))
     }
 
-    /// How far a transaction is here.
+    /// The phase of a transaction at this node.
     pub fn phase(&self, txn: TxnId) -> Option<Phase> {
         self.joined.get(&txn).map(|part| part.phase)
     }

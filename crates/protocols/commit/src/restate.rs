@@ -1,4 +1,4 @@
-//! The end of the log: records that say anew what it comes to, one transaction after the other.
+//! Log compaction: records that restate the durable state, one transaction after the other.
 //!
 //! Steps go on in between. A transaction that ends before its turn has come is found among those that have ended, whose turn
 //! comes later; what is forgotten is not missed.
@@ -12,7 +12,7 @@ use std::ops::Bound;
 enum Part {
     /// How far everything has come: a few numbers.
     Marks,
-    /// What is committed and not acknowledged.
+    /// Transactions that are committed and not acknowledged.
     Committed,
     Ended,
     Votes,

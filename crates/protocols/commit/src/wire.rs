@@ -1,6 +1,6 @@
 //! Two-phase commit's types and their bytes.
 //!
-//! What a peer or a disk says is parsed here, once; a field that is missing makes the whole message malformed. A
+//! Input from a peer or a disk is parsed here, once; a field that is missing makes the whole message malformed. A
 //! participant's share of the work is nested as opaque bytes in the resource's own encoding.
 
 use crate::{Command, Decision, Message, Mode, Record, RequestId, Timer, TxnId, Vote, Work};

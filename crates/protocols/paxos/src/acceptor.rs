@@ -1,4 +1,4 @@
-//! Acceptors: what makes a decision a decision.
+//! Acceptors: phases 1b and 2b.
 //!
 //! An acceptor answers from its disk alone, and never goes back: what it has promised bounds what it will
 //! accept, and what it accepts it has also promised. Both records are durable before the answer leaves.

@@ -1,4 +1,4 @@
-//! The words of the protocol: ballots, proposals, and what an acceptor knows of one decision.
+//! The protocol's basic types: ballots, proposals, and an acceptor's state for one decision.
 
 use quorate_machine::NodeId;
 use std::fmt;
@@ -9,7 +9,7 @@ use std::fmt;
 pub struct Ballot {
     /// Grows with every attempt that the node knows of.
     pub round: u64,
-    /// Who proposes.
+    /// The proposer.
     pub node: NodeId,
 }
 
@@ -58,9 +58,9 @@ impl<V: fmt::Debug> fmt::Debug for Proposal<V> {
     }
 }
 
-/// What a node knows of one decision, in memory and on disk.
+/// A node's state for one decision, in memory and on disk.
 ///
-/// Who knows what is decided needs nothing else: it promises and accepts nothing more, but tells.
+/// A node that knows the decided value needs nothing else: it no longer promises or accepts, but answers with it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Instance<V> {
     /// Not known to be decided.
@@ -74,7 +74,7 @@ pub enum Instance<V> {
 pub struct Acceptor<V> {
     /// No proposal of a lower ballot will be accepted.
     pub promised: Ballot,
-    /// What was accepted last, and hence under the highest ballot.
+    /// The proposal that was accepted last, and hence under the highest ballot.
     pub accepted: Option<Proposal<V>>,
 }
 
@@ -102,7 +102,7 @@ impl<V> Instance<V> {
         }
     }
 
-    /// What is decided, if known.
+    /// The decided value, if known.
     pub fn decided(&self) -> Option<&V> {
         match self {
             Instance::Open(_) => None,

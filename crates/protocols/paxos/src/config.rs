@@ -1,4 +1,4 @@
-//! What does not change while a node runs.
+//! The configuration, fixed while a node runs.
 
 use quorate_machine::{NodeId, Ticks};
 use std::fmt;
@@ -15,7 +15,7 @@ pub struct Config {
     /// How long a proposer that lost to a higher ballot waits before it tries again: drawn at random, so
     /// that of two that duel one comes first.
     pub backoff_ticks: Ticks,
-    /// How often `backoff_ticks` doubles, at most, for an attempt that is set back again and again.
+    /// How often `backoff_ticks` doubles, at most, for an attempt that backs off repeatedly.
     pub doublings_max: u8,
     /// Decisions that this node tries to bring about or to learn at once; requests for more are refused.
     pub open_max: u32,
@@ -24,8 +24,8 @@ pub struct Config {
     /// Decisions that the node remembers. Beyond it the node refuses requests for others, and is silent
     /// towards peers, until some are released.
     pub keys_max: usize,
-    /// The round above which this node's ballots are. Where a member can come back under its old number and without its disk, it must
-    /// be higher each time: no ballot is used twice.
+    /// The round above which this node's ballots are. Where a member can rejoin under its old number and without its
+    /// disk, it must be higher each time: no ballot is used twice.
     pub above_round: u64,
 }
 
@@ -48,7 +48,7 @@ impl Config {
         }
     }
 
-    /// The same after the members have changed `changes` times: its ballots are above all of before.
+    /// This configuration after `changes` membership changes: its ballots are above all earlier ones.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
@@ -63,11 +63,11 @@ impl Config {
         self.members.iter().copied().filter(move |peer| *peer != id)
     }
 
-    /// Checks what a node cannot run with.
+    /// Checks that a node can run with this configuration.
     ///
     /// # Errors
     ///
-    /// What is wrong with it.
+    /// The first problem that is found.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if !self.members.contains(&self.id) {
             return Err(ConfigError::NotAMember(self.id));

@@ -1,4 +1,4 @@
-//! What must hold: of a node at any time, of what a step does to it, and of a whole group at any time.
+//! Invariants of a node, of a step, and of a whole group.
 //!
 //! The names are those of `specs/paxos`. The model checker evaluates them in every state, the simulator after
 //! every step; debug builds evaluate [`node`] after every step.
@@ -8,11 +8,11 @@ use quorate_machine::{Value, majority};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-/// What must hold of one node by itself.
+/// Checks the invariants of a single node.
 ///
 /// # Errors
 ///
-/// What does not.
+/// The violated invariant.
 pub fn node<K: Value + Ord, V: Value>(
     config: &Config,
     paxos: &Paxos<K, V>,
@@ -61,11 +61,11 @@ pub fn node<K: Value + Ord, V: Value>(
     Ok(())
 }
 
-/// Promises never go back, and decisions never change: what one instance may become of another.
+/// Checks a change of one instance: promises never go back, and decisions never change.
 ///
 /// # Errors
 ///
-/// What happened that must not.
+/// The violated invariant.
 pub fn instance<V: Value>(before: &Instance<V>, after: &Instance<V>) -> Result<(), &'static str> {
     match (before, after) {
         (Instance::Decided(before), Instance::Decided(after)) if before == after => Ok(()),
@@ -88,11 +88,11 @@ pub fn instance<V: Value>(before: &Instance<V>, after: &Instance<V>) -> Result<(
     }
 }
 
-/// What a step may do to one node.
+/// Checks the invariants of a step of one node.
 ///
 /// # Errors
 ///
-/// What it must not have done.
+/// The violated invariant.
 pub fn step<K: Value + Ord, V: Value>(
     before: &Paxos<K, V>,
     after: &Paxos<K, V>,

@@ -1,4 +1,4 @@
-//! Learners: what is decided is known, and never changes.
+//! Learners: recording decided values, which never change.
 
 use crate::{Config, Instance, Output, Paxos, Record, Refusal, Waiting};
 use quorate_machine::{Effects, Value};

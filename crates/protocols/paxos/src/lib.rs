@@ -1,37 +1,35 @@
 //! Single-decree Paxos as one deterministic [`Machine`]: write-once decisions, any number of them.
 //!
-//! A *decision* has a key and, once it is made, one value for ever. Nodes may propose different values for
-//! it at the same time, crash and come back, and hear messages late, twice or never: at most one value is
-//! decided, it is one that was proposed, and whoever learns it learns the same. Progress needs a majority of
-//! the members up and connected. This is the Synod protocol of Lamport, "The Part-Time Parliament" (1998),
-//! as told in "Paxos Made Simple" (2001). Every node has all roles; how it goes, from top to bottom:
+//! A *decision* has a key and, once it is made, one value for ever. Nodes may propose different values for it at the
+//! same time, crash and recover, and receive messages late, twice or never: at most one value is decided, it is one
+//! that was proposed, and whoever learns it learns the same. Progress needs a majority of the members up and connected.
+//! This is the Synod protocol of Lamport, "The Part-Time Parliament" (1998), as told in "Paxos Made Simple" (2001).
+//! Every node has all roles; how it goes, from top to bottom:
 //!
 //! **Ballots** (`ballot.rs`). An attempt to decide is numbered by a [`Ballot`], a round and the node that
 //! proposes: no two nodes share one, and any two compare. A node makes a ballot of its own durable before it
 //! uses it, so it shares none with its own past either.
 //!
-//! **Phase 1** (`proposer.rs`, `acceptor.rs`). A proposer asks all acceptors to *promise* to accept nothing
-//! below its ballot ([`Message::Prepare`]). Each that promises says what it has accepted last
-//! ([`Message::Promised`]). A majority of promises closes the past: of the values proposed below the ballot,
-//! only that of the highest ballot among those uncovered may have been decided, and if there is none,
-//! nothing was and nothing will be.
+//! **Phase 1** (`proposer.rs`, `acceptor.rs`). A proposer asks all acceptors to *promise* to accept nothing below its
+//! ballot ([`Message::Prepare`]). Each that promises says what it has accepted last ([`Message::Promised`]). A majority
+//! of promises closes the past: of the values proposed below the ballot, only that of the highest ballot among those
+//! reported may have been decided, and if there is none, nothing was and nothing will be.
 //!
-//! **Phase 2.** The proposer proposes the uncovered value, or its own if there is none
-//! ([`Message::Accept`]). An acceptor that has not promised otherwise accepts it, and thereby promises as
-//! well ([`Message::Accepted`]). What a majority has accepted under one ballot is decided.
+//! **Phase 2.** The proposer proposes the highest accepted value, or its own if there is none ([`Message::Accept`]). An
+//! acceptor that has not promised otherwise accepts it, and thereby promises as well ([`Message::Accepted`]). What a
+//! majority has accepted under one ballot is decided.
 //!
-//! **Learning** (`learner.rs`). The proposer that counts a majority tells everybody
-//! ([`Message::Decided`]), once. A node that did not hear it learns the decision when it asks; whoever knows it
-//! answers any question about it with it. So a node that knows a decision answers by itself.
+//! **Learning** (`learner.rs`). The proposer that counts a majority notifies all members ([`Message::Decided`]), once.
+//! A node that did not receive it learns the decision when it asks; a node that knows the value answers every request
+//! for that key with it. So a node that knows a decision answers by itself.
 //!
-//! **Reads.** A read is phase 1 without a value of its own. If the promises uncover nothing, then
-//! nothing had been decided when it began: *undecided* is the answer, and true. If they uncover something, it
-//! may have been decided, so it is brought to a decision first. A read that comes while phase 1 is under way
-//! waits for the next: promises made before it was asked may be older than a decision that its client knows of.
+//! **Reads.** A read is phase 1 without a value of its own. If the promises report no accepted value, then nothing had
+//! been decided when it began: *undecided* is the answer, and true. If they report one, it may have been decided, so it
+//! is brought to a decision first. A read that comes while phase 1 is under way waits for the next: promises made
+//! before it was asked may be older than a decision that its client knows of.
 //!
-//! **Duels.** Two proposers can prevent each other for ever (Fischer, Lynch and Paterson, 1985: something
-//! must). A proposer that hears of a higher ballot steps back, for a time drawn at random from a range that
-//! doubles with each setback.
+//! **Duels.** Two proposers can prevent each other for ever (Fischer, Lynch and Paterson, 1985: something must). A
+//! proposer that hears of a higher ballot backs off, for a time drawn at random from a range that doubles each time.
 //!
 //! **Durability.** [`Effects::send`] lets a promise or an acceptance leave only once its record is durable. A
 //! decision costs three syncs one after the other: the ballot at the proposer, the promises, the acceptances.
@@ -52,8 +50,9 @@
 //!
 //! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests share them.
 //!
-//! Caveats: members are fixed; the machine of `crates/protocols/views` changes them. A decision that was told only to
-//! members that crashed is learned when somebody asks for it, not before. There is no stable leader that skips phase 1: that is Multi-Paxos.
+//! Caveats: members are fixed; the machine of `crates/protocols/views` changes them. A decision that was sent only to
+//! members that crashed is learned when somebody asks for it, not before. There is no stable leader that skips phase 1:
+//! that is Multi-Paxos.
 
 mod acceptor;
 mod ballot;
@@ -87,17 +86,17 @@ pub struct Paxos<K: Ord, V> {
 }
 
 impl<K: Value + Ord, V: Value> Paxos<K, V> {
-    /// What this node knows to be decided for `key`.
+    /// The decided value for `key`, if this node knows it.
     pub fn decided(&self, key: &K) -> Option<&V> {
         self.state.instances.get(key)?.decided()
     }
 
-    /// What this node knows of every decision, including what is not durable yet.
+    /// This node's state for every decision, including changes that are not durable yet.
     pub fn state(&self) -> &Durable<K, V> {
         &self.state
     }
 
-    /// What this node is trying to bring about or to learn.
+    /// This node's open attempts to decide or to learn a value, by key.
     pub fn attempts(&self) -> &BTreeMap<K, Attempt<V>> {
         &self.attempts
     }

@@ -1,26 +1,26 @@
-//! What goes in and out of the machine.
+//! The machine's commands, outputs, messages, records and timers.
 
 use crate::{Ballot, Instance, Proposal};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What a local client asks.
+/// A request from a local client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<K, V> {
     /// Decide, on `value` if nothing else is or is about to be decided.
     Propose {
         /// Chosen by the caller to recognise the answer; one that still waits is not taken twice.
         request: u64,
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The proposal.
         value: V,
     },
-    /// Say what is decided, or that nothing was decided yet when this was asked.
+    /// Read the decided value, or learn that nothing was decided when the read began.
     Read {
         /// Chosen by the caller to recognise the answer; one that still waits is not taken twice.
         request: u64,
-        /// Which decision.
+        /// The key of the decision.
         key: K,
     },
     /// Drop every decision whose key is lower, for good: nobody will ask for one again.
@@ -30,72 +30,72 @@ pub enum Command<K, V> {
     },
 }
 
-/// What the application is told.
+/// An output to the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<K, V> {
     /// A request's answer: this is decided, and never anything else.
     Decided {
-        /// Which request.
+        /// The caller's request id.
         request: u64,
         /// The decision.
         value: V,
     },
     /// A read's answer: when it was asked nothing had been decided.
     Undecided {
-        /// Which request.
+        /// The caller's request id.
         request: u64,
     },
-    /// A request was not taken. Its proposal, if it made one, may still come to be decided.
+    /// A request was refused. Its proposal, if it made one, may still come to be decided.
     Refused {
-        /// Which request.
+        /// The caller's request id.
         request: u64,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
-    /// This node has learned a decision: once each time that it runs, whoever asked for it.
+    /// This node has learned a decision. Output at most once per key and incarnation, whichever node proposed it.
     Learned {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
-        /// What it is.
+        /// The decided value.
         value: V,
     },
 }
 
-/// Why a request was not taken.
+/// The reason why a request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// Too much is waiting already, for this decision or at this node.
+    /// Too many requests are waiting, for this decision or at this node.
     Busy,
     /// The node remembers as many decisions as it may.
     Full,
     /// The decision has been released.
     Released,
-    /// There is no higher ballot. It takes a peer that lies to come to that.
+    /// There is no higher ballot. Only a faulty peer can cause this.
     Exhausted,
 }
 
-/// What a peer says.
+/// A message between peers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<K, V> {
     /// Phase 1a: promise to accept nothing below this ballot, and say what you have accepted.
     Prepare {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The sender's ballot.
         ballot: Ballot,
     },
     /// Phase 1b: promised.
     Promised {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The ballot that was asked for.
         ballot: Ballot,
-        /// What the sender has accepted last, under a lower ballot.
+        /// The proposal that the sender has accepted last, under a lower ballot.
         accepted: Option<Proposal<V>>,
     },
     /// Phase 2a: accept this, unless you have promised otherwise.
     Accept {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The sender's ballot.
         ballot: Ballot,
@@ -104,36 +104,36 @@ pub enum Message<K, V> {
     },
     /// Phase 2b: accepted.
     Accepted {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The ballot.
         ballot: Ballot,
     },
     /// The ballot comes too late: a higher one has been promised.
     Refused {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The ballot that comes too late.
         ballot: Ballot,
-        /// The higher one.
+        /// The higher ballot that was promised.
         promised: Ballot,
     },
-    /// This is decided.
+    /// A value is decided.
     Decided {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
-        /// What it is.
+        /// The decided value.
         value: V,
     },
     /// The sender has released this decision and takes no part in it any more.
     Released {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
     },
 }
 
 impl<K, V> Message<K, V> {
-    /// The decision that the message speaks of.
+    /// The key of the decision that the message is about.
     pub fn key(&self) -> &K {
         match self {
             Message::Prepare { key, .. }
@@ -181,23 +181,23 @@ pub enum Record<K, V> {
     /// Nothing below this ballot will be accepted. Durable before anybody hears of it, and, of a ballot of
     /// the node's own, before it is used.
     Promised {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The ballot.
         ballot: Ballot,
     },
     /// A proposal was accepted; nothing below its ballot will be.
     Accepted {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
         /// The proposal.
         proposal: Proposal<V>,
     },
     /// A decision was learned. Nothing waits for this to be durable: the decision is, on a majority.
     Decided {
-        /// Which decision.
+        /// The key of the decision.
         key: K,
-        /// What it is.
+        /// The decided value.
         value: V,
     },
     /// Decisions below this key were dropped.
@@ -219,7 +219,7 @@ impl<K, V> Record<K, V> {
     }
 }
 
-/// What a crash leaves.
+/// The durable state, which survives a crash.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Durable<K: Ord, V> {
     /// Every decision that the node has heard of and not released.
@@ -259,6 +259,6 @@ pub struct Slot(pub u32);
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// An attempt has waited long enough: it says again what may be lost, or tries a higher ballot.
+    /// An attempt has timed out: it resends unanswered messages, or tries a higher ballot.
     Retry(Slot),
 }

@@ -9,11 +9,11 @@ use crate::{Ballot, Config, Instance, Message, Output, Paxos, Proposal, Record, 
 use crate::{Slot, Timer};
 use quorate_machine::{Effects, NodeId, Ticks, Value, majority};
 
-/// What a node does about a decision that it was asked for.
+/// A node's attempt to decide or to learn the value of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Attempt<V> {
     pub(crate) slot: Slot,
-    /// What it proposes if nothing may have been decided; nothing as long as all who wait only read.
+    /// The value to propose if phase 1 finds no accepted one; `None` while all waiting requests are reads.
     pub(crate) value: Option<V>,
     pub(crate) waiting: Vec<Waiting>,
     /// How often it was set back, as far as that matters.
@@ -21,28 +21,28 @@ pub struct Attempt<V> {
     pub(crate) phase: Phase<V>,
 }
 
-/// How far an attempt is.
+/// The phase of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Phase<V> {
     /// Phase 1 of a ballot.
     Preparing {
         /// The ballot.
         ballot: Ballot,
-        /// Who has promised, ascending.
+        /// The acceptors that have promised, ascending.
         promised: Vec<NodeId>,
-        /// Of what they have accepted, that of the highest ballot.
+        /// The highest accepted proposal that these acceptors have reported.
         uncovered: Option<Proposal<V>>,
     },
     /// Phase 2 of a ballot.
     Accepting {
         /// The ballot and its value.
         proposal: Proposal<V>,
-        /// Who has accepted it, ascending.
+        /// The acceptors that have accepted it, ascending.
         accepted: Vec<NodeId>,
     },
-    /// A higher ballot has come in between; the next one is to be above this round.
+    /// The attempt backs off after it has lost to a higher ballot.
     SetBack {
-        /// The round.
+        /// The round that the next ballot must exceed.
         above: u64,
     },
 }
@@ -54,26 +54,26 @@ pub struct Waiting {
     pub(crate) wish: Wish,
 }
 
-/// What is waited for.
+/// The result that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Wish {
     /// The decision.
     Decision,
     /// The decision, or that there was none.
     Answer {
-        /// Whether the phase 1 that is under way began after the question. Promises made before it may be
-        /// older than a decision that its client knows of.
+        /// Whether the phase 1 that is under way began after the read arrived. Promises made before it may be older
+        /// than a decision that its client knows of.
         covered: bool,
     },
 }
 
 impl<V> Attempt<V> {
-    /// How far it is.
+    /// The current phase.
     pub fn phase(&self) -> &Phase<V> {
         &self.phase
     }
 
-    /// The ballot that it uses, unless it was set back.
+    /// The ballot in use; `None` while the attempt backs off.
     pub fn ballot(&self) -> Option<Ballot> {
         match &self.phase {
             Phase::Preparing { ballot, .. } => Some(*ballot),
@@ -82,7 +82,7 @@ impl<V> Attempt<V> {
         }
     }
 
-    /// What it proposes if nothing may have been decided; nothing as long as all who wait only read.
+    /// The value to propose if phase 1 finds no accepted one; `None` while all waiting requests are reads.
     pub fn value(&self) -> Option<&V> {
         self.value.as_ref()
     }
@@ -97,7 +97,7 @@ impl<V> Attempt<V> {
         self.waiting.len()
     }
 
-    /// Its place among the attempts of the node, which is its timer's name.
+    /// The slot among the node's attempts, which identifies the attempt's timer.
     pub fn slot(&self) -> Slot {
         self.slot
     }

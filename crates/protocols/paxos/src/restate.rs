@@ -1,4 +1,4 @@
-//! The end of the log: records that say anew what it comes to, one decision after the other.
+//! Log compaction: records that restate the durable state, one decision after the other.
 //!
 //! They may stand after any number of other records, whose decisions they bring to where they are: so it does not matter which of
 //! the records before them are still there.

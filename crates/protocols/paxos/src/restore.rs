@@ -1,4 +1,4 @@
-//! The return of a node that has lost its disk.
+//! Recovery of a node that has lost its disk.
 //!
 //! A promise that its acceptor made was asked for by a proposer that had made the ballot durable, and a proposal that
 //! it accepted was accepted by the rest of a majority if it was decided. So the highest ballot that the others know of

@@ -1,8 +1,8 @@
 //! Paxos's types and their bytes.
 //!
-//! What a peer or a disk says is parsed here, once; a field that is missing makes the whole message
-//! malformed. Keys and values are nested as opaque bytes in the application's own encoding, which are slices of
-//! the message that was received.
+//! Input from a peer or a disk is parsed here, once; a field that is missing makes the whole message malformed. Keys
+//! and values are nested as opaque bytes in the application's own encoding, which are slices of the message that was
+//! received.
 
 use crate::{Ballot, Command, Message, Proposal, Record, Slot, Timer};
 use bytes::{Bytes, BytesMut};

@@ -27,7 +27,7 @@ use std::sync::Arc;
 const PATIENCE: u32 = 30;
 
 impl<S: StateMachine> Raft<S> {
-    /// The members that count: those of the latest configuration in the log, committed or not.
+    /// The current members: those of the latest configuration in the log, committed or not.
     pub fn members(&self) -> &Members {
         &self.members.latest().1
     }

@@ -1,4 +1,4 @@
-//! What does not change while a node runs.
+//! The configuration, fixed while a node runs.
 
 use crate::{Replicated, StateMachine};
 use quorate_machine::{NodeId, Ticks};
@@ -18,11 +18,12 @@ pub struct Config<S: StateMachine> {
     pub election_ticks: Ticks,
     /// The time between two heartbeats, in ticks; well below the election timeout.
     pub heartbeat_ticks: u32,
-    /// How long a follower that gave its leader its [word](crate::Promise) votes for nobody else, in ticks. So long a node
-    /// that was restarted votes for nobody. The same time on every member, whatever its ticks; 0 if no leader asks.
+    /// How long a follower votes for no other node after a [promise](crate::Promise) to its leader, in ticks. A
+    /// restarted node votes for nobody for as long. Must be the same duration on every member, whatever its tick
+    /// length; 0 if no leader uses leases.
     pub promise_ticks: u32,
-    /// How long a leader counts on such promises before it has new ones, in ticks: less than half as long, by as much as the
-    /// clocks of two members may differ in speed. 0: it does not ask, and each read waits for a round trip.
+    /// How long a leader relies on promises without renewing them, in ticks: less than half of `promise_ticks`, by a
+    /// margin for the clock drift between members. 0 disables leases: each read waits for a round trip.
     pub lease_ticks: u32,
     /// Whether a candidate first asks whether it could win.
     pub pre_vote: bool,
@@ -79,7 +80,7 @@ impl<S: StateMachine> Config<S> {
         }
     }
 
-    /// Every one of the first members but this node.
+    /// The initial members except this node.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> + use<'_, S> {
         let id = self.id;
         self.members.iter().copied().filter(move |peer| *peer != id)
@@ -98,7 +99,7 @@ impl<S: StateMachine> Config<S> {
         after(least / 10)..=after(least / 2)
     }
 
-    /// Checks what a node cannot run with.
+    /// Checks that a node can run with this configuration.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.joins && !self.members.is_empty() {
             return Err(ConfigError::JoinsItself);
@@ -139,7 +140,7 @@ impl<S: StateMachine> Config<S> {
 pub enum ConfigError {
     /// The node is not among the members.
     NotAMember(NodeId),
-    /// A node that is to be added knows of members: they are in the log.
+    /// A joining node lists members, but must learn them from the log.
     JoinsItself,
     /// A member is listed twice or out of order.
     MembersNotAscending,
@@ -152,7 +153,7 @@ pub enum ConfigError {
     },
     /// The range of election timeouts is empty.
     EmptyElectionRange,
-    /// A leader would count on promises that may be over.
+    /// The lease is too long: a leader would rely on promises that may have expired.
     LeaseBeyondPromise,
     /// A limit of zero would stop everything.
     ZeroLimit(&'static str),

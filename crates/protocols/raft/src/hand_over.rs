@@ -1,12 +1,13 @@
-//! A leader that hands over its office (dissertation, section 3.10).
+//! Leadership transfer (dissertation, section 3.10).
 //!
-//! Whoever stops a leader need not let the others find out by silence. The leader picks a follower that is in step, appends
-//! what has gathered, and holds later commands back. Once the follower's disk has the whole log, the leader releases everybody ([`Message::HandOver`]): the
-//! successor stands at once, and the others, the leader included, may vote for it although they have just heard their
-//! leader. That takes two syncs and two round trips. Commands that were held back are refused then, with the successor's name.
+//! A leader that is to stop need not leave the others to wait for an election timeout. The leader picks a follower that
+//! is up to date, appends the queued commands, and holds later commands back. Once the follower's disk has the whole
+//! log, the leader releases everybody ([`Message::HandOver`]): the successor stands at once, and the others, the leader
+//! included, may vote for it although they have just heard their leader. That takes two syncs and two round trips.
+//! Commands that were held back are refused then, with the successor's name.
 //!
-//! If nobody has taken over within an election timeout ([`Timer::HandOver`]), the leader goes on with what it has held back.
-//! Nothing of this outlives its office: a leader that is elected again knows nothing of it.
+//! If nobody has taken over within an election timeout ([`Timer::HandOver`]), the leader goes on with what it has held
+//! back. Nothing of this outlives its leadership: a leader that is elected again knows nothing of it.
 
 use crate::{
     Config, Flow, Message, Output, Progress, Promise, Raft, Refusal, Request, Role, StateMachine,

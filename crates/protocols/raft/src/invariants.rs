@@ -1,4 +1,4 @@
-//! What must hold: of a node at any time, and of a whole group at any time.
+//! Invariants of a node and of a whole group.
 //!
 //! The names are the paper's (Figure 3) and those of `specs/raft`. The model checker evaluates them in
 //! every state; debug builds evaluate [`node`] after every step.
@@ -11,7 +11,7 @@ use crate::{Index, Log, Members, Position, Raft, Role, StateMachine, Term};
 use quorate_machine::NodeId;
 use std::collections::BTreeMap;
 
-/// What must hold of one node by itself.
+/// Checks the invariants of a single node.
 pub fn node<S: StateMachine>(raft: &Raft<S>) -> Result<(), &'static str> {
     let last = raft.log().last();
     if raft.commit() > last.index {
@@ -79,7 +79,7 @@ fn both_have_after<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> Index {
     a.base().index.max(b.base().index)
 }
 
-/// State-machine safety of two nodes: what both have committed is the same, and so is what came of it.
+/// State-machine safety of two nodes: what both have committed is the same, and so is the resulting state.
 pub fn state_machine_safety<S: StateMachine>(a: &Raft<S>, b: &Raft<S>) -> bool {
     let from = both_have_after(a.log(), b.log());
     let shared = a.commit().min(b.commit()).0.saturating_sub(from.0) as usize;
@@ -122,8 +122,8 @@ pub fn committed_is_durable_among<'a, C: Clone + Eq + 'a>(
     })
 }
 
-/// What a step may do to one node: terms and commit indices never go back, a vote is not changed
-/// within its term, committed entries stay, and a leader only appends to its log.
+/// Checks a step of one node: terms and commit indices never go back, a vote is not changed within its term, committed
+/// entries stay, and a leader only appends to its log.
 pub fn step<S: StateMachine>(before: &Raft<S>, after: &Raft<S>) -> Result<(), &'static str> {
     Mark::of(before).step(after, |upto| {
         let from = both_have_after(before.log(), after.log());
@@ -150,7 +150,7 @@ pub fn vote(
 /// A node before a step, without its log: for [`step`] where logs are too long to compare.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
-    /// Its commit index.
+    /// The node's commit index.
     pub commit: Index,
     /// The term that it leads.
     pub leads: Option<Term>,

@@ -1,4 +1,4 @@
-//! What a leader knows.
+//! A leader's volatile state.
 
 use crate::slow_disks::{Race, Timing};
 use crate::{Config, Index, Lease, Members, Payload, Position, StateMachine};
@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 pub enum Flow {
     /// Where the logs agree is not known: one append at a time, `awaiting` its answer or not.
     Probe {
-        /// Whether one is on its way.
+        /// Whether an append is in flight.
         awaiting: bool,
     },
     /// The logs agree: appends follow each other without waiting.
@@ -26,16 +26,16 @@ pub enum Flow {
     },
 }
 
-/// What a leader knows of one member, itself included.
+/// The replication progress of one member, as the leader knows it. The leader also tracks itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Progress {
-    /// Which member.
+    /// The member.
     pub member: NodeId,
     /// The member's log equals the leader's up to here, durably.
     pub matched: Index,
     /// The next entry to send.
     pub next: Index,
-    /// How.
+    /// The replication mode.
     pub flow: Flow,
     /// The latest read round that the member has acknowledged.
     pub round: u64,
@@ -44,7 +44,7 @@ pub struct Progress {
     /// The read round that began when the leader added it, 0 if it was there before. Answers of earlier rounds are of an
     /// earlier membership, and perhaps of another disk (drmingdrmer/raft-rejoin-bug).
     pub since: u64,
-    /// The last question for its [word](crate::Lease) that the member has answered.
+    /// The number of the last [lease](crate::Lease) request that the member has answered.
     pub promised: u64,
 }
 

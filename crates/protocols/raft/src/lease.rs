@@ -1,48 +1,48 @@
-//! Reads without a round trip: a leader that counts on its followers' word.
+//! Leader leases: reads without a round trip, based on the followers' promises.
 //!
 //! With its heartbeats a leader asks its followers not to vote for anybody else for a while ([`Message::Lease`]). While a majority
 //! has promised so, nobody can be elected, so what this leader has committed is all that there is: it answers reads at once.
 //!
-//! No machine reads a clock. The leader's lease ends when [`Timer::Lease`] fires, armed when it asked; a follower's promise
-//! ends when [`Timer::Promise`] fires, armed later, when it was asked. Until the answers to the next question are there, the leader
-//! counts on those to the last one. So a promise must last longer than two leases, by as much as the clocks of two members
-//! may differ in speed; moments are never compared. What this rests on:
+//! No machine reads a clock. The leader's lease ends when [`Timer::Lease`] fires, armed when it asked; a follower's
+//! promise ends when [`Timer::Promise`] fires, armed later, when it was asked. Until the answers to the next lease
+//! request are there, the leader counts on those to the last one. So a promise must last longer than two leases, by as
+//! much as the clocks of two members may differ in speed; moments are never compared. What this rests on:
 //!
 //! - A driver fires all timers that are due before those of zero ticks. So the lease is looked at when such a one fires, and at no other
 //!   time: the process may have stood still for long.
 //! - A member that has restarted does not know what it has promised: it keeps its vote for a whole promise ([`Promise::Forgotten`]).
-//! - A leader that hands over takes its followers' word back, and so does not count on it any more, whether or not it goes on
-//!   to lead.
+//! - A leader that hands over releases its followers from their promises, and so does not rely on them any more,
+//!   whether or not it goes on to lead.
 
 use crate::{Config, Durable, Leader, Members, Message, Raft, Role, StateMachine, Term, Timer};
 use quorate_machine::{Effects, NodeId};
 
-/// What keeps a member from voting.
+/// A lease promise, which keeps a member from voting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Promise {
-    /// Its word to this leader.
+    /// A promise to this leader.
     To(NodeId),
-    /// What it may have promised before it was restarted.
+    /// A promise that the member may have made before it restarted.
     Forgotten,
 }
 
-/// What a leader knows of its lease.
+/// The state of a leader's lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lease {
-    /// Questions that the followers were asked.
+    /// The number of the latest lease request.
     pub asked: u64,
-    /// Whether [`Timer::Lease`] runs since they were asked the last time.
+    /// Whether [`Timer::Lease`] has been running since the latest request.
     pub runs: bool,
-    /// Whether the lease was held when they were asked the last time: answers to the question before still count.
+    /// Whether the lease was held at the latest request: answers to the previous request still count.
     pub held: bool,
-    /// Whether the followers were released from their word.
+    /// Whether the followers were released from their promises.
     pub is_over: bool,
-    /// Whether they will be asked at the end of the turn.
+    /// Whether a lease request will be sent at the end of the turn.
     pub asks: bool,
 }
 
 impl Lease {
-    /// Answers to this question, and to later ones, count; `None` if none do.
+    /// The number of the earliest lease request whose answers count; `None` if none do.
     pub fn counts_from(&self) -> Option<u64> {
         let first = self.asked.saturating_sub(u64::from(self.held));
         self.runs.then_some(first)
@@ -56,7 +56,7 @@ impl Lease {
 }
 
 impl<S: StateMachine> Leader<S> {
-    /// What it knows of its lease.
+    /// The state of this leader's lease.
     pub fn lease(&self) -> Lease {
         self.lease
     }
@@ -75,7 +75,7 @@ impl<S: StateMachine> Leader<S> {
 }
 
 impl<S: StateMachine> Raft<S> {
-    /// What keeps this member from voting.
+    /// The lease promise that keeps this member from voting, if any.
     pub fn promise(&self) -> Option<Promise> {
         self.promise
     }

@@ -29,21 +29,22 @@
 //! leader in a round that began after it, and is answered from the applied state: linearizable without
 //! a log entry (dissertation, section 6.4). With a lease (`lease.rs`) the leader need not ask.
 //!
-//! **The log ends** (`snapshot.rs`). A state machine that says how it is [saved](StateMachine::snapshots) takes the place of
-//! the log up to some entry, on disk and in memory; a follower that needs older entries is sent the state instead.
+//! **Log compaction** (`snapshot.rs`). A state machine that says how it is [saved](StateMachine::snapshots) takes the
+//! place of the log up to some entry, on disk and in memory; a follower that needs older entries is sent the state
+//! instead.
 //!
 //! **Handing over** (`hand_over.rs`). A leader that is to stop has a follower take its place, within two round trips.
 //!
 //! **Members change** (`members.rs`, `change.rs`) by joint consensus: an operator names the new ones, and the leader does the rest.
 //!
-//! **Slow disks** (`slow_disks.rs`). Members that are only slow are waited for; a leader whose disk is much slower than others
-//! gives way.
+//! **Slow disks** (`slow_disks.rs`). Members that are only slow are waited for; a leader whose disk is much slower than
+//! others steps down.
 //!
 //! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests
 //! share them.
 //!
-//! Caveats: the log is kept in memory, and so are the bytes of the last snapshot. Who may speak for a member is the
-//! transport's to know: a member that returns without its disk must be [restored](Machine::restore), or removed and added again.
+//! Caveats: the log is kept in memory, and so are the bytes of the last snapshot. The transport must authenticate
+//! members: a member that returns without its disk must be [restored](Machine::restore), or removed and added again.
 
 mod change;
 mod config;
@@ -84,14 +85,14 @@ use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId};
 use snapshot::Incoming;
 use std::sync::Arc;
 
-/// What a node is in its term.
+/// A node's role in its term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Role<S: StateMachine> {
     /// Follows, votes, waits.
     Follower,
-    /// Asks whether it could win, with those who said yes.
+    /// Runs a pre-vote; holds the nodes that granted it.
     PreCandidate(Vec<NodeId>),
-    /// Stands for election, with those who voted for it.
+    /// Stands for election; holds the nodes that voted for it.
     Candidate(Vec<NodeId>),
     /// Leads.
     Leader(Leader<S>),

@@ -1,4 +1,4 @@
-//! Who takes part, and whose majority decides.
+//! Membership: voters, learners, and the majorities that decide.
 //!
 //! The members are in the log: an entry of [`Payload::Members`](crate::Payload::Members) counts from the moment that a node's log
 //! has it, committed or not, and no more once it is truncated. Before the first such entry, [`Config::members`](crate::Config::members)
@@ -21,7 +21,7 @@ use crate::{Entry, Index, Payload};
 /// | joint | the new voters | the old voters | – |
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Members {
-    /// A majority of them decides.
+    /// The voting members: a majority of them decides.
     pub voters: Vec<NodeId>,
     /// The voters before a change that is not over: a majority of them is needed as well.
     pub outgoing: Vec<NodeId>,

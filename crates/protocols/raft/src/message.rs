@@ -1,4 +1,4 @@
-//! What goes in and out of the machine.
+//! The machine's commands, outputs, messages, records and timers.
 
 use crate::{
     Entry, Index, Log, Members, Outcome, Part, Position, Saved, SessionId, StateCopy, StateMachine,
@@ -9,7 +9,7 @@ use quorate_machine::NodeId;
 use std::fmt;
 use std::sync::Arc;
 
-/// What a local client asks.
+/// A request from a local client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command<S: StateMachine> {
     /// Open a session.
@@ -23,14 +23,14 @@ pub enum Command<S: StateMachine> {
         session: SessionId,
         /// Greater than that of the session's earlier commands; the same in a retry.
         sequence: u64,
-        /// For the application.
+        /// The application's command.
         command: S::Command,
     },
     /// Answer a query with a state that reflects every write acknowledged before.
     Read {
         /// Chosen by the caller to recognise [`Output::Answered`].
         id: u64,
-        /// For the application.
+        /// The application's query.
         query: S::Query,
     },
     /// Begin a snapshot of the node's own state, whatever its role. Ends in [`Output::Copied`], or as refused.
@@ -46,10 +46,10 @@ pub enum Command<S: StateMachine> {
     /// refused: busy means that another change is under way or was made meanwhile, that the leader has just been elected, or
     /// that a new member does not answer. The same command again, to any leader, does no harm.
     ChangeMembers {
-        /// The entry that the members are from that this change begins with. So two changes that were worked out at the same
-        /// time do not undo each other.
+        /// The index of the configuration entry on which this change is based, so that two concurrent changes do not
+        /// undo each other.
         after: Index,
-        /// All that are to have a vote.
+        /// All voters after the change.
         voters: Vec<NodeId>,
         /// The addresses of new and present members, in the application's own format.
         context: Bytes,
@@ -57,7 +57,7 @@ pub enum Command<S: StateMachine> {
 }
 
 impl<S: StateMachine> Command<S> {
-    /// What the answer will be recognised by.
+    /// The identifier that matches the answer to this command.
     pub fn request(&self) -> Request {
         match *self {
             Command::Open { nonce } => Request::Open { nonce },
@@ -77,19 +77,19 @@ impl<S: StateMachine> Command<S> {
 pub enum Request {
     /// [`Command::Open`].
     Open {
-        /// Its nonce.
+        /// The client's nonce.
         nonce: u64,
     },
     /// [`Command::Write`].
     Write {
-        /// Its session.
+        /// The client's session.
         session: SessionId,
-        /// Its sequence number.
+        /// The sequence number in the session.
         sequence: u64,
     },
     /// [`Command::Read`].
     Read {
-        /// Its id.
+        /// The caller's id.
         id: u64,
     },
     /// [`Command::Snapshot`] or [`Command::Save`].
@@ -100,7 +100,7 @@ pub enum Request {
     ChangeMembers,
 }
 
-/// Why a request was not taken. It had no effect and will have none.
+/// Why a request was refused. It had no effect and will have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
     /// This node does not lead; the leader that it knows of, if any.
@@ -108,32 +108,31 @@ pub enum Refusal {
         /// Where to try next.
         leader: Option<NodeId>,
     },
-    /// Too much is waiting already.
+    /// Too many requests are waiting, or the snapshot, hand-over or membership change is not possible now.
     Busy,
 }
 
-/// What the application is told.
+/// An output to the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<S: StateMachine> {
-    /// A session was opened; said by every node that applies the entry.
+    /// A session was opened; output by every node that applies the entry.
     Opened {
         /// The client's nonce.
         nonce: u64,
         /// The new session.
         session: SessionId,
     },
-    /// A command was committed and applied (or found applied before); said by every node, in the
-    /// order of the log.
+    /// A command was committed and applied (or found applied before); output by every node, in the order of the log.
     Applied {
-        /// Where in the log.
+        /// The index in the log.
         index: Index,
         /// The client's session.
         session: SessionId,
-        /// The client's number.
+        /// The sequence number in the session.
         sequence: u64,
-        /// The command itself, for those who watch.
+        /// The command itself, for watchers.
         command: S::Command,
-        /// What came of it.
+        /// The result.
         outcome: Outcome<S::Response>,
     },
     /// A linearizable read's answer.
@@ -143,11 +142,11 @@ pub enum Output<S: StateMachine> {
         /// The application's answer.
         response: S::Response,
     },
-    /// A request was not taken.
+    /// A request was refused.
     Refused {
-        /// Which.
+        /// The request.
         request: Request,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
     /// The node's role, term or known leader changed. A node that stops leading says so here: what
@@ -175,17 +174,18 @@ pub enum Output<S: StateMachine> {
         /// The part's number.
         number: u64,
     },
-    /// The leader's snapshot has taken the place of this node's state. The changes up to it are not reported one by one.
+    /// A snapshot has replaced this node's state: the leader's, or the stored one at a start. The changes up to it are
+    /// not reported one by one.
     Installed {
         /// The snapshot's position.
         at: Position,
         /// The last command, or opening of a session, that the state has.
         applied: Index,
     },
-    /// The members that count have changed, or their configuration is committed now. Also said at a start, if they are not the
-    /// first ones any more.
+    /// The members have changed, or their configuration is committed now. Also output at a start, if they are no longer
+    /// the initial ones.
     Members {
-        /// The entry that they are from.
+        /// The index of the configuration's entry.
         index: Index,
         /// The configuration.
         members: Arc<Members>,
@@ -212,7 +212,7 @@ pub enum RoleName {
     Leader,
 }
 
-/// What a peer says.
+/// A message between peers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<C> {
     /// Would you vote for me in `term`, which I have not entered yet?
@@ -226,7 +226,7 @@ pub enum Message<C> {
     PreVoted {
         /// If granted the term that was asked for, else the sender's own.
         term: Term,
-        /// Whether.
+        /// Whether the vote is granted.
         granted: bool,
     },
     /// Vote for me.
@@ -240,14 +240,14 @@ pub enum Message<C> {
     Voted {
         /// The sender's term.
         term: Term,
-        /// Whether.
+        /// Whether the vote is granted.
         granted: bool,
     },
     /// Replicates entries; without any, a heartbeat.
     Append {
         /// The leader's term.
         term: Term,
-        /// What precedes the entries in the leader's log.
+        /// The position that precedes the entries in the leader's log.
         prev: Position,
         /// The entries.
         entries: Vec<Entry<C>>,
@@ -260,7 +260,7 @@ pub enum Message<C> {
     Appended {
         /// The sender's term.
         term: Term,
-        /// How far.
+        /// The last matching index.
         matched: Index,
         /// The round of the append.
         round: u64,
@@ -292,7 +292,7 @@ pub enum Message<C> {
         /// The part that it needs next.
         next: u64,
     },
-    /// The leader gives up its office: its followers may vote for another.
+    /// The leader transfers its leadership: its followers may vote for another node.
     HandOver {
         /// The leader's term.
         term: Term,
@@ -303,14 +303,14 @@ pub enum Message<C> {
     Lease {
         /// The leader's term.
         term: Term,
-        /// Which time it asks in this term.
+        /// The number of the lease request in this term.
         number: u64,
     },
     /// The sender votes for nobody else for a while.
     Promised {
         /// The leader's term.
         term: Term,
-        /// The number of the question.
+        /// The number of the lease request.
         number: u64,
     },
 }
@@ -372,7 +372,7 @@ impl<C> Message<C> {
         Some([append(*prev, first), append(between, second)])
     }
 
-    /// The term that the message speaks of.
+    /// The term that the message carries.
     pub fn term(&self) -> Term {
         match *self {
             Message::RequestPreVote { term, .. }
@@ -446,14 +446,14 @@ pub enum Record<C> {
     Vote {
         /// The term.
         term: Term,
-        /// For whom.
+        /// The node that it voted for, if any.
         vote: Option<NodeId>,
     },
     /// The log after `after` is replaced by `entries`.
     Append {
         /// The last index that is kept.
         after: Index,
-        /// What follows it.
+        /// The new entries.
         entries: Vec<Entry<C>>,
     },
     /// A snapshot begins. Once it is complete, the records before this one are not needed.
@@ -465,7 +465,7 @@ pub enum Record<C> {
         own: bool,
         /// The term that the node is in.
         term: Term,
-        /// Its vote there.
+        /// The node's vote in that term.
         vote: Option<NodeId>,
     },
     /// The next part of the snapshot that has begun.
@@ -474,16 +474,16 @@ pub enum Record<C> {
     SnapshotComplete,
 }
 
-/// What a crash leaves.
+/// The durable state, which survives a crash.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Durable<C> {
     /// The latest term that the node has entered.
     pub term: Term,
-    /// Its vote in that term.
+    /// The node's vote in that term.
     pub vote: Option<NodeId>,
-    /// Its log.
+    /// The log.
     pub log: Log<C>,
-    /// What the log follows, if it does not begin at its start.
+    /// The snapshot that precedes the log, if the log is compacted.
     pub saved: Saved,
 }
 
@@ -501,19 +501,19 @@ impl<C> Default for Durable<C> {
 /// The timers of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Timer {
-    /// No word from a leader: forget it; still none: stand for election.
+    /// The election timeout: the node first forgets its leader, and stands for election at the next timeout.
     Election,
-    /// A leader assures its followers.
+    /// A leader sends heartbeats.
     Heartbeat,
     /// A leader checks that a quorum still hears it.
     Quorum,
-    /// A leader appends and sends what has gathered; of zero ticks.
+    /// A leader appends and sends the queued commands; a timer of zero ticks.
     Replicate,
     /// A leader that hands over has waited long enough for its successor, and goes on.
     HandOver,
     /// A new member has not answered for long: the change is given up.
     Learners,
-    /// A leader does not count any more on what its followers have promised.
+    /// A leader's lease expires.
     Lease,
     /// A follower is free to vote for others again.
     Promise,

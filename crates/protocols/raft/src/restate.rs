@@ -1,7 +1,7 @@
-//! A log that is short and holds back others.
+//! Rewriting a short log, which would keep the disk from releasing the records of other groups.
 //!
-//! A long log ends by [snapshots](crate::snapshot). One that hardly grows would wait for its next one for ever, and the disk
-//! keeps all that other groups write after it. So it is written anew as it is, in one step.
+//! A long log is compacted by [snapshots](crate::snapshot). One that hardly grows would wait for its next one for ever,
+//! and the disk keeps all that other groups write after it. So it is written anew as it is, in one step.
 
 use crate::{Config, Payload, Raft, Record, StateMachine};
 

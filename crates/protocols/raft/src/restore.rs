@@ -1,13 +1,14 @@
-//! The return of a member that has lost its disk.
+//! Recovery of a member that has lost its disk.
 //!
-//! Its log had entries that a leader may have committed on its word, and its vote may have elected somebody. Both can
-//! be known again from all other members:
+//! Its log had entries that a leader may have committed on its acknowledgement, and its vote may have elected somebody.
+//! Both can be known again from all other members:
 //!
 //! - **Log.** A leader counts an acknowledgement only of entries that it has itself, so each committed entry is in one of
 //!   the other logs, and then in the most up-to-date of them (section 5.4.1). What a snapshot has replaced comes with it.
-//! - **Term and vote.** Whom the member voted for was a candidate, and had entered the term of its candidacy before it
-//!   asked. So the highest term of the others is the last in which the lost vote can count. There the member votes for
-//!   itself, without being a candidate: it has no vote to give to another, and stands for election in later terms only.
+//! - **Term and vote.** The node that the member voted for was a candidate, and had entered the term of its candidacy
+//!   before it asked. So the highest term of the others is the last in which the lost vote can count. There the member
+//!   votes for itself, without being a candidate: it has no vote to give to another, and stands for election in later
+//!   terms only.
 
 use crate::replication::batch;
 use crate::{Config, Durable, Record, StateMachine};

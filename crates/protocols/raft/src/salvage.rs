@@ -1,4 +1,4 @@
-//! What one node's disk comes to when so many others are lost that nobody can say any more what is committed.
+//! Salvage of one node's state, when so many others are lost that it is unknown which entries are committed.
 
 use crate::{Durable, Index, Payload, Position, Replicated, StateMachine};
 use quorate_machine::Value;

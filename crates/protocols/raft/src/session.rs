@@ -14,7 +14,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// What is replicated: a deterministic state machine of the application.
+/// The application's deterministic state machine, which Raft replicates.
 pub trait StateMachine: Value {
     /// Changes the state. Goes through the log.
     type Command: Value;
@@ -57,12 +57,12 @@ const SNAPSHOT_WITH_MEMBERS: u8 = 2;
 pub enum Outcome<R> {
     /// Applied, now.
     Applied(R),
-    /// Was applied before: a retry, with the answer of then.
+    /// Applied before: a retry, with the original response.
     Repeated(R),
     /// Not applied: the session has moved on to a later command.
     Superseded,
-    /// Not applied: the session is unknown or has expired. Whether an earlier attempt was applied
-    /// can no longer be told.
+    /// Not applied: the session is unknown or has expired. Whether an earlier attempt was applied can no longer be
+    /// determined.
     Expired,
 }
 
@@ -188,7 +188,7 @@ impl<S: StateMachine> Replicated<S> {
     /// version, sessions, then for each: id, last use, whether there is an answer, sequence, length, answer; the state
     /// ```
     ///
-    /// If members have changed, the version is another one, and their entry and they themselves follow it.
+    /// If members have changed, the version is 2, and is followed by the configuration's index and the configuration.
     pub fn save(&self, part_bytes: usize) -> Vec<Bytes> {
         let Some(format) = S::snapshots() else {
             return Vec::new();

@@ -1,11 +1,12 @@
-//! Slow disks: who waits for whom, and who gives way.
+//! Slow disks: timers wait for slow members, and a slow leader steps down.
 //!
-//! Votes and acknowledgements wait for the disks of those who give them. A node that is only slow must not look like one that
-//! has stopped, so the timers that end candidacies and offices stand still for it
-//! ([`Machine::waits_for`](quorate_machine::Machine::waits_for)). With slow disks on all members one leader serves slowly.
+//! Votes and acknowledgements wait for the disks of those who give them. A node that is only slow must not look like
+//! one that has stopped, so the timers that end candidacies and leaderships stand still for it
+//! ([`Machine::waits_for`](quorate_machine::Machine::waits_for)). With slow disks on all members one leader serves
+//! slowly.
 //!
-//! A leader's answers to its clients wait for its own disk. If that is much slower than those of a majority of *others*, the
-//! leader gives way: the others elect one of themselves.
+//! A leader's answers to its clients wait for its own disk. If that is much slower than those of a majority of
+//! *others*, the leader steps down: the others elect one of themselves.
 //!
 //! All this is a matter of durations. A checker fires armed timers at any moment, so neither model nor specification knows
 //! of it, and what is remembered for it is no part of a state ([`Timing`]).

@@ -1,4 +1,4 @@
-//! Snapshots: the log ends (Raft paper, section 7).
+//! Snapshots: log compaction (Raft paper, section 7).
 //!
 //! A [`Snapshot`] is the replicated state at a position, as bytes in parts. It takes the place of the log up to there, which
 //! is then forgotten, in memory and on disk. A part is the unit of everything that is done with it: one record, one
@@ -53,7 +53,7 @@ pub struct Part {
     pub number: u64,
     /// Whether it is the last one.
     pub last: bool,
-    /// Its bytes.
+    /// The part's bytes.
     pub data: Bytes,
 }
 
@@ -86,7 +86,7 @@ impl Snapshot {
     }
 }
 
-/// A copy of the replicated state. Its hash is that of nothing: it follows from its position, and a large state would take long.
+/// A copy of the replicated state. Hashing ignores it: it follows from its position, and a large state would take long.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateCopy<S: StateMachine>(pub Box<Replicated<S>>);
 
@@ -103,7 +103,7 @@ pub(crate) struct Incoming {
     snapshot: Snapshot,
 }
 
-/// What a disk holds of snapshots.
+/// The snapshots on a node's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Saved {
     /// The snapshot that the log follows.
@@ -369,18 +369,18 @@ impl<S: StateMachine> Raft<S> {
     }
 }
 
-/// How an application's state becomes bytes and returns from them: what [`StateMachine::snapshots`] supplies.
+/// The functions that encode and decode an application's state, supplied by [`StateMachine::snapshots`].
 ///
 /// Equal states must have equal bytes. Later versions must read the bytes of earlier ones.
 pub struct SnapshotFormat<S: StateMachine> {
     /// Appends the bytes of a state. Runs on a thread of its own.
     pub save: fn(&S, &mut BytesMut),
-    /// The state whose bytes these are; `None` if they are not a state's. They come in pieces, which
+    /// Decodes a state; `None` if the bytes are invalid. They come in pieces, which
     /// `bytes.copy_to_bytes(bytes.remaining())` joins.
     pub load: fn(&mut dyn Buf) -> Option<S>,
     /// Appends the bytes of an answer: sessions keep their last one.
     pub save_response: fn(&S::Response, &mut BytesMut),
-    /// The answer whose bytes these are.
+    /// Decodes a response; `None` if the bytes are invalid.
     pub load_response: fn(Bytes) -> Option<S::Response>,
 }
 
@@ -389,7 +389,7 @@ impl<S> SnapshotFormat<S>
 where
     S: StateMachine<Response: quorate_wire::Wire> + quorate_wire::Wire,
 {
-    /// The encodings that the types have anyway.
+    /// The format that uses the `Wire` encodings of the state and its responses.
     pub fn by_wire() -> Self {
         use quorate_wire::Wire;
         SnapshotFormat {

@@ -1,4 +1,4 @@
-//! The words of the protocol: terms, indices, entries.
+//! The protocol's basic types: terms, indices, entries.
 
 use crate::Members;
 use std::fmt;
@@ -73,7 +73,7 @@ impl fmt::Display for Index {
 pub struct Position {
     /// The term of the entry; of the position before the first entry, 0.
     pub term: Term,
-    /// Where the entry is.
+    /// The index of the entry.
     pub index: Index,
 }
 
@@ -99,7 +99,7 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// What an entry of the log says.
+/// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Payload<C> {
     /// Nothing. A new leader's first entry: committing it commits everything before (section 8).
@@ -118,10 +118,10 @@ pub enum Payload<C> {
         session: SessionId,
         /// Numbers the session's commands, ascending; a retry repeats the number.
         sequence: u64,
-        /// For the application.
+        /// The application's command.
         command: C,
     },
-    /// Other members count from here on.
+    /// A new membership configuration, in effect from this entry on.
     Members(Arc<Members>),
 }
 
@@ -130,7 +130,7 @@ pub enum Payload<C> {
 pub struct Entry<C> {
     /// The term of the leader that created it.
     pub term: Term,
-    /// What it says.
+    /// The content.
     pub payload: Payload<C>,
 }
 

@@ -1,8 +1,8 @@
 //! Raft's types and their bytes.
 //!
-//! What a peer or a disk says is parsed here, once; a field that is missing makes the whole message
-//! malformed. Commands are nested as opaque bytes in the application's own encoding, which are slices
-//! of the message that was received.
+//! Input from a peer or a disk is parsed here, once; a field that is missing makes the whole message malformed.
+//! Commands are nested as opaque bytes in the application's own encoding, which are slices of the message that was
+//! received.
 
 use crate::{
     Entry, Index, Members, Message, Part, Payload, Position, Record, SessionId, StateMachine, Term,

@@ -1,4 +1,4 @@
-//! What holds between a saga and its participants, in every state.
+//! Invariants between a saga and its participants.
 
 use crate::{End, Next, Part, Saga};
 
@@ -7,7 +7,7 @@ impl Saga {
     ///
     /// # Errors
     ///
-    /// In words, if they do not.
+    /// A description of the mismatch.
     pub fn check(&self, parts: &[Part]) -> Result<(), String> {
         let done = parts.iter().filter(|part| part.is_done()).count();
         match self.next() {

@@ -1,17 +1,18 @@
 //! Steps that each take effect by themselves, and are undone in reverse order if one of them cannot be done.
 //!
-//! A [`Saga`] is how far one has come. Whoever carries it out keeps it durably, asks a participant for what comes [next](Saga::next), again and
-//! again until there is an answer, and notes the answer before anything else is asked. Another one can go on from there.
+//! A [`Saga`] records the progress. Its executor keeps it durably, asks a participant for what comes
+//! [next](Saga::next), again and again until there is an answer, and notes the answer before anything else is asked.
+//! Another executor can resume from there.
 //!
-//! Requests are repeated and can be late, so each participant keeps a [`Part`] for every step, together with the step's effect. Two things go wrong
-//! without it: a step that is done twice, and a step that overtakes its own compensation the wrong way round. The compensation finds nothing to
-//! undo, the saga ends, and then the step takes effect.
+//! Requests are repeated and can be late, so each participant keeps a [`Part`] for every step, together with the step's
+//! effect. Two things go wrong without it: a step that is done twice, and a step that arrives after its own
+//! compensation. The compensation finds nothing to undo, the saga ends, and then the step takes effect.
 
 mod invariants;
 
 use serde::{Deserialize, Serialize};
 
-/// How far a saga has come.
+/// The progress of a saga.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Saga {
     steps: u32,
@@ -28,7 +29,7 @@ enum At {
     Undone,
 }
 
-/// What comes next.
+/// The next action of a saga.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Next {
     /// This step is to be done.
@@ -42,12 +43,12 @@ pub enum Next {
 pub enum End {
     /// All steps are done.
     Done,
-    /// None has an effect.
+    /// No step has an effect.
     Undone,
 }
 
 impl Saga {
-    /// A saga of so many steps, none of which is done.
+    /// A saga of `steps` steps, none of which is done.
     pub fn new(steps: u32) -> Self {
         Saga {
             steps,
@@ -58,11 +59,11 @@ impl Saga {
         }
     }
 
-    /// What to ask for now.
+    /// The next action to request from a participant.
     ///
     /// # Errors
     ///
-    /// With its end, if it has come to one.
+    /// The outcome, if the saga has ended.
     pub fn next(&self) -> Result<Next, End> {
         match self.at {
             At::Doing(step) => Ok(Next::Do(step)),
@@ -85,8 +86,8 @@ impl Saga {
         };
     }
 
-    /// The participant cannot do a step, now or ever. It is undone like those before it: another request for it may still be on its way,
-    /// and succeed. A compensation cannot be refused: it is asked for until it succeeds.
+    /// The participant cannot do a step, now or ever. It is undone like those before it: another request for it may
+    /// still be in flight, and succeed. A compensation cannot be refused: it is asked for until it succeeds.
     pub fn refused(&mut self, step: u32) {
         if self.at == At::Doing(step) {
             self.at = At::Undoing(step);
@@ -99,15 +100,15 @@ impl Saga {
     }
 }
 
-/// What a participant keeps of a step, durably and together with the step's effect.
+/// A participant's state for one step, stored durably and together with the step's effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Part {
     /// Nothing was asked for, or nothing had an effect.
     #[default]
     Open,
-    /// It is done.
+    /// The step is done.
     Done,
-    /// It was undone, or is never to be done.
+    /// The step was undone, or is never to be done.
     Undone,
 }
 

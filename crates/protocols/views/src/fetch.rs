@@ -1,4 +1,4 @@
-//! The records of one member on their way to another, a piece at a time.
+//! State transfer: one member sends its records to another, a piece at a time.
 
 use crate::{Config, Message, Timer, View, Views};
 use quorate_machine::{Effects, Machine, NodeId};
@@ -9,8 +9,8 @@ use std::fmt;
 pub struct Piece<M: Machine> {
     /// The number of the view that the receiver is to enter.
     pub next: u64,
-    /// The view that the records are from: the one before, in which the sender has stopped, or already the next one. A sender that has missed
-    /// the one before names the latest that it has entered, and tells no records.
+    /// The view that the records are from: the one before, in which the sender has stopped, or already the next one. A
+    /// sender that has missed the one before names the latest that it has entered, and sends no records.
     pub of: View,
     /// The record that is before these.
     pub after: Option<M::Record>,
@@ -52,7 +52,7 @@ impl<M: Machine> fmt::Debug for Piece<M> {
     }
 }
 
-/// What another member has told of its records.
+/// The records received from another member.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Source<M: Machine> {
     /// The view that they are from.

@@ -1,9 +1,9 @@
-//! What must hold of a node after every step.
+//! Invariants of a node, which hold after every step.
 
 use crate::{Config, Views};
 use quorate_machine::Machine;
 
-/// What must hold of one node.
+/// Checks the invariants of a single node.
 ///
 /// # Errors
 ///
@@ -24,7 +24,7 @@ pub fn node<M: Machine>(config: &Config<M>, node: &Views<M>) -> Result<(), &'sta
     }
 }
 
-/// What must hold between a node's state before a step and after it.
+/// Checks the invariants between a node's states before and after a step.
 ///
 /// # Errors
 ///

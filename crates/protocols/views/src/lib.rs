@@ -4,15 +4,17 @@
 //! The members run the protocol within a view, and a change is like a crash of all of them at once, from which each returns with what
 //! a majority knew:
 //!
-//! 1. **Stop** (`change.rs`). Who hears of the next view stops for good in the present one, durably, and asks the others for what they know.
-//!    To be asked is to hear of it.
-//! 2. **Fetch** (`fetch.rs`). A member that has stopped tells its records, a piece at a time. They do not change any more.
+//! 1. **Stop** (`change.rs`). A member that learns of the next view stops for good in the present one, durably, and
+//!    asks the others for their records. Such a request also announces the view.
+//! 2. **Fetch** (`fetch.rs`). A member that has stopped sends its records, a piece at a time. They do not change any
+//!    more.
 //! 3. **Enter.** With the records of so many members that no majority is without one of them, a member enters the next view: it
 //!    [takes them over](Machine::restore) into its own, and starts the protocol's machine anew, with the new members.
 //!
 //! 4. **Settle** (`settle.rs`). Once a majority has entered a view, another one may follow.
 //!
-//! Whatever the present view came to, a majority knew before it stopped. So whoever enters knows of it. A member that was away, and finds that others have entered already, takes over what one of those has.
+//! A majority knew every result of the present view before it stopped, so every member that enters the next view knows
+//! it too. A member that was away, and finds that others have entered already, takes over the records of one of them.
 //!
 //! This is how a replicated state machine is reconfigured by stopping it (Lamport, Malkhi and Zhou, *Reconfiguring a State Machine*,
 //! 2010; Birman, Malkhi and van Renesse, *Virtually Synchronous Methodology for Dynamic Service Replication*, 2010, who say *wedge*).
@@ -20,12 +22,14 @@
 //!
 //! # What is assumed
 //!
-//! - Views have different numbers, and each is decided after the one before it. Whoever is told of a view is told the truth.
+//! - Views have different numbers, and each is decided after the one before it. Every view that is reported to a node
+//!   was really decided.
 //! - A view is followed by another one only when it has [settled](Output::Settled), and so many of its members are in the next one, too, that
 //!   they can [stop](View::is_stopped_by) it. Otherwise nothing wrong happens, but nobody could enter the next one.
-//! - The protocol's machine can [learn](Config::learn) from the disks of others, also from one that goes on meanwhile, and can
-//!   [say its records anew](Machine::restate). Its configuration follows from the [view](View).
-//! - A member that comes back after it had left has another [name](View::name). What the earlier one had is forgotten (`names.rs`).
+//! - The protocol's machine can [learn](Config::learn) from the disks of others, also from one that goes on meanwhile,
+//!   and can [restate its records](Machine::restate). Its configuration follows from the [view](View).
+//! - A member that rejoins after it had left has another [name](View::name). The earlier incarnation's state is
+//!   forgotten (`names.rs`).
 //! - Requests of clients end with a view. [`Output::Entered`] says that they are to be made again.
 
 mod change;
@@ -57,7 +61,7 @@ type Learn<M> = fn(
     &<M as Machine>::Durable,
 ) -> Vec<<M as Machine>::Record>;
 
-/// What does not change while a node runs.
+/// The configuration, fixed while a node runs.
 pub struct Config<M: Machine> {
     /// This node.
     pub id: NodeId,
@@ -68,7 +72,7 @@ pub struct Config<M: Machine> {
     /// The records that a node takes over from another one when it enters a view. By default those by which it would
     /// [return](Machine::restore) without its disk.
     pub learn: Learn<M>,
-    /// Records that a member tells at once, about.
+    /// The approximate number of records in one piece of a state transfer.
     pub piece_records: usize,
     /// The time that a member waits for records before it asks again.
     pub retry_ticks: Ticks,

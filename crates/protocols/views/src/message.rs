@@ -1,4 +1,4 @@
-//! What goes in and out of the machine, and what it keeps.
+//! The machine's commands, outputs, messages, records, timers and durable state.
 
 use crate::fetch::Piece;
 use quorate_machine::{Machine, NodeId, majority};
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-/// A set of members, one of a row of such sets.
+/// A numbered set of members, one in a sequence of such sets.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct View {
     /// Grows by one with each change.
@@ -30,7 +30,7 @@ impl View {
         }
     }
 
-    /// The same with names for those members that have got the number of an earlier one.
+    /// This view with names for the members that reuse the number of an earlier one.
     #[must_use]
     pub fn with_names(mut self, names: impl IntoIterator<Item = (NodeId, NodeId)>) -> Self {
         let names = names.into_iter();
@@ -38,8 +38,9 @@ impl View {
         self
     }
 
-    /// The name by which the protocol knows `member`: its number, unless an earlier member had it. So one that has left and comes back
-    /// with another disk is another one for the protocol, which can rely on what the earlier one had promised.
+    /// The name by which the protocol knows `member`: its number, unless an earlier member had it. So one that has left
+    /// and rejoins with another disk is a different member for the protocol, which can rely on what the earlier one had
+    /// promised.
     pub fn name(&self, member: NodeId) -> NodeId {
         self.renamed.get(&member).copied().unwrap_or(member)
     }
@@ -58,8 +59,8 @@ impl View {
         members.find(|member| self.name(*member) == name)
     }
 
-    /// Whether so many members are a part of every majority: once they have stopped, nothing comes to be any more, and one of them knows of
-    /// whatever has.
+    /// Whether any set of `members` members intersects every majority: once they have stopped, nothing more is decided,
+    /// and each earlier decision is known to one of them.
     pub fn is_stopped_by(&self, members: usize) -> bool {
         self.members.len().saturating_sub(members) < majority(self.members.len())
     }
@@ -78,7 +79,7 @@ impl fmt::Debug for View {
     }
 }
 
-/// What a local client asks.
+/// A request from a local client.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Command<M: Machine> {
     /// A request to the protocol's machine. Without effect while the node has stopped, or is no member.
@@ -87,7 +88,7 @@ pub enum Command<M: Machine> {
     Enter(View),
 }
 
-/// What a peer says.
+/// A message between peers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Message<M: Machine> {
     /// A message of the protocol within a view.
@@ -97,7 +98,7 @@ pub enum Message<M: Machine> {
         /// The message of the protocol's machine.
         message: M::Message,
     },
-    /// The sender is to enter a view: stop, and tell it your records.
+    /// The sender is to enter a view: stop, and send it your records.
     Fetch {
         /// The view that the sender is to enter.
         next: View,
@@ -120,7 +121,7 @@ pub enum Message<M: Machine> {
 pub enum Timer<T> {
     /// A timer of the protocol's machine.
     Part(T),
-    /// Others are asked again for their records.
+    /// Peers are asked again for their records, or whether they have entered the view.
     Fetch,
 }
 
@@ -146,7 +147,7 @@ pub enum Record<M: Machine> {
     Left(View),
 }
 
-/// What the application is told.
+/// An output to the application.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Output<M: Machine> {
     /// An output of the protocol's machine.
@@ -183,14 +184,14 @@ impl<M: Machine> Hash for Output<M> {
     }
 }
 
-/// What a crash leaves.
+/// The durable state, which survives a crash.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Durable<M: Machine> {
     /// The latest view that the node has entered or left; none before the first change.
     pub view: Option<View>,
     /// The view that is to be entered.
     pub next: Option<View>,
-    /// What the protocol's machine keeps.
+    /// The durable state of the protocol's machine.
     pub part: M::Durable,
 }
 

@@ -1,4 +1,4 @@
-//! Records that say anew what a node's disk holds, and the return of a node that has lost its disk.
+//! Log compaction, and recovery of a node that has lost its disk.
 
 use crate::{Config, Durable, Record, View, Views};
 use quorate_machine::Machine;
