@@ -1,5 +1,5 @@
-//! The checker's commands with Quorate's own protocols, as the program `quorate-checker`, which is built in a fraction of
-//! the time, and as part of `quorate`.
+//! The checker's commands for Quorate's own protocols. They are part of `quorate`, and of the program
+//! `quorate-checker`, which builds in a fraction of the time.
 
 mod new;
 
@@ -19,7 +19,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The command with more output if that is so: the tables of a check.
+    /// Sets verbose output: a check then also prints its tables.
     #[must_use]
     pub fn verbose(self, verbose: bool) -> Self {
         match self {
@@ -32,7 +32,7 @@ impl Command {
     ///
     /// # Errors
     ///
-    /// If the command comes to no result.
+    /// If the command fails without a result.
     pub fn run(self) -> Result<Outcome, Failure> {
         match self {
             Command::Protocols(command) => command.try_run(quorate_suite::checks),

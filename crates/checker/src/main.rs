@@ -12,7 +12,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Debug, Parser)]
 #[command(name = "quorate-checker", version)]
 struct Cli {
-    /// Say more: the tables of a check.
+    /// Also print the tables of a check.
     #[arg(short, long, global = true)]
     verbose: bool,
 

@@ -1,4 +1,4 @@
-//! `new`: a crate for a protocol of one's own, which compiles and passes as it is written.
+//! `new`: generates a crate for the user's own protocol, which compiles and passes its checks unchanged.
 //!
 //! Its files are in `template`, as a protocol called `my-protocol`. They are a package of this workspace as well
 //! (`tests/template`), so that they are built and tested with it.
@@ -99,8 +99,8 @@ pub struct NewArgs {
     /// The directory to make; its name is the crate's.
     directory: PathBuf,
 
-    /// Where the crate gets Quorate from: a git URL, or the directory of a checkout, which is on this machine alone. By
-    /// default the checkout that this is run in, and elsewhere the URL below.
+    /// The source of the Quorate dependency: a git URL, or the directory of a checkout, which works only on this
+    /// machine. Default: the checkout that this command runs in, otherwise the URL below.
     #[arg(long, value_name = "URL|DIR")]
     quorate: Option<String>,
 }

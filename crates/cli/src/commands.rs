@@ -34,10 +34,10 @@ pub(crate) enum Command {
     Checker(quorate_checker::Command),
     /// Run one member of a cluster, with all its services.
     Node(node::NodeArgs),
-    /// Look after a member of a cluster.
+    /// Add, remove, replace or restore a member of a cluster.
     #[command(subcommand)]
     Member(member::Member),
-    /// Take spans from OpenTelemetry SDKs, assemble traces, and say what is wrong with them.
+    /// Receive spans from OpenTelemetry SDKs, assemble traces, and report their faults.
     Collector(collector::CollectorArgs),
     /// See whether a cluster works.
     Cluster(cluster::ClusterArgs),
@@ -45,10 +45,10 @@ pub(crate) enum Command {
     Kv(kv::KvArgs),
     /// Hold a lock while a program runs.
     Lock(lock::LockArgs),
-    /// Stand for an office, or see who holds it.
+    /// Take part in a leader election, or observe its leader.
     #[command(visible_alias = "election")]
     Elect(elect::ElectArgs),
-    /// Wait until others have come as far.
+    /// Wait at a barrier until all parties have arrived.
     Barrier(barrier::BarrierArgs),
     /// Read a counter, or add to it atomically.
     Counter(counter::CounterArgs),
@@ -58,18 +58,18 @@ pub(crate) enum Command {
     Paxos(paxos::PaxosArgs),
     /// Run transactions over the stores of several members.
     Txn(txn::TxnArgs),
-    /// Talk in a feed in which every answer follows its question, by causal broadcast.
+    /// Publish and read messages in a causally ordered feed.
     Broadcast(broadcast::BroadcastArgs),
-    /// Start three members, kill one in the middle of its work, and see that every promise is kept.
+    /// Start three members, kill one in the middle of its work, and see that every guarantee holds.
     Demo(demo::DemoArgs),
-    /// Run the recorded life of a member through its machine again.
+    /// Replay a member's event logs through its state machines.
     Replay(replay::ReplayArgs),
-    /// Hold the recorded lives of all members against the machine and its specification.
+    /// Check the event logs of all members against the state machine and its specification.
     Conform(conform::ConformArgs),
-    /// Look into traces, in files and in a collector.
+    /// Inspect traces in files or in a collector.
     #[command(subcommand)]
     Trace(trace::Trace),
-    /// Hold this machine's clock against time servers.
+    /// Compare this machine's clock with time servers.
     #[command(subcommand)]
     Clock(clock::Clock),
     /// Measure a running cluster.

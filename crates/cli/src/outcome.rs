@@ -1,4 +1,4 @@
-//! Why a command did not come to a result: what the checker's commands know, and clusters.
+//! Failures of a command: those of the checker's commands, and those of clusters.
 
 use quorate_checker::Outcome;
 use quorate_client::ClientError;

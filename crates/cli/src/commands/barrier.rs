@@ -1,4 +1,4 @@
-//! `quorate barrier`: waits until others have come as far.
+//! `quorate barrier`: waits until all parties have arrived.
 
 use clap::Args;
 use quorate_coordination::{Barrier, Passed};
@@ -16,11 +16,11 @@ pub(crate) struct BarrierArgs {
     /// The name of the barrier.
     name: String,
 
-    /// How many have to come, this one included.
+    /// The number of parties that must arrive, including this one.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     parties: u32,
 
-    /// Give up after so many seconds, which breaks the barrier for all who wait.
+    /// Give up after this many seconds, which breaks the barrier for all waiting parties.
     #[arg(long, value_name = "SECONDS")]
     within: Option<f64>,
 

@@ -1,4 +1,4 @@
-//! `quorate broadcast`: a feed in which every answer follows its question, for everybody.
+//! `quorate broadcast`: a client of the causally ordered feed.
 //!
 //! `join` is a chat for as many terminals as one likes; `send`, `follow` and `status` are for scripts.
 
@@ -52,42 +52,42 @@ Examples, the first three in a terminal each:
 
 #[derive(Debug, Subcommand)]
 enum Request {
-    /// Publish what is typed, line by line, and show what everybody says, until the end of input.
+    /// Publish each line of input and show all messages, until the end of input.
     Join {
-        /// The name to speak under.
+        /// The author's name.
         #[arg(long = "as", value_name = "NAME", value_parser = parse_author)]
         author: String,
         #[command(flatten)]
         look: Look,
     },
-    /// Publish messages, one after the other and all or none.
+    /// Publish messages in order, all or none.
     Send {
-        /// The name to speak under.
+        /// The author's name.
         #[arg(long = "as", value_name = "NAME", default_value = "", value_parser = parse_author)]
         author: String,
         /// The messages; - reads one from standard input. After --, all that follows are messages.
         #[arg(required = true, allow_hyphen_values = true)]
         messages: Vec<String>,
     },
-    /// Show what everybody says, until interrupted.
+    /// Show all messages, until interrupted.
     Follow {
         #[command(flatten)]
         look: Look,
-        /// End after so many messages.
+        /// Exit after this many messages.
         #[arg(long)]
         count: Option<u64>,
     },
-    /// Print what every member says of itself: what it has delivered and holds back, and who is behind.
+    /// Print the status of every member: delivered and held-back messages, and which members are behind.
     Status,
 }
 
 /// What is shown.
 #[derive(Clone, Copy, Debug, Args)]
 struct Look {
-    /// Show the vector time of each message: how many of each member came before it, itself included.
+    /// Show the vector time of each message: per member, the messages that happened before it, itself included.
     #[arg(long)]
     clocks: bool,
-    /// Begin with the messages that are still kept, not with those that come from now on.
+    /// Begin with the retained messages instead of only new ones.
     #[arg(long)]
     history: bool,
 }

@@ -1,5 +1,5 @@
-//! What the commands that talk to a cluster have in common: whom they ask and for how long, how the failures of
-//! a client end a command, and how bytes get from the command line to a cluster and back.
+//! Code shared by the client commands: endpoints and timeouts, the mapping of client errors to command failures, and
+//! the input and output of bytes.
 
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ pub(super) struct ClientArgs {
     #[arg(long, global = true, default_value = "10", value_parser = parse_seconds)]
     pub(super) timeout: Duration,
 
-    /// Print JSON, one value a line; bytes that are no UTF-8 in hexadecimal, under a name that ends in `_hex`.
+    /// Print JSON, one value per line. Bytes that are not UTF-8 are in hexadecimal, under a name that ends in `_hex`.
     #[arg(long, global = true)]
     pub(super) json: bool,
 }

@@ -1,4 +1,4 @@
-//! `quorate clock`: this machine's clock, held against others'.
+//! `quorate clock`: compares this machine's clock with time servers.
 
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
@@ -40,15 +40,15 @@ pub(crate) struct OffsetArgs {
     )]
     servers: Vec<Server>,
 
-    /// How long the answer of a server is waited for.
+    /// Timeout for a server's response.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..=600_000))]
     timeout: u64,
 
-    /// Servers that may be wrong by more have no vote.
+    /// Ignore servers whose maximum error is larger than this.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=86_400_000))]
     max_distance: u64,
 
-    /// End with status 1 unless the clock is certainly right within so much.
+    /// Exit with status 1 unless the clock's offset is certainly within this bound.
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(..=86_400_000))]
     within: Option<u64>,
 

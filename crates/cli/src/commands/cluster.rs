@@ -34,12 +34,12 @@ Examples:
 enum Request {
     /// Print one line for every member, and whether the cluster works.
     Status,
-    /// Have another member lead, within milliseconds and without losing a request.
+    /// Transfer leadership to another member, within milliseconds and without losing a request.
     ///
     /// A member that is stopped by SIGTERM or Ctrl-C does so by itself.
     #[command(alias = "move-leader")]
     HandOver {
-        /// The number of the member that is to lead; by default one that has most of the log.
+        /// The id of the new leader; by default a member with the most complete log.
         #[arg(long, value_name = "MEMBER")]
         to: Option<u32>,
     },

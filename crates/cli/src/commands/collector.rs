@@ -1,4 +1,4 @@
-//! `quorate collector`: takes spans, assembles traces, and answers questions about them.
+//! `quorate collector`: receives spans, assembles traces, and answers queries about them.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -23,19 +23,19 @@ pub(crate) struct CollectorArgs {
     #[arg(long, value_name = "FILE", env = "QUORATE_COLLECTOR_CONFIG")]
     config: Option<PathBuf>,
 
-    /// Where to keep data, in place of the configuration's `data.dir`.
+    /// The data directory; overrides the configuration's `data.dir`.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Where to take OTLP over gRPC, in place of `listen.grpc`.
+    /// The listen address for OTLP over gRPC; overrides `listen.grpc`.
     #[arg(long, value_name = "ADDRESS")]
     grpc: Option<SocketAddr>,
 
-    /// Where to take OTLP over HTTP, in place of `listen.http`.
+    /// The listen address for OTLP over HTTP; overrides `listen.http`.
     #[arg(long, value_name = "ADDRESS")]
     http: Option<SocketAddr>,
 
-    /// Where to answer queries and serve the web page, in place of `listen.query`.
+    /// The listen address for queries and the web page; overrides `listen.query`.
     #[arg(long, value_name = "ADDRESS")]
     query: Option<SocketAddr>,
 }

@@ -1,8 +1,8 @@
-//! `quorate conform`: the recorded lives of all members, held against the machine and its specification.
+//! `quorate conform`: checks the event logs of all members against the state machine and its specification.
 //!
-//! What `quorate replay` does for one member by itself, and then what only all of them together can tell:
-//! whether there is an order of everything that happened, whether the protocol's properties hold of it, and
-//! whether each step is a step of the TLA+ specification. See `verification/conform`.
+//! Each member is replayed as by `quorate replay`. Three more checks need all logs together: that a global order of the
+//! events exists, that the protocol's properties hold in it, and that each step is a step of the TLA+ specification.
+//! See `verification/conform`.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
@@ -41,7 +41,7 @@ pub(crate) struct ConformArgs {
     #[arg(long, value_name = "PATH")]
     tla_tools: Option<PathBuf>,
 
-    /// Do not ask the specification, which needs a Java runtime.
+    /// Skip the check against the specification, which needs a Java runtime.
     #[arg(long, conflicts_with_all = ["tla_tools", "window", "heap", "timeout"])]
     no_spec: bool,
 
@@ -53,7 +53,7 @@ pub(crate) struct ConformArgs {
     #[arg(long, value_name = "MiB", default_value_t = 2048, value_parser = clap::value_parser!(u32).range(256..))]
     heap: u32,
 
-    /// The longest that TLC may take for some thousand steps.
+    /// TLC's time limit for each batch of a few thousand steps.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u64,
 

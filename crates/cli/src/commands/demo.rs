@@ -1,8 +1,8 @@
-//! `quorate demo`: three members, something that goes wrong, and what comes of it.
+//! `quorate demo`: starts three members, injects a fault, and shows the result.
 //!
-//! Nothing here is simulated. The members are processes of this very binary on free ports of the loopback
-//! interface, with their disks in a temporary directory; who is killed is ended with SIGKILL; what is shown is
-//! measured, and what is claimed is read back.
+//! Nothing here is simulated. The members are processes of this binary on free loopback ports, with their data in a
+//! temporary directory, and are killed with SIGKILL. All figures are measured, and all claims are checked by reading
+//! the data back.
 
 mod broadcast;
 mod kv;
@@ -30,7 +30,7 @@ use quorate_checker::Outcome;
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct DemoArgs {
-    /// What the members do.
+    /// The demo to run.
     #[arg(value_enum, default_value = "kv")]
     protocol: Protocol,
 
@@ -46,9 +46,9 @@ enum Protocol {
     Kv,
     /// A chat over causal broadcast: a member is killed, and no answer comes before its question.
     Broadcast,
-    /// Write-once registers decided by Paxos: two want the same ones, a member is killed, and there is one answer.
+    /// Write-once registers decided by Paxos: two clients compete, a member is killed, and all members agree.
     Paxos,
-    /// Money that moves between stores: the coordinator is killed in the middle of it, and not a coin is lost.
+    /// Money transfers between stores: the coordinator is killed during a transaction, and no money is lost.
     Txn,
     /// A lock with fencing: its holder is paused beyond its lease, and its next write is refused.
     Lock,

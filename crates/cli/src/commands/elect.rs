@@ -1,4 +1,4 @@
-//! `quorate elect`: stands for an office, or follows who holds it.
+//! `quorate elect`: takes part in a leader election, or observes its leader.
 
 use clap::Args;
 use quorate_coordination::{Ask, Leader, Observer};
@@ -13,14 +13,14 @@ use quorate_checker::Outcome;
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct ElectArgs {
-    /// The name of the office.
+    /// The name of the election.
     name: String,
 
-    /// What others are told of this candidate once it is elected, such as its name or address.
+    /// The value that observers see once this candidate is elected, such as its name or address.
     #[arg(long = "as", value_name = "TEXT", default_value = "")]
     value: String,
 
-    /// Do not stand, but print who holds the office, now and whenever that changes.
+    /// Do not be a candidate; print the leader, now and after every change.
     #[arg(long, visible_alias = "listen", conflicts_with_all = ["value", "program", "ttl"])]
     observe: bool,
 

@@ -1,4 +1,4 @@
-//! A program that runs as long as something is held, for `quorate lock`, `elect` and `barrier`.
+//! Runs a program under a lease, for `quorate lock`, `elect` and `barrier`.
 
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
@@ -30,7 +30,7 @@ const FAREWELL: Duration = Duration::from_secs(2);
 /// A session, and what runs in it.
 #[derive(Debug, Args)]
 pub(super) struct Running {
-    /// Seconds after which others go on if nothing is heard of this client any more: it was killed, paused or cut off.
+    /// Seconds without a keep-alive after which this client's lease expires: it was killed, paused or partitioned.
     #[arg(long, default_value = "10", value_name = "SECONDS", value_parser = super::client::parse_seconds)]
     pub(super) ttl: Duration,
 

@@ -1,7 +1,7 @@
 //! `quorate kv`: a client of a replicated key-value store.
 //!
-//! Keys and values are bytes. On the command line they are text; a value of `-` is read from standard input,
-//! byte for byte, and `get --raw` writes one so.
+//! Keys and values are bytes. On the command line they are text; a value of `-` is read from standard input, byte for
+//! byte, and `get --raw` writes a value unchanged.
 
 mod print;
 mod snapshot;
@@ -79,7 +79,7 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Request {
-    /// Print what a key holds.
+    /// Print the value of a key.
     Get {
         /// The key.
         key: String,
@@ -93,10 +93,10 @@ enum Request {
     Put {
         /// The key.
         key: String,
-        /// Its value; - reads standard input.
+        /// The value; - reads standard input.
         #[arg(allow_hyphen_values = true)]
         value: String,
-        /// Remove the key after so many seconds, at least 1, unless it is set again.
+        /// Remove the key after this many seconds, at least 1, unless it is set again.
         #[arg(long, value_name = "SECONDS", value_parser = super::client::parse_seconds)]
         ttl: Option<Duration>,
     },
@@ -105,15 +105,15 @@ enum Request {
         /// The key.
         key: String,
     },
-    /// Set a key if it holds what is expected.
+    /// Set a key if it is in the expected state (compare-and-swap).
     #[command(group = ArgGroup::new("expected").required(true))]
     Cas {
         /// The key.
         key: String,
-        /// If it does not exist.
+        /// Expect that the key does not exist.
         #[arg(long, group = "expected")]
         absent: bool,
-        /// If it holds this value.
+        /// Expect this value.
         #[arg(
             long,
             group = "expected",
@@ -121,27 +121,27 @@ enum Request {
             allow_hyphen_values = true
         )]
         value: Option<String>,
-        /// If it was set by this write.
+        /// Expect that the key was last set at this revision.
         #[arg(long, group = "expected", value_name = "REVISION")]
         revision: Option<u64>,
-        /// Its new value; - reads standard input.
+        /// The new value; - reads standard input.
         #[arg(allow_hyphen_values = true)]
         new: String,
     },
-    /// Change several keys at once, depending on what keys hold.
+    /// Change several keys atomically, depending on comparisons.
     #[command(alias = "transaction", after_help = transaction::HELP)]
     Txn(TransactionArgs),
     /// Print the keys of a range, in order.
     Range {
         #[command(flatten)]
         range: Range,
-        /// At most so many; all of them by default.
+        /// The maximum number of keys; all by default.
         #[arg(long, default_value_t = 0)]
         limit: u32,
         /// Only keys after this one, such as the last one of an earlier range with a limit.
         #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
         after: Option<String>,
-        /// Print in a last line the revision from which to watch what changes after this.
+        /// Also print, as the last line, the revision from which to watch for later changes.
         #[arg(long)]
         revision: bool,
         #[command(flatten)]
@@ -158,7 +158,7 @@ enum Request {
     /// Save all keys and values in a file, and restore them from there.
     #[command(subcommand, after_help = SNAPSHOT_HELP)]
     Snapshot(Snapshot),
-    /// Print what every member says of itself.
+    /// Print the status of every member.
     Status,
 }
 
@@ -166,7 +166,7 @@ enum Request {
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct Readers {
-    /// Let the first of the endpoints that can be reached answer, instead of the leader. The answer is as current.
+    /// Read from the first reachable endpoint instead of the leader. The read is still linearizable.
     #[arg(long)]
     any_member: bool,
 }
@@ -187,10 +187,10 @@ struct Range {
     /// The first key.
     #[arg(default_value = "")]
     start: String,
-    /// The first key that is no longer wanted; without it the range goes to the last key.
+    /// The end of the range, exclusive; without it the range includes the last key.
     #[arg(default_value = "")]
     end: String,
-    /// All keys that begin so, instead of a start and an end.
+    /// All keys with this prefix, instead of a start and an end.
     #[arg(long, conflicts_with_all = ["start", "end"])]
     prefix: Option<String>,
 }

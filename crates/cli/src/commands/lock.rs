@@ -20,15 +20,15 @@ pub(crate) struct LockArgs {
     /// The name of the lock.
     name: String,
 
-    /// Share it with all who ask the same; who wants it alone waits for them, and they for it.
+    /// Take the lock in shared mode. Shared and exclusive holders wait for each other.
     #[arg(long, conflicts_with = "permits")]
     shared: bool,
 
-    /// Take one of so many permits, a semaphore. All who use the name say the same number.
+    /// Take one permit of a semaphore with this many permits. All its users must give the same number.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     permits: Option<u32>,
 
-    /// Give up after so many seconds; 0 does not wait at all. Without it, it takes as long as it takes.
+    /// Give up after this many seconds; 0 does not wait at all. By default there is no limit.
     #[arg(long, value_name = "SECONDS")]
     within: Option<f64>,
 

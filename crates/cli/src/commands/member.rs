@@ -1,4 +1,4 @@
-//! `quorate member`: what operators do about a member of a cluster.
+//! `quorate member`: adds, removes, replaces and restores members of a cluster.
 
 mod change;
 mod leaving;
@@ -19,13 +19,13 @@ use quorate_checker::Outcome;
 /// What can be done about a member.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Member {
-    /// Let nodes become members that have been started with --join.
+    /// Add nodes that were started with --join as members.
     Add(AddArgs),
-    /// Let members be none any more.
+    /// Remove members from the cluster.
     Remove(RemoveArgs),
-    /// Let a node that has been started with --join take the place of a member.
+    /// Replace a member with a node that was started with --join.
     Replace(ReplaceArgs),
-    /// Let a member return that has lost its data directory, with what all other members know.
+    /// Restore a member that has lost its data directory, from the state of all other members.
     Restore(RestoreArgs),
 }
 

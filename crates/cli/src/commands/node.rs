@@ -1,7 +1,7 @@
 //! `quorate node`: one member of a cluster, with all its services.
 //!
-//! The process is the member: it stops when it is told to (SIGTERM, SIGINT), and when its disk fails, since
-//! a member that cannot write must not go on promising.
+//! The process stops on SIGTERM or SIGINT, and when its disk fails: a member that cannot write must not acknowledge
+//! anything more.
 
 mod config;
 mod founding;
@@ -53,7 +53,7 @@ pub(crate) struct NodeArgs {
     #[arg(long, requires = "config", conflicts_with = "found_without")]
     join: bool,
 
-    /// Print a configuration with comments, to begin with.
+    /// Print an example configuration with comments.
     #[arg(long, conflicts_with = "config")]
     example_config: bool,
 }

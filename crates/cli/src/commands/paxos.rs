@@ -1,7 +1,7 @@
 //! `quorate paxos`: a client of write-once registers, each decided by Paxos.
 //!
-//! Keys and values are bytes. On the command line they are text; a value of `-` is read from standard input,
-//! byte for byte, and `read --raw` writes one so.
+//! Keys and values are bytes. On the command line they are text; a value of `-` is read from standard input, byte for
+//! byte, and `read --raw` writes a value unchanged.
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -39,7 +39,7 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Request {
-    /// Propose a value for a register, and print what the register holds.
+    /// Propose a value for a register, and print the decided value.
     Propose {
         /// The register.
         key: String,
@@ -47,7 +47,7 @@ enum Request {
         #[arg(allow_hyphen_values = true)]
         value: String,
     },
-    /// Print what a register holds.
+    /// Print the value of a register.
     Read {
         /// The register.
         key: String,
@@ -55,7 +55,7 @@ enum Request {
         #[arg(long, conflicts_with = "json")]
         raw: bool,
     },
-    /// Print what every member says of itself.
+    /// Print the status of every member.
     Status,
 }
 

@@ -1,9 +1,9 @@
-//! `quorate replay`: the recorded life of a member, run through its machines again.
+//! `quorate replay`: replays a member's event logs through its state machines.
 //!
-//! A member with `event_log` in its configuration records, for each of its groups, every event and what the
-//! machine wanted done about it. A machine is deterministic and is the one that the model checker explores, so a replay
-//! shows that what ran is what was checked: the same events give the same effects, and every restart found
-//! what the disk was allowed to hold.
+//! A member with `event_log` in its configuration records every event and its effects, for each of its groups. A
+//! machine is deterministic and is the one that the model checker explores, so a replay shows that the code that ran is
+//! the code that was checked: the same events give the same effects, and every restart recovered a state that the disk
+//! was allowed to hold.
 
 use std::collections::BTreeMap;
 use std::fmt;

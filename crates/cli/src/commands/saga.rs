@@ -77,12 +77,12 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Request {
-    /// Write a saga down, and carry it out.
+    /// Store a saga and run it.
     Run {
-        /// Its name.
+        /// The name of the saga.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// Its steps.
+        /// The file with its steps.
         file: PathBuf,
     },
     /// Store a saga for a worker, and return at once. Attempts, timeouts and TLS are then those of the worker.
@@ -95,7 +95,7 @@ enum Request {
     },
     /// Run submitted sagas and those whose client was lost, until interrupted.
     Work(WorkArgs),
-    /// Print all sagas, and how far they are.
+    /// Print all sagas and their progress.
     #[command(alias = "status")]
     List,
     /// Continue a saga that waits for an operator.

@@ -38,13 +38,13 @@ pub(crate) enum Trace {
     Get(GetArgs),
     /// List traces that match.
     Search(SearchArgs),
-    /// Check whether traces are whole and consistent.
+    /// Check whether traces are complete and consistent.
     Check(CheckArgs),
-    /// Say what went wrong in a trace, and where it came from.
+    /// Report the faults in a trace and their root causes.
     RootCause(RootCauseArgs),
     /// Send the spans of files to a collector.
     Import(ImportArgs),
-    /// Write traces in the forms that other programs read.
+    /// Write traces in formats that other programs read.
     Export(ExportArgs),
     /// Serve W3C's validation harness for Trace Context.
     ContextService(ContextServiceArgs),

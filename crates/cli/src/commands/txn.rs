@@ -51,26 +51,26 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Request {
-    /// Move an amount from one number to another one; refused if the first would go below zero.
+    /// Transfer an amount between two keys; refused if the source would go below zero.
     Transfer {
-        /// Where it is taken from, as MEMBER/KEY.
+        /// The source, as MEMBER/KEY.
         #[arg(long, value_name = "MEMBER/KEY", value_parser = parse_account)]
         from: Account,
-        /// Where it goes to.
+        /// The destination, as MEMBER/KEY.
         #[arg(long, value_name = "MEMBER/KEY", value_parser = parse_account)]
         to: Account,
-        /// How much.
+        /// The amount to transfer.
         #[arg(value_parser = clap::value_parser!(i64).range(1..))]
         amount: i64,
         #[command(flatten)]
         how: How,
     },
-    /// Add an amount to a number.
+    /// Add an amount to the number at a key.
     Deposit {
-        /// Where it goes to, as MEMBER/KEY.
+        /// The destination, as MEMBER/KEY.
         #[arg(value_name = "MEMBER/KEY", value_parser = parse_account)]
         to: Account,
-        /// How much.
+        /// The amount to add.
         #[arg(value_parser = clap::value_parser!(i64).range(1..))]
         amount: i64,
         #[command(flatten)]
@@ -79,13 +79,13 @@ enum Request {
     /// Run operations at several members, all or none of them.
     #[command(after_help = RUN_HELP)]
     Run {
-        /// A member and what it is to do, as \"MEMBER: OPERATION; OPERATION; …\".
+        /// A member and its operations, as "MEMBER: OPERATION; OPERATION; …".
         #[arg(required = true, value_name = "SHARE", value_parser = parse_share)]
         shares: Vec<Share>,
         #[command(flatten)]
         how: How,
     },
-    /// Print what a key holds: what was committed last.
+    /// Print the last committed value of a key.
     Get {
         /// The key, as MEMBER/KEY.
         #[arg(value_name = "MEMBER/KEY", value_parser = parse_account)]
@@ -96,16 +96,16 @@ enum Request {
         /// The member.
         member: u32,
     },
-    /// Print what every member says of itself and what it waits for; or what has become of a transaction.
+    /// Print the status and the in-doubt transactions of every member, or the status of one transaction.
     Status {
         /// The transaction.
         id: Option<TransactionId>,
     },
-    /// Tell what recorded transactions waited for, message by message and sync by sync. Asks no member.
+    /// Show the messages and syncs that recorded transactions waited for. Contacts no member.
     Path(PathArgs),
     /// Print an id for a transaction, to be used with --id.
     Id {
-        /// Who is to coordinate it.
+        /// The coordinator of the transaction.
         #[arg(long, value_name = "MEMBER")]
         coordinator: Option<u32>,
     },
@@ -126,7 +126,7 @@ Examples:
 /// How to run a transaction.
 #[derive(Debug, Args)]
 struct How {
-    /// Who coordinates it; by default the first member that takes part.
+    /// The coordinator; by default the first participant.
     #[arg(long, value_name = "MEMBER", conflicts_with = "id")]
     coordinator: Option<u32>,
 

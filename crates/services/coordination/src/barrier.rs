@@ -1,4 +1,4 @@
-//! Barriers: nobody passes before all have come.
+//! Barriers: no party passes before all have arrived.
 
 use crate::session::passes;
 use crate::{Error, Session};
@@ -13,13 +13,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The answer at a barrier, the same for all parties of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passed {
-    /// All have come, or have left.
+    /// All parties have entered, or all have left.
     Open,
-    /// One was lost or gave up. The next round begins with whoever comes.
+    /// A party lost its session or gave up. The next arrival begins a new round.
     Broken,
 }
 
-/// A session's place at a barrier, for one round after the other.
+/// A session's handle to a barrier, reusable for successive rounds.
 pub struct Barrier {
     session: Session,
     name: Bytes,
@@ -50,7 +50,7 @@ impl Drop for Present<'_> {
 }
 
 impl Barrier {
-    /// A place at the barrier `name`, which opens when so many sessions have come.
+    /// A handle to the barrier `name`, which opens when `parties` sessions have arrived.
     pub fn new(session: &Session, name: impl Into<Bytes>, parties: u32) -> Self {
         Barrier {
             session: session.clone(),
@@ -59,7 +59,7 @@ impl Barrier {
         }
     }
 
-    /// The last round of which it has had an answer, the same number for all of its parties; 0 if none.
+    /// The last round whose result this session has received; 0 if none. All parties of a round see the same number.
     pub fn round(&self) -> u64 {
         self.session.passed(&self.name)
     }
@@ -72,7 +72,7 @@ impl Barrier {
         }
     }
 
-    /// Comes to the barrier, and waits until all have; after `within`, if it is given, the round breaks for all.
+    /// Enters the barrier and waits until all parties have. If `within` elapses first, the round breaks for all.
     ///
     /// # Errors
     ///
@@ -87,8 +87,8 @@ impl Barrier {
         self.pass(came, within, false).await
     }
 
-    /// Leaves the round that was entered last, and waits until all have: what they did inside is done then. Broken if one was lost
-    /// inside.
+    /// Leaves the last round entered, and waits until all parties have finished their work and left. The round is
+    /// broken if a party lost its session before leaving.
     ///
     /// # Errors
     ///

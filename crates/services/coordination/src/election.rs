@@ -1,4 +1,4 @@
-//! Who holds an office, for those who want to know. To be elected is to [hold](crate::Session::hold) the office alone.
+//! Observing a leader election. A candidate is elected by [holding](crate::Session::hold) the name exclusively.
 
 use crate::Error;
 use crate::session::passes;
@@ -10,16 +10,16 @@ use quorate_kv::proto::{Holder, Seen};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Who holds an office.
+/// The leader of an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// What it says of itself.
+    /// The value that the leader has published, such as its name or address.
     pub value: Bytes,
-    /// Its epoch: the token of its [`Hold`](crate::Hold), greater than that of each leader before.
+    /// The fencing token of the leader's [`Hold`](crate::Hold), greater than that of every earlier leader.
     pub epoch: u64,
 }
 
-/// Follows who holds an office. No session is needed.
+/// An observer of an election's leader. No session is needed.
 pub struct Observer {
     store: Client,
     name: Bytes,
@@ -28,7 +28,7 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// An observer of the office `name`.
+    /// An observer of the election `name`.
     pub fn new(store: &Client, name: impl Into<Bytes>) -> Self {
         Observer {
             store: store.clone(),
@@ -37,8 +37,8 @@ impl Observer {
         }
     }
 
-    /// Who leads now, at first, and then each time that it is another one, or says something else; `None` while nobody does. Changes in
-    /// quick succession may be told as one.
+    /// The current leader; `None` while there is none. Calls after the first wait until the leader or its value
+    /// changes. Changes in quick succession may be reported as one.
     ///
     /// # Errors
     ///

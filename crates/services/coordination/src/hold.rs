@@ -1,4 +1,4 @@
-//! What is held alone, together, or by as many as there are permits.
+//! Exclusive locks, shared locks and semaphores.
 
 use crate::session::passes;
 use crate::{Error, Session};
@@ -11,7 +11,7 @@ use quorate_kv::{Guard, Terms};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// What a session asks for.
+/// A request for a lock or a semaphore permit.
 #[derive(Clone, Debug)]
 pub struct Ask {
     name: Bytes,
@@ -31,29 +31,29 @@ impl Ask {
         }
     }
 
-    /// To hold `name` alone: a lock, or an office.
+    /// A request to hold `name` exclusively: a lock, or the leadership of an election.
     pub fn alone(name: impl Into<Bytes>) -> Self {
         Ask::new(name, ALONE)
     }
 
-    /// To hold `name` beside any number of others who ask the same, while nobody holds it alone.
+    /// A request for a shared lock: any number of shared holders, but no exclusive one.
     pub fn together(name: impl Into<Bytes>) -> Self {
         Ask::new(name, TOGETHER)
     }
 
-    /// One of so many permits. All who ask for one of them say the same number.
+    /// A request for one permit of a semaphore with `of` permits. All its users must give the same number.
     pub fn permit(name: impl Into<Bytes>, of: u32) -> Self {
         Ask::new(name, of.max(1))
     }
 
-    /// Tells others of the holder, such as its name or address.
+    /// Sets the holder's value, which observers see, such as its name or address.
     #[must_use]
     pub fn saying(self, value: impl Into<Bytes>) -> Self {
         let value = value.into();
         Ask { value, ..self }
     }
 
-    /// Waits for so long at most; zero means that it is to be had at once or not at all.
+    /// Limits the wait to `time`; zero does not wait at all.
     #[must_use]
     pub fn within(self, time: Duration) -> Self {
         let within = Some(time);
@@ -61,7 +61,7 @@ impl Ask {
     }
 }
 
-/// Something that a session holds, until it is released, dropped or lost with the session.
+/// A lock or permit that a session holds, until it is released, dropped or lost with the session.
 pub struct Hold {
     session: Session,
     claim: Claim,
@@ -150,27 +150,28 @@ impl Hold {
         }
     }
 
-    /// Greater than that of each earlier holder. Name it wherever the lock protects something, see [`Protected`](crate::Protected).
+    /// The fencing token, greater than that of every earlier holder. Pass it to each resource that the lock protects,
+    /// see [`Protected`](crate::Protected).
     pub fn token(&self) -> u64 {
         self.token
     }
 
-    /// What is held.
+    /// The name of the lock or semaphore.
     pub fn name(&self) -> &Bytes {
         &self.name
     }
 
-    /// Whether it is held for a while yet, by this machine's clock.
+    /// Whether the session's lease is still valid, by this machine's clock.
     pub fn is_held(&self) -> bool {
         !self.session.remaining().is_zero()
     }
 
-    /// Returns once it is lost with the session.
+    /// Returns once the session has ended and the hold is lost.
     pub async fn lost(&self) {
         self.session.over().await;
     }
 
-    /// The store, which refuses writes from here once somebody else may hold this.
+    /// A fenced client of the store: its writes are refused once this hold is released or lost.
     pub fn store(&self) -> Client {
         self.session.plain_store().on(Terms {
             guard: Some(Guard {
@@ -181,7 +182,7 @@ impl Hold {
         })
     }
 
-    /// Says something else of the holder.
+    /// Replaces the holder's value.
     ///
     /// # Errors
     ///
@@ -192,11 +193,11 @@ impl Hold {
         Ok(())
     }
 
-    /// Gives it back: when this returns, the next one has it.
+    /// Releases the hold. When this returns, it has passed to the next waiter that can take it.
     ///
     /// # Errors
     ///
-    /// If the session has ended before, so that it was lost.
+    /// If the session has already ended, so the hold was lost.
     pub async fn release(mut self) -> Result<(), Error> {
         self.claim.release().await
     }

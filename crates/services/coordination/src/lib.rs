@@ -1,7 +1,7 @@
-//! Locks that protect, elections, semaphores, barriers, counters and sagas.
+//! Locks with fencing, elections, semaphores, barriers, counters and sagas.
 //!
-//! A [`Session`] is a client that gives signs of itself. What it holds ends with it, at the latest its time to live after its last
-//! sign.
+//! A [`Session`] renews a lease with keep-alives. Everything it holds is released when it ends: at the latest when the
+//! leader has received no keep-alive for its time to live.
 //!
 //! ```no_run
 //! # async fn deploy() -> Result<(), Box<dyn std::error::Error>> {
@@ -22,22 +22,22 @@
 //! # }
 //! ```
 //!
-//! # What a lock is worth
+//! # Fencing
 //!
-//! No lock can stop a process that was paused from acting when it wakes up. [`Hold::is_held`] knows the time and says no, but the
-//! process may be paused after it has asked. So the *resource* has to refuse earlier holders. Writes through [`Hold::store`] are
-//! refused by the store in the same step of its log in which it looks who holds the lock. Any other resource is given
-//! [`Hold::token`], which grows with every holder, and refuses what comes with a lower one than it has seen:
-//! [`Protected`].
+//! No lock can stop a paused process from acting when it resumes. [`Hold::is_held`] checks the clock, but the process
+//! may be paused after the check. So the *resource* has to refuse earlier holders. For writes through [`Hold::store`],
+//! the store checks the lock and applies the write in one log entry. Any other resource is given [`Hold::token`], which
+//! grows with every holder, and refuses requests with a lower token than it has seen: see [`Protected`].
 //!
 //! # Sagas
 //!
-//! [`saga`] carries out steps at several services, and undoes them if one cannot be done. Whoever holds a saga's lock does it.
+//! [`saga`] runs steps at several services, and compensates them if one is refused. The holder of a saga's lock runs
+//! it.
 //!
 //! # Time
 //!
-//! A session counts its time from when it sent its last sign that was answered, and stops a fifth of its time to live before the end:
-//! the clocks of client and leader may differ in speed by that much.
+//! A session measures its lease from the moment it sent the last acknowledged keep-alive, and ends a fifth of its time
+//! to live early: the clock rates of client and leader may differ by that much.
 
 mod barrier;
 mod clock;
@@ -56,23 +56,23 @@ pub use session::{Session, TTL_MAX};
 
 use quorate_kv::client::ClientError;
 
-/// Why something could not be had.
+/// An error of a coordination operation.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The session has ended: it could not give a sign in time, or was closed. All that it held is lost.
+    /// The session was closed, or could not renew its lease in time. Everything it held is lost.
     #[error("the session has ended, and with it all that it held")]
     SessionOver,
-    /// There is a limit of sessions, or of what one may ask for.
+    /// The limit on sessions, or on the claims of one session, is reached.
     #[error("the cluster has too many sessions, or this one has too many claims")]
     TooMany,
     /// Others expect another number of parties at the barrier.
     #[error("the others at this barrier expect {parties} parties")]
     Unlike {
-        /// So many.
+        /// The number that the other parties expect.
         parties: u32,
     },
-    /// What is kept below `saga/` is no saga.
+    /// A value below `saga/` is not a valid saga.
     #[error("what the store has there is no saga: {0}")]
     NoSaga(String),
     /// The key of a counter holds something other than a decimal number.
@@ -81,7 +81,7 @@ pub enum Error {
     /// The sum does not fit into an `i64`. The counter is unchanged.
     #[error("the counter would overflow")]
     Overflow,
-    /// The cluster could not be asked.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }

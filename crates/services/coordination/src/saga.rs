@@ -1,7 +1,8 @@
 //! Sagas: steps that each take effect by themselves, and are undone if one of them cannot be done.
 //!
-//! How far a saga is stands in the key-value store, below `saga/`. Whoever holds the lock of the same name carries it out; if that one is lost,
-//! another one goes on. [`quorate_saga`] has the rules, and what participants keep of their steps.
+//! A saga's progress is in the key-value store, below `saga/`. The holder of the lock of the same name runs it; if that
+//! holder is lost, another worker continues. [`quorate_saga`] has the rules, and the state that participants keep for
+//! each step.
 
 mod pending;
 
@@ -31,32 +32,32 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// After so many requests for one thing a person is asked.
 const ATTEMPTS: u32 = 8;
 
-/// A saga as it is kept.
+/// The stored state of a saga.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// For each step, what its participant has to know.
+    /// The description of each step, which is passed to its participant.
     pub steps: Vec<String>,
-    /// How far it is.
+    /// The progress through the steps and compensations.
     pub progress: Saga,
-    /// Why a person is asked; nobody goes on by itself then.
+    /// The reason why the saga waits for an operator. No worker continues it while this is set.
     pub stuck: Option<String>,
 }
 
-/// What a participant has made of a request.
+/// A participant's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Made {
-    /// It is done, now or before.
+    /// The step or compensation is done, by this request or an earlier one.
     Done,
-    /// The step cannot be done, so that all are undone. A compensation cannot be refused: it is asked for again.
+    /// The step is refused, so the saga is compensated. A compensation cannot be refused: it is retried.
     Refused(String),
-    /// It may work later.
+    /// A temporary failure: a retry may succeed.
     Later(String),
 }
 
-/// Those who do the steps.
+/// The services that execute the steps of a saga.
 pub trait Participants {
-    /// Does a step, or undoes it. `key` is the same whenever the same step is asked for, and no other one has it: keep a
-    /// [`Part`] under it, together with the effect.
+    /// Executes or compensates a step. `key` is the idempotency key, unique to the step and the same in every request
+    /// for it: store a [`Part`] under it, atomically with the effect.
     fn ask(&self, key: &str, step: &str, next: Next) -> impl Future<Output = Made>;
 
     /// The number of failed attempts at one step or compensation after which the saga waits for an operator.
@@ -65,16 +66,16 @@ pub trait Participants {
     }
 }
 
-/// How a saga stands after somebody has carried it out.
+/// The result of an attempt to run a saga.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stands {
-    /// It has ended.
+    /// The saga has ended.
     Ended(End),
-    /// A person has to look at it, then [`retry`] goes on.
+    /// The saga waits for an operator; [`retry`] continues it.
     Stuck(String),
-    /// There is none of this name.
+    /// No saga has this name.
     Unknown,
-    /// Somebody else carries it out.
+    /// Another worker holds the saga's lock.
     Taken,
 }
 
@@ -86,7 +87,7 @@ fn read(value: &[u8]) -> Result<Kept, Error> {
     serde_json::from_slice(value).map_err(|error| Error::NoSaga(error.to_string()))
 }
 
-/// Writes a new saga down. It is carried out from then on, by whoever calls [`carry_out`]. False if there is one of this name.
+/// Stores a new saga, which any caller of [`carry_out`] may then run. Returns `false` if the name is taken.
 ///
 /// # Errors
 ///
@@ -146,11 +147,11 @@ async fn list_where(
     }
 }
 
-/// Writes a new saga down, and carries it out. `None` if there is one of this name.
+/// Stores a new saga and runs it. Returns `None` if the name is taken.
 ///
 /// # Errors
 ///
-/// If the session is lost: another one may go on.
+/// If the session is lost: another worker may continue the saga.
 pub async fn run(
     session: &Session,
     name: &str,
@@ -167,11 +168,11 @@ pub async fn run(
     Ok(Some(stands))
 }
 
-/// Goes on with a saga that waited for a person, who has seen to its cause, or wants all steps to be undone.
+/// Continues a saga that waits for an operator, or compensates its steps if `undo` is set.
 ///
 /// # Errors
 ///
-/// If the session is lost: another one may go on.
+/// If the session is lost: another worker may continue the saga.
 pub async fn retry(
     session: &Session,
     name: &str,
@@ -221,11 +222,11 @@ async fn unblock(hold: &Hold, name: &str, undo: bool) -> Result<(), Error> {
     Ok(())
 }
 
-/// Carries a saga out to its end, from wherever it is, unless somebody else does.
+/// Runs a saga from its stored progress to its end, unless another worker holds its lock.
 ///
 /// # Errors
 ///
-/// If the session is lost: another one may have gone on.
+/// If the session is lost: another worker may have continued the saga.
 pub async fn carry_out(
     session: &Session,
     name: &str,

@@ -1,4 +1,4 @@
-//! A client that gives signs of itself.
+//! Sessions: leases that a client renews with keep-alives.
 
 use crate::clock::now;
 use crate::{Ask, Error, Hold};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// A session that nobody keeps alive ends after this time at the latest.
+/// The maximum time to live of a session.
 pub const TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A session gives so many signs in its time to live.
@@ -22,9 +22,9 @@ const SIGNS: u32 = 4;
 /// A sign that was not answered is repeated after this time.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// A session with the cluster. Cheap to clone; it ends with its last clone and all that it holds, or when it is closed.
+/// A session with the cluster. Cheap to clone; it ends when it is closed, or when all its clones and holds are dropped.
 ///
-/// Its signs are sent by a task of the runtime in which it was opened.
+/// A task sends its keep-alives, on the runtime in which the session was opened.
 #[derive(Clone)]
 pub struct Session {
     inner: Arc<Inner>,
@@ -41,7 +41,7 @@ struct Inner {
 }
 
 impl Session {
-    /// Opens a session that ends when the cluster has not heard of it for `ttl`, at least a second.
+    /// Opens a session that expires after `ttl` without a keep-alive. `ttl` is clamped to between a second and a day.
     ///
     /// # Errors
     ///
@@ -73,12 +73,12 @@ impl Session {
         Ok(Session { inner })
     }
 
-    /// The lease that the cluster knows it by.
+    /// The id of the session's lease.
     pub fn lease(&self) -> LeaseId {
         self.inner.lease
     }
 
-    /// The store, in which whatever is put ends with this session.
+    /// A client of the store whose written keys are removed when this session ends.
     pub fn store(&self) -> Client {
         self.inner.store.on(quorate_kv::Terms {
             lease: Some(self.inner.lease),
@@ -86,12 +86,12 @@ impl Session {
         })
     }
 
-    /// How long the session lives without a further sign; zero once it has ended.
+    /// The time left without another keep-alive; zero once the session has ended.
     pub fn remaining(&self) -> Duration {
         self.inner.until.borrow().saturating_sub(now())
     }
 
-    /// Returns once the session has ended: whoever has acted on the strength of what it held has to stop now.
+    /// Returns once the session has ended. Work that relies on its locks must stop then.
     pub async fn over(&self) {
         let mut until = self.inner.until.subscribe();
         loop {
@@ -104,11 +104,11 @@ impl Session {
         }
     }
 
-    /// Ends the session at once, so that others need not wait for its time to be up.
+    /// Ends the session at once, so that others need not wait for its lease to expire.
     ///
     /// # Errors
     ///
-    /// If no leader can be reached: then it ends by itself.
+    /// If no leader can be reached: the lease then expires by itself.
     pub async fn close(self) -> Result<(), Error> {
         self.inner.until.send_replace(Duration::ZERO);
         let lease = self.inner.lease;
@@ -116,11 +116,11 @@ impl Session {
         Ok(())
     }
 
-    /// Waits until this session alone holds `name`.
+    /// Waits until this session holds the lock `name` exclusively.
     ///
     /// # Errors
     ///
-    /// If the session ends before.
+    /// If the session ends first.
     pub async fn lock(&self, name: impl Into<Bytes>) -> Result<Hold, Error> {
         match self.hold(Ask::alone(name)).await? {
             Some(hold) => Ok(hold),
@@ -129,11 +129,11 @@ impl Session {
         }
     }
 
-    /// Waits until `name` is held as asked for; `None` if that takes longer than it may.
+    /// Waits until `ask` is granted; `None` if its time limit elapses first.
     ///
     /// # Errors
     ///
-    /// If the session ends before.
+    /// If the session ends first.
     pub async fn hold(&self, ask: Ask) -> Result<Option<Hold>, Error> {
         Hold::ask(self, ask).await
     }

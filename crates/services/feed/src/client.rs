@@ -1,15 +1,15 @@
-//! A client that publishes once, reads each message once, and goes on at another member when one is gone.
+//! A client that publishes once, reads each message once, and fails over to another member.
 //!
-//! **What it publishes follows what it has seen.** A client remembers what its readers were told and what it
-//! published, at whichever members, and says so with every request; a member that has not got so far yet lets the
-//! request wait. So an answer follows its question for everybody, even when the question was read at one member and
-//! the answer is published at another.
+//! **Published messages causally follow everything the client has seen.** A client keeps a vector clock of the messages
+//! that it has read and published, at any member, and sends it with every publish request; a member that is behind
+//! delays the request. So every reader gets a question before its answer, even when the question was read at one member
+//! and the answer is published at another.
 //!
-//! **A request is carried out once.** If its outcome is unknown, because the member was killed or the connection
-//! broke, the client asks the same member again, which remembers; at another member the messages would be published
-//! a second time. If the member does not come back in time, [`ClientError::Unknown`] says so.
+//! **A request is applied once.** If its outcome is unknown, because the member was killed or the connection broke, the
+//! client retries at the same member, which detects duplicates; another member would publish the messages a second
+//! time. If the member does not recover in time, the result is [`ClientError::Unknown`].
 //!
-//! **A reader goes on where it was**, by the clock of what it has seen, at any member.
+//! **A reader resumes at any member**, from the vector clock of the messages that it has seen.
 
 use crate::follow::{From, Message, Missed};
 use crate::proto::feed_client::FeedClient;
@@ -42,8 +42,7 @@ fn stub(channel: Channel) -> Stub {
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// A client of a group. Cheap to clone; the clones share connections, and what one has seen the messages of the
-/// others follow as well.
+/// A client of a group. Cheap to clone; the clones share connections and the clock of seen messages.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
@@ -74,7 +73,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If an endpoint is no address, or there is none.
+    /// If an endpoint is not a valid address, or none is given.
     pub fn new<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
@@ -110,11 +109,11 @@ impl Client {
         })))
     }
 
-    /// Publishes messages, one after the other and all or none. They follow everything that this client has seen.
+    /// Publishes messages in order, all or none. They causally follow everything that this client has seen.
     ///
     /// # Errors
     ///
-    /// If they cannot be published, nobody takes them in time, or it cannot be learnt whether somebody has.
+    /// If the messages are invalid, no member accepts them in time, or the outcome is unknown.
     pub async fn publish(
         &self,
         author: &str,
@@ -219,7 +218,7 @@ impl Client {
         Ok(Published { member, first })
     }
 
-    /// What this client has seen, and published: how many messages of each member.
+    /// The vector clock of the messages that this client has read or published.
     pub fn seen(&self) -> Clock {
         self.0.seen.lock().clone()
     }
@@ -240,7 +239,7 @@ impl Client {
         Ok(follow)
     }
 
-    /// What every member that is known says of itself.
+    /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
         let patience = self.0.options.attempt_timeout;
         let asked = self.0.readers.each(patience, |mut stub| async move {
@@ -249,8 +248,8 @@ impl Client {
         asked.await
     }
 
-    /// Prepares the removal of the members at this client's addresses, see [`Feed::hand_over`](crate::Feed::hand_over): how many messages no
-    /// other member has.
+    /// Prepares the removal of the members at this client's addresses, see [`Feed::hand_over`](crate::Feed::hand_over).
+    /// Returns, for each, the number of messages that no other member has.
     pub async fn hand_over(&self) -> Vec<(String, Result<u64, String>)> {
         let patience = self.0.options.attempt_timeout;
         let asked = self.0.readers.each(patience, |mut stub| async move {
@@ -262,10 +261,10 @@ impl Client {
     }
 }
 
-/// Why a reader has no next message for now.
+/// An error while reading the feed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FollowError {
-    /// Messages were let go before they were read. Reading goes on after them.
+    /// Messages were discarded before they were read. Reading continues after them.
     #[error(transparent)]
     Missed(#[from] Missed),
     /// No member can be reached. Reading may be tried again.
@@ -273,7 +272,7 @@ pub enum FollowError {
     Client(#[from] ClientError),
 }
 
-/// A reader: messages in an order in which causes come first, each once.
+/// A reader that returns each message once, in causal order.
 pub struct Follow {
     client: Client,
     responses: Option<Streaming<proto::FollowResponse>>,

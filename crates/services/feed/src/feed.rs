@@ -1,4 +1,4 @@
-//! A member's part: requests become broadcasts, and readers are told what is delivered.
+//! The feed on one member: requests become broadcasts, and delivered messages go to readers.
 
 use crate::follow::{From, News};
 use crate::kept::Fate;
@@ -18,22 +18,22 @@ use tokio::time::timeout;
 /// The machine that broadcasts.
 pub type Machine = Broadcast<Post>;
 
-/// The machine of one member, whose members may change.
+/// The state machine of one member, with support for membership changes.
 pub type Member = views::Views<Machine>;
 
-/// What a member keeps, and lets wait.
+/// A member's limits on retained messages and pending requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Delivered messages that are kept for those who come late or are slow, at most. They count in the
-    /// machine's window, which has to be twice as large at least.
+    /// The maximum number of delivered messages retained for late or slow readers. They count towards the machine's
+    /// window, which must be at least twice as large.
     pub kept_messages: usize,
-    /// Bytes of them, at most.
+    /// The maximum total size of retained messages.
     pub kept_bytes: usize,
-    /// Requests to publish that may wait for the disk.
+    /// The maximum number of publish requests that wait for the disk.
     pub max_waiting: usize,
-    /// Bytes of them.
+    /// The maximum total size of waiting requests.
     pub max_waiting_bytes: usize,
-    /// Requests of which a member remembers that it has carried them out.
+    /// The number of completed requests remembered to detect duplicates.
     pub remembered: usize,
     /// How long a request may wait for the member to catch up with what its client has seen elsewhere.
     pub catch_up: Duration,
@@ -52,8 +52,8 @@ impl Default for Options {
     }
 }
 
-/// The configuration of a member's [machine](Member): what a [replay](quorate::driver::replay()) of its event log needs. A member that has
-/// come later knows no `founders`.
+/// The configuration of a member's [machine](Member), as needed for a [replay](quorate::driver::replay()) of its event
+/// log. `founders` is empty for a member that joined later.
 pub fn member_config(
     id: NodeId,
     founders: impl IntoIterator<Item = NodeId>,
@@ -68,13 +68,13 @@ pub fn config(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Config {
     Config::new(id, members)
 }
 
-/// Why a member's part did not start.
+/// An error while starting the feed on a member.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The machine cannot run so.
+    /// The machine's configuration is invalid.
     #[error("invalid configuration: {0}")]
     Config(#[from] ConfigError),
-    /// What is kept would fill the window.
+    /// The retention limits exceed half of the window.
     #[error("invalid configuration: what is kept must be at most half of the window")]
     Kept,
     /// The node does not take part in the group.
@@ -85,28 +85,28 @@ pub enum StartError {
 /// Why messages were not published, or may not have been.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
-    /// They cannot be. Nothing happened.
+    /// The request is invalid. Nothing happened.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    /// The clock counts messages of somebody who is not in the group. Nothing happened.
+    /// The request's clock counts messages of a node outside the group. Nothing happened.
     #[error("{0} is not in the group")]
     Stranger(NodeId),
-    /// This member is no member of the feed, or not much longer. Nothing happened.
+    /// This node has left the feed, is about to leave, or has not joined yet. Nothing happened.
     #[error("this member does not publish: it has left, is about to, or has yet to come")]
     Away,
-    /// Too much is waiting here. Nothing happened.
+    /// The queue of waiting requests is full. Nothing happened.
     #[error("too much is waiting")]
     Busy,
-    /// Too many of this member's messages are not everywhere yet. Nothing happened.
+    /// The window is full: too many of this member's messages have not reached all members. Nothing happened.
     #[error("{} is behind: it has to take earlier messages first", .waiting_for)]
     Full {
-        /// Who holds them up: a member that is down or slow, or this one.
+        /// The member that blocks the window: one that is down or slow, or this one.
         waiting_for: NodeId,
     },
     /// This member has not delivered yet what the caller has seen elsewhere. Nothing happened.
     #[error("this member has not caught up with what was seen elsewhere")]
     Behind,
-    /// It is too long ago that this request was first made: whether it was carried out cannot be told any more.
+    /// The request is too old for duplicate detection: an earlier attempt may have been published.
     #[error("the request is too old to tell whether it was carried out")]
     Forgotten,
     /// The group has stopped meanwhile: the messages may or may not be published.
@@ -126,44 +126,44 @@ impl std::convert::From<Rejected> for PublishError {
     }
 }
 
-/// Messages that are published.
+/// The result of a successful publish request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Published {
-    /// The member.
+    /// The member that published the messages.
     pub member: NodeId,
     /// The sequence number of the first of the messages, among all that this member has published.
     pub first: u64,
 }
 
-/// What a request to publish says, besides what is published.
+/// The metadata of a publish request.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Which request it is.
+    /// The id of the request.
     pub origin: Origin,
     /// [`Feed::published`] when, or before, the request was first made.
     pub since: u64,
-    /// What the caller has seen, at whichever member: the messages will follow it.
+    /// The vector clock of the messages that the caller has seen, at any member. The new messages causally follow them.
     pub after: Clock,
 }
 
-/// What a member knows.
+/// The status of the feed on one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This member.
     pub id: NodeId,
     /// How many messages of each member are delivered here.
     pub delivered: Clock,
-    /// How many were received: those beyond the delivered ones are held back until their causes have come.
+    /// The number of messages received from each member. Undelivered ones are held back until their causes arrive.
     pub received: Clock,
     /// The position of the last delivered message.
     pub position: u64,
     /// The position of the first message that is kept.
     pub kept_from: u64,
-    /// How many of this member's messages may be not yet everywhere, or still kept here.
+    /// The maximum number of this member's messages that have not reached all members or are still retained here.
     pub window: u64,
-    /// How many are.
+    /// The number of messages now in the window.
     pub window_used: u64,
-    /// How many of the messages that this member has, each other member lacks, as far as is known.
+    /// For each other member, the number of messages delivered here that it is not known to have.
     pub lacks: Vec<(NodeId, u64)>,
 }
 
@@ -182,7 +182,7 @@ pub(crate) fn ahead(more: &Clock, less: &Clock) -> u64 {
     ahead.fold(0, u64::saturating_add)
 }
 
-/// One member's part in a feed. Cheap to clone; the clones are one part.
+/// A handle to the feed on one member. Cheap to clone; the clones share all state.
 ///
 /// It runs until its [`Node`] is shut down; dropping it does not stop it. Its members are the founders of the cluster, or those of a replica
 /// that [leads](quorate::Replica::lead) it.
@@ -201,7 +201,8 @@ struct Inner {
 }
 
 impl Feed {
-    /// Takes part in `group` on `node`, with all of its members; on a node that has come later, once they have changed.
+    /// Starts the feed as `group` on `node`, with all members. A node that joined later takes part after the membership
+    /// change.
     ///
     /// Reads the group's whole log, so it may block for a while; must be called within a tokio runtime, and
     /// before [`Node::connect`].
@@ -255,8 +256,8 @@ impl Feed {
         })))
     }
 
-    /// Publishes messages, one after the other and all or none: durable here once this returns, and sure to reach
-    /// every member. They follow everything that this member has told anybody before.
+    /// Publishes messages in order, all or none. On return they are durable here and will reach every member. They
+    /// causally follow every message that this member has delivered to readers.
     ///
     /// # Errors
     ///
@@ -273,7 +274,7 @@ impl Feed {
         self.publish_once(request, author, bodies).await
     }
 
-    /// The same for a client that may have to ask again, and may have seen more than this member.
+    /// Idempotent `publish`, for a client that may retry and may have seen more messages than this member.
     ///
     /// # Errors
     ///
@@ -374,19 +375,19 @@ impl Feed {
 
     /// The messages of all members, in this member's order.
     ///
-    /// A reader has no buffer of its own: it reads what is kept, in its own time. If it is so slow that something
-    /// is let go before it was read, it is told how much, and goes on after that.
+    /// A reader has no buffer of its own: it reads the retained messages at its own pace. If messages are discarded
+    /// before it reads them, it gets their number as an error and continues after them.
     pub fn follow(&self, from: From) -> News {
         News::new(self.0.shared.clone(), from)
     }
 
-    /// How many messages this member has published and told.
+    /// The number of messages that this member has published and delivered locally.
     pub fn published(&self) -> u64 {
         let state = self.0.shared.state.lock();
         state.kept.delivered().get(state.name())
     }
 
-    /// What this member knows. Nothing if the group has stopped.
+    /// The status of this member; `None` if the group has stopped.
     pub async fn status(&self) -> Option<Status> {
         let (id, window) = (self.0.node.id(), self.0.window);
         let seen = self.0.handle.look(move |member| {
@@ -424,10 +425,10 @@ impl Feed {
         })
     }
 
-    /// Prepares the removal of this member: for ten seconds it publishes nothing, and so all that it has gets to the others. Returns how many
-    /// messages no other member has, as far as it is known; ask again until there is none.
+    /// Prepares the removal of this member: it refuses to publish for ten seconds, so that its messages can reach the
+    /// others. Returns the number of messages that no other member is known to have; repeat until that is zero.
     ///
-    /// Nothing if the group has stopped.
+    /// Returns `None` if the group has stopped.
     pub async fn hand_over(&self) -> Option<u64> {
         self.0.shared.state.lock().hand_over();
         let me = self.0.node.id();
@@ -448,7 +449,7 @@ impl Feed {
 
 /// What has become of a request to publish.
 enum Asked {
-    /// It was carried out before.
+    /// The request is a duplicate of a completed one.
     Before(Published),
     /// The machine has it, and answers here.
     Now(Waiting),

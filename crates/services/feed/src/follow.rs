@@ -12,28 +12,27 @@ use tokio::sync::watch;
 const MESSAGES_AT_ONCE: usize = 4096;
 const BYTES_AT_ONCE: usize = 1 << 20;
 
-/// Where reading begins.
+/// The starting point of a reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum From {
-    /// With what is delivered from now on.
+    /// The next message to be delivered.
     Now,
-    /// With everything that is still kept.
+    /// The oldest retained message.
     Kept,
-    /// With what is not among these messages: a reader that comes back, to this member or to another one, goes on
-    /// where it was by the clock of what it has [seen](News::seen).
+    /// The first message that this clock does not cover. A reader that reconnects, to any member, resumes with the
+    /// clock of the messages it has [seen](News::seen).
     After(Clock),
 }
 
-/// A reader was too slow, or away for too long: so many messages are not kept any more and were not told. Reading
-/// goes on after them.
+/// Messages were discarded before a slow or disconnected reader got them. Reading continues after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{missed} messages are not kept any more and were missed")]
 pub struct Missed {
-    /// How many.
+    /// The number of missed messages.
     pub missed: u64,
 }
 
-/// A reader of the feed: messages in an order in which causes come first, each once.
+/// A reader of the feed that returns each message once, in causal order.
 pub struct News {
     shared: Arc<Shared>,
     told: watch::Receiver<u64>,
@@ -62,7 +61,7 @@ impl News {
         }
     }
 
-    /// How many messages of each member it has seen, or begun after.
+    /// The vector clock of the messages that this reader has read or skipped.
     pub fn seen(&self) -> &Clock {
         &self.seen
     }
@@ -71,7 +70,7 @@ impl News {
     ///
     /// # Errors
     ///
-    /// If something was let go before it was read; reading goes on after it.
+    /// If messages were discarded before they were read; reading continues after them.
     pub async fn next(&mut self) -> Option<Result<Vec<Told>, Missed>> {
         loop {
             self.told.mark_unchanged();
@@ -119,7 +118,7 @@ impl News {
     }
 }
 
-/// Messages of one member, one after the other.
+/// A batch of consecutive messages from one member.
 #[derive(Clone, Debug)]
 pub struct Told {
     delivery: Arc<Delivery<Post>>,
@@ -131,16 +130,16 @@ pub struct Told {
 pub struct Message {
     /// The member that it was published at.
     pub sender: NodeId,
-    /// Its number among all that this member has published.
+    /// The sequence number among the sender's messages.
     pub sequence: u64,
-    /// Its place in the order of the member that tells; another one may have another order, as far as messages do
-    /// not depend on each other.
+    /// The position in the delivery order of the member that serves the reader. Other members may order concurrent
+    /// messages differently.
     pub position: u64,
-    /// Its vector time: how many messages of each member happened before it, itself included.
+    /// The vector time: how many messages of each member happened before this one, itself included.
     pub clock: Clock,
-    /// Who says it.
+    /// The author's name.
     pub author: String,
-    /// What is said.
+    /// The content.
     pub body: Bytes,
 }
 
@@ -150,7 +149,7 @@ impl Told {
         self.delivery.batch.sender
     }
 
-    /// The number of the first.
+    /// The sequence number of the first message.
     pub fn first(&self) -> u64 {
         self.first
     }
@@ -160,12 +159,12 @@ impl Told {
         self.first.saturating_sub(self.delivery.batch.first)
     }
 
-    /// The position of the first.
+    /// The position of the first message.
     pub fn position(&self) -> u64 {
         self.delivery.position.saturating_add(self.skipped())
     }
 
-    /// The vector time of the first.
+    /// The vector time of the first message.
     pub fn clock(&self) -> Clock {
         self.delivery.clock_of(self.first)
     }

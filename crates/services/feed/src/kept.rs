@@ -1,4 +1,4 @@
-//! What a member keeps: delivered messages for those who come late, and which requests it has carried out.
+//! Retained state: delivered messages for late readers, and completed requests for duplicate detection.
 
 use crate::post::{Origin, Post};
 use quorate::NodeId;
@@ -132,11 +132,11 @@ impl Kept {
 /// Whether a request was carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// Its first message has this number.
+    /// The request was published; its first message has this sequence number.
     Published(u64),
-    /// It was not.
+    /// The request was not published before.
     New,
-    /// It is too long ago.
+    /// The request is too old for duplicate detection.
     Forgotten,
 }
 

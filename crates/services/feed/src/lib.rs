@@ -1,13 +1,13 @@
-//! A causally ordered feed: every member of a group publishes, everybody reads everything, and an answer never
-//! before what it answers.
+//! A causally ordered feed: every member of a group publishes, every reader gets all messages, and a reply is never
+//! delivered before the message that it answers.
 //!
-//! Unlike a replicated log it has no leader and no order of all messages, so it needs no majority either: a member
-//! that is cut off goes on publishing and reading, and catches up later. What is ordered is what can have depended
-//! on each other. It is [`quorate_broadcast`] as a service:
+//! Unlike a replicated log it has no leader and no total order, so it needs no majority either: a partitioned member
+//! continues to publish and read, and catches up later. Only causally related messages are ordered. This crate is
+//! [`quorate_broadcast`] as a service:
 //!
-//! - [`Post`] (`post.rs`) is a message: who says what.
-//! - [`Feed`] (`feed.rs`) is a member's part: requests become broadcasts, deliveries (`outputs.rs`) are kept (`kept.rs`) and
-//!   told ([`News`], `follow.rs`).
+//! - [`Post`] (`post.rs`) is a message: an author and a body.
+//! - [`Feed`] (`feed.rs`) runs on each member: requests become broadcasts, and deliveries (`outputs.rs`) are retained
+//!   (`kept.rs`) and passed to readers ([`News`], `follow.rs`).
 //! - [`FeedService`] (`service.rs`) is the gRPC service over it.
 //! - [`Client`] (`client.rs`) publishes once, reads each message once, and changes members without losing its
 //!   place in the order.
@@ -36,18 +36,18 @@
 //! # }
 //! ```
 //!
-//! # What is kept
+//! # Retention
 //!
-//! A member keeps the latest messages, up to [`Options::kept_messages`] and [`Options::kept_bytes`], and has them
-//! again after a restart. Readers have no buffers of their own: each reads what is kept, at its own pace, and who
-//! was too slow or away for too long is told how much it [missed](Missed). A reader's place is the clock of what it
-//! has [seen](News::seen), and means the same at every member.
+//! A member retains the latest messages, up to [`Options::kept_messages`] and [`Options::kept_bytes`], and recovers
+//! them after a restart. Readers have no buffers of their own: each reads the retained messages at its own pace, and
+//! one that falls too far behind gets the number of messages it [missed](Missed). A reader's position is the clock of
+//! the messages it has [seen](News::seen), and is valid at every member.
 //!
-//! # What is bounded
+//! # Resource limits
 //!
-//! Messages, in length and in number at once; the requests that wait, in number and in bytes
-//! ([`PublishError::Busy`]); what is kept; and a member's messages that are not everywhere yet
-//! ([`PublishError::Full`], which names who holds them up). **A member that stays down stops all others from
+//! There are limits on the length of a message and the messages per request; on waiting requests, in number and bytes
+//! ([`PublishError::Busy`]); on retained messages; and on a member's messages that have not reached all members
+//! ([`PublishError::Full`], which names the member that is behind). **A member that stays down stops all others from
 //! publishing**, once that window is full, until it is removed or replaced.
 
 pub mod client;
@@ -71,7 +71,7 @@ pub use post::{
 };
 pub use service::FeedService;
 
-/// How many messages of each member; and the machine's configuration.
+/// The vector clock (a message count per member), and the machine's configuration.
 pub use quorate_broadcast::{Clock, Config};
 
 /// The generated service, client and messages of `feed.proto`.

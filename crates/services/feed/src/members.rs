@@ -1,4 +1,4 @@
-//! Members that change: requests that the machine has not taken, and what only this member has.
+//! Membership changes: retrying requests that the machine dropped, and counting messages that only this member has.
 
 use crate::feed::{Member, ahead};
 use crate::outputs::Shared;

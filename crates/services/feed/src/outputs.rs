@@ -1,4 +1,4 @@
-//! What the machine says: answers to requests, messages for readers, and who the members are.
+//! The machine's outputs: responses to requests, messages for readers, and membership changes.
 
 use crate::feed::{Machine, Options, PublishError};
 use crate::kept::{Kept, Requests};

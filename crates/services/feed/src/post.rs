@@ -1,4 +1,4 @@
-//! What is published: words of somebody, as the bytes that travel and are stored.
+//! A published message, in its encoding for the network and the disk.
 //!
 //! ```text
 //! 1 byte                      16 bytes, or none       0 to 63 bytes    the rest
@@ -7,8 +7,8 @@
 //! request
 //! ```
 //!
-//! Of the messages of one request the first says which request it was. That is how a member that comes back
-//! knows what it had published for whom.
+//! The first message of a request carries the request's id. From it, a restarted member recovers which requests it has
+//! published.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate::{Malformed, Wire};
@@ -28,19 +28,19 @@ const AUTHOR_BITS: u8 = 0b0011_1111;
 const ORIGIN_BIT: u8 = 0b0100_0000;
 const ORIGIN_BYTES: usize = 16;
 
-/// Which request it was. Chosen by whoever asks: a number drawn at random, and one not used before.
+/// The id of a publish request, chosen by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Origin {
-    /// Drawn at random.
+    /// The client's id, drawn at random.
     pub client: u64,
-    /// Of the request, among the client's.
+    /// A request number that this client has not used before.
     pub number: u64,
 }
 
-/// What cannot be published.
+/// The reason why a publish request is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// No body at all.
+    /// The request has no messages.
     #[error("there is nothing to publish")]
     Empty,
     /// The author is too long.
@@ -49,15 +49,15 @@ pub enum Invalid {
     /// A body is too long.
     #[error("a message has {0} bytes, more than {BODY_BYTES_MAX}")]
     Body(usize),
-    /// Too many at once.
+    /// The request has too many messages.
     #[error("{0} messages at once are more than {BODIES_MAX}")]
     Bodies(usize),
-    /// Too much at once.
+    /// The total size of the bodies is too large.
     #[error("{0} bytes at once are more than {REQUEST_BYTES_MAX}")]
     Bytes(usize),
 }
 
-/// One message: who says what. Its parts are slices of the bytes that it came in.
+/// One message: an author and a body, both slices of the buffer that it arrived in.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Post(Bytes);
 
@@ -93,7 +93,7 @@ impl Post {
         Ok(posts.collect())
     }
 
-    /// Which request it is the first message of.
+    /// The id of the request, if this is its first message.
     pub fn origin(&self) -> Option<Origin> {
         let (head, rest) = self.0.split_first()?;
         if head & ORIGIN_BIT == 0 {
@@ -107,7 +107,7 @@ impl Post {
         })
     }
 
-    /// Who says it.
+    /// The author's name.
     pub fn author(&self) -> &str {
         let author = self.0.get(self.author_at());
         author
@@ -115,7 +115,7 @@ impl Post {
             .unwrap_or_default()
     }
 
-    /// What is said.
+    /// The content.
     pub fn body(&self) -> Bytes {
         self.0.slice(self.author_at().end..)
     }

@@ -1,4 +1,4 @@
-//! Clocks in the service's words.
+//! Conversion of vector clocks to and from protobuf.
 
 use crate::proto;
 use quorate::NodeId;

@@ -10,8 +10,8 @@
 //!             4  CRC-32 of everything before
 //! ```
 //!
-//! A [`SnapshotReader`] needs the memory of one item, and knows only at the end whether the file is whole: read it to its end
-//! once before anything is done with its items.
+//! A [`SnapshotReader`] needs memory for one item, and knows only at the end whether the file is intact: read it to the
+//! end once before using any item.
 
 mod file;
 

@@ -1,14 +1,13 @@
 //! A client that finds the leader by itself and retries safely.
 //!
-//! Reads are simply asked again. A write is sent again with the session and the sequence of the first
-//! time, so it is applied once however often it had to be sent; [`ClientError::Unknown`] is returned
-//! when even so nobody could tell in time, or any more, whether it was applied. It is never applied again
-//! in silence.
+//! Reads are simply retried. A write is retried with its original session and sequence number, so it is applied once
+//! however often it is sent. [`ClientError::Unknown`] is returned when its outcome cannot be determined in time, or no
+//! longer at all. A write is never silently applied twice.
 //!
 //! A watch that loses its member goes on at another one, after the last revision that it has seen.
 //!
-//! `quorate-client` is the way to the members, one attempt after another; `sessions.rs` the pool of sessions;
-//! `pipeline.rs` the stream that concurrent requests share.
+//! `quorate-client` connects to the members and retries; `sessions.rs` has the pool of sessions, and `pipeline.rs` the
+//! stream that concurrent requests share.
 
 mod leases;
 mod pipeline;
@@ -43,14 +42,14 @@ fn read_request<T>(message: T, any_member: bool) -> Request<T> {
     request
 }
 
-/// How patient a client is.
+/// The timeouts and the concurrency limit of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// When an operation is given up, all attempts together.
+    /// The timeout of an operation, including all attempts.
     pub timeout: Duration,
-    /// When one attempt is given up: a member that is down without saying so costs as much.
+    /// The timeout of one attempt: an unresponsive member delays an operation by this much.
     pub attempt_timeout: Duration,
-    /// Writes under way at the same time, each with a session of its own; more wait for their turn.
+    /// The maximum number of writes in flight, each with a session of its own; further writes wait.
     pub concurrent_writes: usize,
 }
 
@@ -73,18 +72,18 @@ impl From<Invalid> for ClientError {
 /// A put or a delete that was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// Its revision; 0 if it changed nothing.
+    /// The revision of the write; 0 if it changed nothing.
     pub revision: u64,
     /// Whether the key existed before.
     pub existed: bool,
 }
 
-/// A compare-and-swap that was decided.
+/// The result of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swapped {
-    /// Its revision if the key held what was expected.
+    /// The revision of the write, if the comparison matched.
     pub revision: Option<u64>,
-    /// If not: what it holds.
+    /// The current item, if the comparison failed and the key exists.
     pub current: Option<Item>,
 }
 
@@ -97,7 +96,7 @@ pub struct Items {
     pub more: bool,
 }
 
-/// The items of a range, and the state of the store that they are from.
+/// The items of a range, and the revision at which they were read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page {
@@ -115,12 +114,12 @@ pub fn key_after(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
-/// A change that a watch tells of.
+/// A change reported by a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The key.
     pub key: Bytes,
-    /// Its new value; nothing if it was deleted.
+    /// The new value; `None` if the key was deleted.
     pub value: Option<Bytes>,
     /// The revision of the change.
     pub revision: u64,
@@ -151,7 +150,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If an endpoint is no address, or there is none.
+    /// If an endpoint is not a valid address, or none is given.
     pub fn new<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
@@ -186,9 +185,8 @@ impl Client {
         })
     }
 
-    /// This client with reads that any member answers, from its own state: the first of the endpoints that can be reached, so
-    /// name the nearest one first. Their answers are as current as the leader's, which is only asked how far that state must have
-    /// come.
+    /// A clone of this client that reads from the first reachable endpoint, so list the nearest one first. Reads stay
+    /// linearizable: the member asks the leader only for the read index, and answers from its own state.
     pub fn reading_anywhere(&self) -> Client {
         Client {
             inner: self.inner.clone(),
@@ -285,7 +283,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If either is too long, no leader can be reached, or the fate of the write cannot be learnt.
+    /// If the key or value is too long, no leader can be reached, or the outcome of the write is unknown.
     pub async fn put(
         &self,
         key: impl Into<Bytes>,
@@ -316,7 +314,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Client::put`]; that it did not match is no error.
+    /// As [`Client::put`]. A failed comparison is not an error.
     pub async fn compare_and_swap(
         &self,
         key: impl Into<Bytes>,
@@ -332,11 +330,11 @@ impl Client {
         })
     }
 
-    /// Changes several keys at once, depending on what keys hold.
+    /// Changes several keys atomically, depending on comparisons.
     ///
     /// # Errors
     ///
-    /// As [`Client::put`], and if it would read too much. That something did not match is no error.
+    /// As [`Client::put`], and if the transaction would read too much. A failed comparison is not an error.
     pub async fn transact(&self, transaction: Transaction) -> Result<Decided, ClientError> {
         let decided = self.write(Command::Transaction(transaction)).await?;
         Ok(Decided {
@@ -438,8 +436,8 @@ impl Client {
         })
     }
 
-    /// Has the leader `from` hand over: to the member `to`, or to whichever has most of the log. Returns who leads then, if it
-    /// is known. The client must know the leader's address.
+    /// Transfers leadership from `from` to the member `to`, or by default to one with the most complete log. Returns
+    /// the new leader, if known. The client must know the leader's address.
     ///
     /// # Errors
     ///
@@ -453,7 +451,7 @@ impl Client {
         Ok((answer.leader > 0).then_some(answer.leader))
     }
 
-    /// Changes who the members are, and says whether it is done. If not, ask again for the same.
+    /// Requests a membership change, and returns whether it is complete. If not, repeat the request.
     ///
     /// # Errors
     ///
@@ -469,7 +467,7 @@ impl Client {
         .await
     }
 
-    /// What every member that is known says of itself.
+    /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
         let patience = self.inner.options.attempt_timeout;
         let ask = |mut stub: Stub| async move { stub.status(proto::StatusRequest {}).await };
@@ -640,8 +638,8 @@ impl Watch {
         }
     }
 
-    /// The last revision of which all changes were told: where to [go on](Client::watch_after). `None` if no member has said
-    /// so yet.
+    /// The last revision whose changes have all been returned, from which to [resume](Client::watch_after). `None` if
+    /// no member has reported a revision yet.
     pub fn revision(&self) -> Option<u64> {
         self.request.after
     }

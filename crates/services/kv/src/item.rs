@@ -10,9 +10,9 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Keys are at most so long.
+/// The maximum length of a key.
 pub const KEY_BYTES_MAX: usize = 4 << 10;
-/// Values are at most so long.
+/// The maximum length of a value.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 
 /// A value and the write that set it.
@@ -20,7 +20,7 @@ pub const VALUE_BYTES_MAX: usize = 1 << 20;
 pub struct Item {
     /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
     /// The index in the log of the write that set it: grows with every write.
     pub revision: u64,

@@ -4,13 +4,13 @@
 //!
 //! - [`Map`] (`state.rs`) is the replicated state: what a command does to it and what a query answers.
 //! - `pages.rs` holds its items in memory.
-//! - `transaction.rs` changes several keys at once, depending on what keys hold.
+//! - `transaction.rs` changes several keys atomically, depending on comparisons.
 //! - `state_snapshot.rs` is the map in a snapshot of a member, which takes the place of old commands. Raft writes these snapshots,
 //!   as records of the node's log.
 //! - [`backup`] is the map in a file of its own, for `quorate kv snapshot`.
-//! - `wire.rs` gives commands and queries their bytes, and checks them at both edges.
-//! - [`KvService`] (`service.rs`) is the gRPC service: it hands requests to the replica and puts its
-//!   answers in gRPC's words.
+//! - `wire.rs` encodes commands and queries, and validates those from clients, peers and the disk.
+//! - [`KvService`] (`service.rs`) is the gRPC service: it passes requests to the replica and converts the results to
+//!   gRPC responses.
 //! - `waiters.rs` has the clients that wait for locks and barriers; `quorate-claims` is the state of these, a part of [`Map`].
 //! - `recent.rs` keeps the latest changes, so that a watcher that has lost its member goes on at another one.
 //! - [`Client`] (`client.rs`) finds the leader by itself and retries safely.
@@ -31,7 +31,7 @@ mod transaction;
 mod waiters;
 mod wire;
 
-/// Another path of [`backup`].
+/// An alias of [`backup`].
 #[doc(no_inline)]
 pub use backup as snapshot;
 pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};

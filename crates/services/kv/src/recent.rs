@@ -1,4 +1,4 @@
-//! The latest changes of a member, kept for watchers that come back.
+//! The latest changes on a member, retained for watchers that reconnect.
 //!
 //! One task follows the replica and keeps what it reports, up to a limit. A watcher reads from there, each at its own
 //! pace and from the revision that it names; one that is behind the oldest change that is kept learns so.

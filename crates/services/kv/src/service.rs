@@ -44,8 +44,8 @@ pub struct KvService {
 }
 
 impl KvService {
-    /// A service over `replica`. It keeps the latest changes from now on, for watchers that come back, and the time of leases while
-    /// this member leads; must be called within a tokio runtime.
+    /// A service over `replica`. It retains the latest changes from now on, for watchers that reconnect, and expires
+    /// leases while this member leads. Must be called within a tokio runtime.
     pub fn new(replica: Replica<Map>) -> Self {
         KvService {
             recent: Recent::follow(replica.clone()),

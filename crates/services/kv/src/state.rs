@@ -8,19 +8,19 @@ use bytes::Bytes;
 use quorate_claims::{Applied, Claims, LeaseId};
 use quorate_raft::{Index, SnapshotFormat, StateMachine};
 
-/// A range returns at most so many items ...
+/// The maximum number of items that a range query returns.
 pub const RANGE_ITEMS_MAX: usize = 10_000;
-/// ... and stops once their keys and values exceed so many bytes.
+/// A range query stops once its keys and values exceed this many bytes.
 pub const RANGE_BYTES_MAX: usize = 2 << 20;
 
-/// What a compare-and-swap expects the key to hold.
+/// The state in which a comparison expects a key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Expected {
-    /// Nothing.
+    /// The key does not exist.
     Absent,
-    /// This value.
+    /// The key has this value.
     Value(Bytes),
-    /// A value set by this write.
+    /// The key was last set at this revision.
     Revision(u64),
 }
 
@@ -35,14 +35,14 @@ impl Expected {
     }
 }
 
-/// A change.
+/// A write to the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
     /// Sets a key.
     Put {
         /// The key.
         key: Bytes,
-        /// Its new value.
+        /// The new value.
         value: Bytes,
     },
     /// Removes a key.
@@ -50,24 +50,24 @@ pub enum Command {
         /// The key.
         key: Bytes,
     },
-    /// Sets a key if it holds what is expected.
+    /// Sets a key if it is in the expected state.
     CompareAndSwap {
         /// The key.
         key: Bytes,
-        /// What it must hold.
+        /// The expected state of the key.
         expected: Expected,
-        /// Its new value.
+        /// The new value.
         new: Bytes,
     },
-    /// Changes several keys at once, depending on what keys hold.
+    /// Changes several keys atomically, depending on comparisons.
     Transaction(Transaction),
-    /// Changes leases, or what is held by them.
+    /// Changes leases or their claims.
     Claim(quorate_claims::Command),
-    /// One of the first four, on terms.
+    /// A put, delete, compare-and-swap or transaction that is fenced by a lock or attached to a lease.
     On(Terms, Box<Command>),
 }
 
-/// What a change of keys depends on, and what becomes of them.
+/// The lock that fences a write, and the lease to which its keys are attached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Terms {
     /// Nothing is changed unless this lock is still held.
@@ -76,7 +76,7 @@ pub struct Terms {
     pub lease: Option<LeaseId>,
 }
 
-/// A lock, and the token of whoever believes to hold it.
+/// A lock and the writer's fencing token for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Guard {
     /// The lock's name.
@@ -85,7 +85,7 @@ pub struct Guard {
     pub token: u64,
 }
 
-/// A question.
+/// A read of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Query {
     /// One key.
@@ -97,35 +97,35 @@ pub enum Query {
     Range {
         /// The first key.
         start: Bytes,
-        /// The first key that is no longer wanted; empty: none.
+        /// The end of the range, exclusive; empty for no upper bound.
         end: Bytes,
-        /// At most so many.
+        /// The maximum number of items.
         limit: usize,
     },
 }
 
-/// An answer.
+/// The result of a command or query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Response {
     /// A put or delete was applied.
     Written {
-        /// Its revision; 0 if it changed nothing.
+        /// The revision of the write; 0 if it changed nothing.
         revision: u64,
         /// Whether the key existed before.
         existed: bool,
     },
     /// A compare-and-swap was decided.
     Swapped {
-        /// Its revision if it matched.
+        /// The revision of the write, if the comparison matched.
         revision: Option<u64>,
-        /// If it did not match: what the key holds.
+        /// The current item, if the comparison failed and the key exists.
         current: Option<Item>,
     },
     /// A transaction was decided.
     Decided(Decided),
     /// A transaction would have read more than [`RANGE_BYTES_MAX`], so nothing of it was done.
     TooLong,
-    /// What a change of leases has led to.
+    /// The result of a command on leases or claims.
     Claimed(Applied),
     /// The lock of the terms is not held with this token any more, so nothing was done.
     NotHeld,
@@ -155,7 +155,7 @@ impl Map {
         Self::default()
     }
 
-    /// Leases, and what is held by them.
+    /// The leases and their claims.
     pub fn claims(&self) -> &Claims {
         &self.claims
     }

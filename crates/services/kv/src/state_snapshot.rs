@@ -1,8 +1,8 @@
 //! The map in a snapshot of a member, and the answers that sessions keep: the bytes that Raft writes to the node's log.
 //!
-//! A map is its [items](crate::item) in the order of their keys. Leases and what is held by them come first if there are any: a length that no key
-//! has, the length of what follows (4 bytes), and a message `Parts`. An answer is one byte for its kind, 1 or 0 for each thing that there may be,
-//! and these things.
+//! A map is encoded as its [items](crate::item) in key order. Leases and their claims, if any, come first: a marker
+//! that is not a valid key length, their length (4 bytes), and a `Parts` message. A response is one byte for its kind,
+//! then its fields, with a presence flag (1 or 0) for each optional one.
 
 use crate::item::{Item, load_item, save_item};
 use crate::pages::Pages;

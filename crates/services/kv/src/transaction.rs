@@ -5,17 +5,17 @@ use crate::state::{Expected, Map, RANGE_BYTES_MAX, Response};
 use bytes::Bytes;
 use quorate_raft::Index;
 
-/// A transaction compares and does at most so many things.
+/// The maximum number of comparisons and steps in a transaction.
 pub const TRANSACTION_PARTS_MAX: usize = 128;
-/// The keys and values of a transaction together are at most so long.
+/// The maximum total size of the keys and values in a transaction.
 pub const TRANSACTION_BYTES_MAX: usize = 2 << 20;
 
-/// Steps that are done all together or not at all, depending on what keys hold.
+/// Steps that are applied atomically, depending on comparisons.
 ///
 /// Nobody sees some of the changes without the others: they have one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Transaction {
-    /// What keys must hold; nothing always matches.
+    /// The comparisons; an empty list always matches.
     pub compare: Vec<Compare>,
     /// Steps that are done if every comparison matches.
     pub then: Vec<Step>,
@@ -23,14 +23,14 @@ pub struct Transaction {
     pub otherwise: Vec<Step>,
 }
 
-/// What a transaction expects of a key.
+/// A condition on one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Compare {
     /// The key.
     pub key: Bytes,
-    /// The content that is compared with.
+    /// The expected state of the key.
     pub expected: Expected,
-    /// Whether the key must hold anything but that.
+    /// Whether the comparison is inverted: the key must not match `expected`.
     pub negated: bool,
 }
 
@@ -41,7 +41,7 @@ pub enum Step {
     Put {
         /// The key.
         key: Bytes,
-        /// Its new value.
+        /// The new value.
         value: Bytes,
     },
     /// Removes a key.
@@ -56,7 +56,7 @@ pub enum Step {
     },
 }
 
-/// What came of a step.
+/// The result of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Done {
     /// A put or a delete.
@@ -68,14 +68,14 @@ pub enum Done {
     Got(Option<Item>),
 }
 
-/// What came of a transaction.
+/// The result of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Decided {
     /// Whether everything matched, so that [`Transaction::then`] was done and not [`Transaction::otherwise`].
     pub matched: bool,
     /// The revision of its changes; 0 if there are none.
     pub revision: u64,
-    /// Of each step that was done.
+    /// The result of each executed step.
     pub steps: Vec<Done>,
 }
 

@@ -1,4 +1,4 @@
-//! Clients that wait for a claim, a barrier or other holders, each told when something has changed for it.
+//! Notifications for clients that wait for a claim, a barrier or a change of holders.
 
 use parking_lot::Mutex;
 use quorate_claims::Notice;

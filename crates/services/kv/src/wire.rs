@@ -1,5 +1,5 @@
-//! Between the store's types and protobuf. What comes out is valid: lengths are checked here, both for
-//! what clients send and for what peers and the disk say.
+//! Conversion between the store's types and protobuf. Lengths are validated here, for input from clients, peers and the
+//! disk.
 
 mod claims;
 
@@ -17,7 +17,7 @@ use quorate::{Malformed, Wire};
 use quorate_claims::{LeaseId, NAME_BYTES_MAX, VALUE_BYTES_MAX as SAYING_BYTES_MAX};
 use std::collections::BTreeSet;
 
-/// A request that cannot be carried out, whoever sent it.
+/// The reason why a request is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// A key is longer than [`KEY_BYTES_MAX`].
@@ -40,10 +40,10 @@ pub enum Invalid {
     /// The name of a lock or a barrier is longer than [`NAME_BYTES_MAX`].
     #[error("a name of {0} bytes; at most {NAME_BYTES_MAX} are allowed")]
     NameTooLong(usize),
-    /// What a holder says of itself is longer than [`quorate_claims::VALUE_BYTES_MAX`].
+    /// A holder's value is longer than [`quorate_claims::VALUE_BYTES_MAX`].
     #[error("a holder that says {0} bytes; at most {SAYING_BYTES_MAX} are allowed")]
     SayingTooLong(usize),
-    /// A change that is no write of keys, on terms.
+    /// `Command::On` wraps a command that is not a plain write of keys.
     #[error("only changes of keys depend on a lock or a lease")]
     NoTerms,
     /// A transaction changes one key twice.

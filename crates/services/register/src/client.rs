@@ -1,8 +1,8 @@
-//! A client that asks whichever member answers, and asks again safely.
+//! A client that uses any reachable member, and retries safely.
 //!
-//! A register never changes, so to ask again does no harm: a read is simply asked again, and a value that is
-//! proposed twice is held once. [`ClientError::Unknown`] is returned when nobody could tell in time what became
-//! of a proposal; it may come to be held even later. To propose the same value again tells.
+//! A decided register never changes, so reads and proposals are idempotent. [`ClientError::Unknown`] is returned when
+//! the outcome of a proposal cannot be determined in time; its value may still be decided later. Propose the same value
+//! again to learn the outcome.
 
 use crate::proto::registers_client::RegistersClient;
 use crate::{Held, Invalid, Key, MESSAGE_BYTES_MAX, Value, proto};
@@ -45,7 +45,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If an endpoint is no address, or there is none.
+    /// If an endpoint is not a valid address, or none is given.
     pub fn new<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
@@ -67,11 +67,11 @@ impl Client {
         Ok(Client(Arc::new(Inner { options, members })))
     }
 
-    /// Proposes `value` for the register `key`; returns what it holds for ever.
+    /// Proposes `value` for the register `key`, and returns the decision, which is final.
     ///
     /// # Errors
     ///
-    /// If either is too long, nobody could be asked, or the fate of the proposal cannot be learnt.
+    /// If the key or value is too long, no member can be reached, or the outcome of the proposal is unknown.
     pub async fn propose(
         &self,
         key: impl AsRef<[u8]>,
@@ -90,11 +90,11 @@ impl Client {
         Ok(proposed.other.map_or(Held::Proposed, Held::Other))
     }
 
-    /// What the register `key` holds; nothing if nothing had been decided when this was asked. Linearizable.
+    /// The value of the register `key`; `None` if it was undecided when the read began. Linearizable.
     ///
     /// # Errors
     ///
-    /// If the key is too long, or nobody with a majority could be asked.
+    /// If the key is too long, or no member that reaches a majority answers.
     pub async fn read(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, ClientError> {
         let key = Key::new(key.as_ref())?.into();
         let request = proto::ReadRequest { key };
@@ -107,7 +107,7 @@ impl Client {
         Ok(read.value)
     }
 
-    /// What every member that is known says of itself.
+    /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
         let patience = self.0.options.attempt_timeout;
         let ask = |mut stub: Stub| async move { stub.status(proto::StatusRequest {}).await };

@@ -1,18 +1,18 @@
 //! Write-once registers: each holds nothing, and then one value for ever.
 //!
-//! A register is a decision of [`quorate_paxos`] under a name. Whoever proposes a value for it, at whichever
-//! member, is told what it holds, the own value or another's; whoever reads it is told the same, or that nothing
-//! had been decided when the question was asked. There is no leader to find, elect or wait for: a register needs
-//! a majority of the members to be decided, and none of them but the one that is asked once that member knows.
+//! A register is a named decision of [`quorate_paxos`]. A proposal, at any member, returns the decided value: its own
+//! or another one. A read returns the same value, or that the register was undecided when the read began. There is no
+//! leader to find, elect or wait for: a decision needs a majority of the members, and a member that knows the decision
+//! answers alone.
 //!
-//! What it is good for: to name a winner (who runs the job of this night, which of two configurations is number
-//! 7, whose lease begins here), without a log and without a lock that somebody could hold.
+//! Registers choose a winner (who runs tonight's job, which of two configurations is number 7, who gets a lease)
+//! without a log and without a lock that could stay held.
 //!
 //! - [`Key`] and [`Value`] (`words.rs`) are bytes within limits.
 //! - [`Registers`] (`registers.rs`) is a member's part: requests become commands of the machine, outputs become
 //!   their answers.
 //! - [`RegisterService`] (`service.rs`) is the gRPC service over it.
-//! - [`Client`] (`client.rs`) asks whichever member answers, and asks again safely.
+//! - [`Client`] (`client.rs`) uses any reachable member, and retries safely.
 //!
 //! ```
 //! use quorate::{GroupId, Node, NodeId, NodeOptions};
@@ -36,12 +36,12 @@
 //! # }
 //! ```
 //!
-//! # What is bounded
+//! # Resource limits
 //!
-//! Keys and values in length; the requests that wait, in number and in bytes ([`RegisterError::Busy`]); and the
-//! registers that a member knows, a million ([`RegisterError::Full`]), for it keeps them all in memory: a value
-//! that is decided can never be forgotten. To read a register that nobody has proposed a value for makes it
-//! known as well, since a majority had to promise something.
+//! There are limits on the length of keys and values; on waiting requests, in number and bytes
+//! ([`RegisterError::Busy`]); and on the registers of a member, a million ([`RegisterError::Full`]), because it keeps
+//! them all in memory: a decided value can never be forgotten. A register that was only read counts too, since a
+//! majority had to make a Paxos promise for it.
 
 pub mod client;
 mod registers;
@@ -56,10 +56,10 @@ pub use registers::{
 pub use service::RegisterService;
 pub use words::{Invalid, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value};
 
-/// The machine that decides.
+/// The Paxos state machine that decides the registers.
 pub type Machine = quorate_paxos::Paxos<Key, Value>;
 
-/// The machine of one member, whose members may change.
+/// The state machine of one member, with support for membership changes.
 pub type Member = quorate::views::Views<Machine>;
 
 /// The generated service, client and messages of `register.proto`.

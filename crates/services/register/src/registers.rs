@@ -32,33 +32,33 @@ const REGISTERS_MANY: u64 = REGISTERS_MAX / 10 * 9;
 /// Bytes of keys and values that may wait at a member.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// What a register holds, for whoever proposed a value for it.
+/// The decided value of a register, as returned to a proposer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Held {
     /// The value that was proposed, be it by this proposal or by another of the same value.
     Proposed,
-    /// Another one.
+    /// A different value.
     Other(Bytes),
 }
 
 /// Why a request was not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterError {
-    /// The request makes no sense. It had no effect and will have none.
+    /// The request is invalid. It had no effect and will have none.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    /// Too much is waiting. The request had no effect and will have none.
+    /// The queue of waiting requests is full. The request had no effect and will have none.
     #[error("too much is waiting")]
     Busy,
-    /// The member knows as many registers as it may, and not this one. The request had no effect and will have
+    /// The register is new, and the member has reached its limit of registers. The request had no effect and will have
     /// none.
     #[error(
         "this member knows {REGISTERS_MAX} registers, which is the limit, and registers are kept for ever: keys of the \
          key-value store can be deleted, and another cluster has registers of its own"
     )]
     Full,
-    /// The member stopped while the request waited, or gave up: a value that was proposed may or may not come to
-    /// be held. Propose it again, at any member, to learn which.
+    /// The member stopped or gave up while the request waited: a proposed value may or may not be decided. Propose it
+    /// again, at any member, to learn the outcome.
     #[error("the member gave up; a value that was proposed may or may not come to be held")]
     Unknown,
     /// The member has stopped. The request had no effect and will have none.
@@ -75,10 +75,10 @@ impl From<Rejected> for RegisterError {
     }
 }
 
-/// Why a member's part did not start.
+/// An error while starting the registers on a member.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The options cannot work.
+    /// The configuration is invalid.
     #[error("invalid configuration: {0}")]
     Config(#[from] ConfigError),
     /// The node does not take part in the group.
@@ -86,18 +86,19 @@ pub enum StartError {
     Group(#[from] GroupError),
 }
 
-/// What a member knows.
+/// The status of the registers on one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This member.
     pub id: NodeId,
-    /// The registers of which it knows what they hold.
+    /// The number of registers whose decided value this member knows.
     pub known: u64,
     /// Requests that wait for a majority.
     pub waiting: usize,
 }
 
-/// The configuration of a member's [machine](Member): what a replay of its event log needs. A member that has come later knows no `founders`.
+/// The configuration of a member's [machine](Member), as needed for a replay of its event log. `founders` is empty for
+/// a member that joined later.
 pub fn member_config(
     id: NodeId,
     founders: impl IntoIterator<Item = NodeId>,
@@ -117,7 +118,7 @@ pub fn config(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Config {
     }
 }
 
-/// One member's part in all registers of a group. Cheap to clone; the clones are one.
+/// A handle to a group's registers on one member. Cheap to clone; the clones share all state.
 ///
 /// It runs until its [`Node`] is shut down; dropping it does not stop it. Its members are the founders of the cluster, or those of a replica
 /// that [leads](quorate::Replica::lead) it.
@@ -145,14 +146,15 @@ struct Shared {
 type Verdict = Result<Option<Value>, RegisterError>;
 
 impl Registers {
-    /// Takes part in `group` on `node`, with all of its members; on a node that has come later, once they have changed.
+    /// Starts the registers as `group` on `node`, with all members. A node that joined later takes part after the
+    /// membership change.
     ///
     /// Reads what the member has promised, accepted and learned from its disk, so it may block for a while; must
     /// be called within a tokio runtime, and before [`Node::connect`].
     ///
     /// # Errors
     ///
-    /// If the members of the node cannot work, or the log cannot be read.
+    /// If the node's list of members is invalid, or the log cannot be read.
     pub fn start(node: &Node, group: GroupId) -> Result<Self, StartError> {
         let founders = match node.has_joined() {
             true => Vec::new(),
@@ -188,7 +190,7 @@ impl Registers {
         })))
     }
 
-    /// Proposes `value` for the register `key`; returns what it holds for ever.
+    /// Proposes `value` for the register `key`, and returns the decision, which is final.
     ///
     /// Waits as long as no majority can be reached. To propose again what was proposed before is safe.
     ///
@@ -216,8 +218,8 @@ impl Registers {
         }
     }
 
-    /// What the register `key` holds; nothing if nothing had been decided when this was asked. Linearizable: once
-    /// anybody was told a value, nobody is told that there is none.
+    /// The value of the register `key`; `None` if it was undecided when the read began. Linearizable: once any request
+    /// has returned a value, no later read returns `None`.
     ///
     /// Waits as long as no majority can be reached, unless this member knows the value.
     ///
@@ -263,7 +265,7 @@ impl Registers {
         }
     }
 
-    /// What this member knows.
+    /// The status of this member.
     pub fn status(&self) -> Status {
         Status {
             id: self.0.node.id(),

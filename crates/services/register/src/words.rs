@@ -1,7 +1,7 @@
 //! Keys and values: bytes within limits, in buffers of their own.
 //!
-//! A member keeps both for ever. They are therefore copied out of whatever they were received in: a key of ten
-//! bytes that is a slice of a peer's frame would keep the whole frame, a megabyte of other keys' news.
+//! A member keeps both for ever, so they are copied out of the receive buffer: a ten-byte key that is a slice of a
+//! peer's frame would keep the whole frame in memory, a megabyte of messages about other keys.
 
 use bytes::{Bytes, BytesMut};
 use quorate::{Malformed, Wire};
@@ -13,7 +13,7 @@ pub const KEY_BYTES_MAX: usize = 1 << 10;
 /// The longest value, in bytes. Something larger is best stored elsewhere, and its digest decided here.
 pub const VALUE_BYTES_MAX: usize = 64 << 10;
 
-/// A request that cannot be carried out, whoever made it.
+/// The reason why a request is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// A key is longer than [`KEY_BYTES_MAX`].
@@ -34,7 +34,7 @@ impl From<Invalid> for Malformed {
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Key(Bytes);
 
-/// What a register may hold.
+/// The value of a register.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Value(Bytes);
 
@@ -88,7 +88,7 @@ impl From<Value> for Bytes {
     }
 }
 
-/// As text where they are text: event logs and what differs in a replay are read by people.
+/// Prints text as text, because people read event logs and the differences in a replay.
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.0, f)
@@ -101,7 +101,7 @@ impl fmt::Debug for Value {
     }
 }
 
-/// The bytes as they are. What a peer or a disk says is within the limits, or does not parse.
+/// The raw bytes. Input from a peer or the disk that exceeds the limits fails to decode.
 impl Wire for Key {
     fn encode(&self, out: &mut BytesMut) {
         out.extend_from_slice(&self.0);

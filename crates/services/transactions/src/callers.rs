@@ -1,12 +1,13 @@
-//! Who waits for an outcome, and what is still known of the transactions that callers have asked for.
+//! Callers that wait for an outcome, and the remembered outcomes of past requests.
 //!
-//! A request that is repeated must never take effect twice, whatever was lost: an answer, a connection, this member's
-//! memory. What is known of past requests is limited, so there are requests that are not known although they were
-//! carried out. They are recognised by their age ([`TransactionId`]): of everything that is forgotten here, `horizon`
-//! is the latest, and an id that was made before it is refused unless it is known. An id that was made later and is
-//! not known was never carried out: if it had been, it would be later than the horizon, and so be known.
+//! A repeated request must never take effect twice, whatever was lost: a response, a connection, this member's memory.
+//! Only a limited number of outcomes is remembered, so a request may be unknown although it was executed. Such requests
+//! are recognised by their age ([`TransactionId`]): `horizon` marks the latest forgotten transaction, and an unknown id
+//! that was created before it is refused. An unknown id that was created later was never executed: its transaction
+//! would be after the horizon, and so be remembered.
 //!
-//! After a restart what was committed is known from the disk. What was open then, and is not committed, never will be.
+//! After a restart, committed transactions are recovered from the disk. An open transaction without a commit record
+//! never commits.
 
 use crate::TransactionId;
 use crate::id::Mark;
@@ -22,41 +23,41 @@ const OUTCOMES_MAX: usize = 64 << 10;
 /// Callers that wait for one transaction, at most.
 const WAITERS_MAX: usize = 16;
 
-/// What has become of a transaction.
+/// The outcome of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// All of it has taken effect, or will at every participant that comes back.
+    /// All operations have taken effect, or will at every participant that recovers.
     Committed,
-    /// None of it has, or will.
+    /// No operation has taken effect, or will.
     Aborted {
-        /// Why, in words.
+        /// A human-readable reason.
         reason: String,
     },
 }
 
-/// What a member knows of a transaction.
+/// The status of a transaction, as far as a member knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Its outcome.
+    /// The transaction has ended with this outcome.
     Ended(Outcome),
-    /// It is not decided, as far as the member knows.
+    /// The transaction is undecided, as far as the member knows.
     Open,
     /// The member knows no such transaction: it has not committed, and has no effect unless it is run again.
     NotKnown,
-    /// So old that the member no longer knows whether there was such a transaction.
+    /// The id is so old that the member no longer knows whether the transaction ran.
     Forgotten,
 }
 
 /// Why a transaction was not run to its outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RunError {
-    /// Too much is open: nothing happened.
+    /// Too many transactions are open: nothing happened.
     #[error("too many transactions are open")]
     Busy,
-    /// The transaction cannot be: nothing happened.
+    /// The list of participants is empty, too long, or names a non-member: nothing happened.
     #[error("no members, too many, or one that is none")]
     Invalid,
-    /// The id is another member's.
+    /// The id names another member as the coordinator.
     #[error("the id is for another member to coordinate")]
     NotMine,
     /// Too old: see [`Standing::Forgotten`]. This attempt did not happen.
@@ -65,7 +66,7 @@ pub enum RunError {
     /// The outcome is not known: ask again with the same id.
     #[error("the outcome is not known yet")]
     Unknown,
-    /// This member is none any more, not much longer, or not yet: nothing happened.
+    /// This node has left the cluster, is about to leave, or has not joined yet: nothing happened.
     #[error("this member coordinates nothing: it has left, is about to, or has yet to come")]
     Away,
 }
@@ -96,11 +97,11 @@ enum Known {
 
 /// What to do about a request.
 pub(crate) enum Admission {
-    /// It is new, and to be handed to the machine; the outcome comes here.
+    /// A new request, to be passed to the machine; the receiver gets the outcome.
     New(oneshot::Receiver<Verdict>),
-    /// It is under way; the outcome comes here.
+    /// The transaction is in progress; the receiver gets the outcome.
     Waiting(oneshot::Receiver<Verdict>),
-    /// It has ended.
+    /// The transaction has ended.
     Ended(Outcome),
 }
 

@@ -1,8 +1,8 @@
 //! A client that runs transactions, retries safely and never guesses.
 //!
-//! A transaction is named before it is sent ([`Client::new_id`]), so that it can be sent again: to the member that
-//! coordinates it, with the same id, until that member tells its outcome. If it does not in time, the outcome is
-//! [unknown](ClientError::Unknown), and the id is the way to ask later ([`Client::standing`]).
+//! A transaction gets its id before it is sent ([`Client::new_id`]), so it can be retried at its coordinator until that
+//! returns the outcome. After a timeout the outcome is [unknown](ClientError::Unknown), and can be queried later by the
+//! id ([`Client::standing`]).
 
 use crate::callers::{Outcome, Standing};
 use crate::proto::transactions_client::TransactionsClient;
@@ -52,7 +52,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If an endpoint is no address, or there is none.
+    /// If an endpoint is not a valid address, or none is given.
     pub fn new<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
@@ -89,7 +89,7 @@ impl Client {
         })))
     }
 
-    /// A name for a transaction that `coordinator` is to coordinate; any member that answers if it is `None`.
+    /// A new id for a transaction coordinated by `coordinator`, or by any reachable member if that is `None`.
     ///
     /// # Errors
     ///
@@ -152,8 +152,8 @@ impl Client {
         }
     }
 
-    /// What has become of a transaction. All members are asked: one that has taken part may know what its coordinator
-    /// cannot say. That there is none only the coordinator can say.
+    /// The status of a transaction. All members are asked, since a participant may know an outcome that the coordinator
+    /// cannot report. Only the coordinator can confirm that a transaction does not exist.
     ///
     /// # Errors
     ///
@@ -206,11 +206,11 @@ impl Client {
         }
     }
 
-    /// What `key` of `member` holds: what was committed last.
+    /// The last committed value of `key` at `member`.
     ///
     /// # Errors
     ///
-    /// If the member does not answer in time, or the key cannot be one.
+    /// If the member does not answer in time, or the key is invalid.
     pub async fn get(
         &self,
         member: NodeId,
@@ -229,7 +229,7 @@ impl Client {
         })
     }
 
-    /// All keys of `member` and what they hold, page by page.
+    /// All keys and values of `member`, fetched page by page.
     ///
     /// # Errors
     ///
@@ -259,7 +259,7 @@ impl Client {
         }
     }
 
-    /// What every member says of itself.
+    /// The status of every member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
         let mut statuses = Vec::new();
         for endpoint in &self.0.endpoints {
@@ -273,8 +273,8 @@ impl Client {
         statuses
     }
 
-    /// Prepares the removal of `member`, see [`Transactions::hand_over`](crate::Transactions::hand_over): how many of its own transactions are
-    /// open.
+    /// Prepares the removal of `member`, see [`Transactions::hand_over`](crate::Transactions::hand_over). Returns the
+    /// number of open transactions that it coordinates.
     ///
     /// # Errors
     ///
@@ -284,7 +284,7 @@ impl Client {
         Ok(self.call(member, self.deadline(), ask).await?.open)
     }
 
-    /// The members that answer, and who they are.
+    /// The ids of the members that answer now or have answered an earlier lookup.
     pub async fn members(&self) -> Vec<NodeId> {
         self.look_around().await;
         self.0.members.lock().keys().copied().collect()

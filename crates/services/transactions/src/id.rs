@@ -1,4 +1,4 @@
-//! A transaction's name among callers.
+//! The transaction id that clients use.
 
 use crate::proto;
 use quorate::NodeId;
@@ -22,11 +22,11 @@ impl From<TxnId> for Mark {
     }
 }
 
-/// A caller's name for a transaction: whoever repeats a request repeats it, and asks by it later.
+/// The client's id of a transaction, used to retry it and to query its outcome.
 ///
-/// It names the member that coordinates the transaction, says how far that member was when the id was made, and has a
-/// random part. That it says how old it is makes retries safe for ever: a coordinator remembers a limited number of
-/// transactions, and refuses an id that is older than what it remembers instead of taking it for a new one.
+/// The id consists of the coordinator, the coordinator's progress when the id was created, and a random part. The
+/// progress gives the id an age, which makes retries safe for ever: a coordinator remembers a limited number of
+/// transactions, and refuses an older id instead of treating it as new.
 ///
 /// ```
 /// use quorate_transactions::TransactionId;
@@ -50,7 +50,7 @@ impl TransactionId {
         self.coordinator
     }
 
-    /// What the protocol calls it: the random part.
+    /// The request id in the commit protocol: the random part.
     pub fn request(&self) -> RequestId {
         RequestId(self.nonce)
     }
@@ -64,7 +64,7 @@ impl fmt::Display for TransactionId {
     }
 }
 
-/// A text that is no [`TransactionId`].
+/// The error for a string that is not a valid [`TransactionId`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a transaction's id, such as 3-1.57-9f86d081884c7d65")]
 pub struct InvalidId(String);

@@ -8,14 +8,14 @@
 //!                                                                             a store of any kind
 //! ```
 //!
-//! The protocol is [`quorate_commit`]: two-phase commit with presumed abort, and a mode in which a majority of the
-//! members decides so that nobody waits for anybody in particular. This crate puts it to work:
+//! The protocol is [`quorate_commit`]: two-phase commit with presumed abort, and a non-blocking mode in which a
+//! majority of the members decides, so that no single member can block the others. This crate makes it a service:
 //!
-//! - [`Transactions`] (`transactions.rs`) is a member: it coordinates what its callers ask, and takes part.
-//! - [`Participant`] (`participant.rs`) is what a store has to do to take part, and what must be durable when.
+//! - [`Transactions`] (`transactions.rs`) runs on each member, as coordinator for its callers and as participant.
+//! - [`Participant`] (`participant.rs`) is the trait that a store implements, with its durability requirements.
 //! - [`Store`] (`store.rs`) is an embedded store of keys and values: numbers that do not go below zero, conditions.
-//! - `callers.rs` is how a repeated request never takes effect twice, and what is known of the past.
-//! - [`TransactionsService`] and [`Client`] are the way in over gRPC.
+//! - `callers.rs` remembers past outcomes, so that a repeated request never takes effect twice.
+//! - [`TransactionsService`] and [`Client`] are the gRPC server and client.
 //!
 //! # What it costs
 //!
@@ -24,16 +24,16 @@
 //! sync of its own. Transactions that run at the same time share all of them. The second round, which tells the
 //! participants, comes after the caller's answer; locks are held until it has arrived.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! - Whoever is told an outcome is told the true one. If it cannot be learnt, the caller is told that.
+//! - A reported outcome is always the true one. If it cannot be determined, it is reported as unknown.
 //! - A request that is sent again with the same [`TransactionId`] never takes effect twice, whatever crashes.
 //! - A transaction waits for the locks of another one only for a moment: then it is aborted, with the reason.
-//! - Isolation: a transaction's changes are seen together with its locks given up, store by store. Someone who reads
-//!   two stores one after the other may see the one after and the other before; a transaction that expects values of
+//! - Isolation: at each store, a transaction's changes become visible when its locks are released. A client that reads
+//!   two stores in turn may see one after the transaction and the other before it; a transaction that expects values at
 //!   both sees them at one moment.
-//! - A read is of what its member knows. If that member crashes within milliseconds of hearing of a commit, it answers
-//!   with the value before it, and with the transaction that has locked the key, until it has asked again.
+//! - A read returns its member's local state. A member that crashes within milliseconds of receiving a commit returns
+//!   the previous value, and the transaction that locks the key, until it has fetched the decision again.
 //!
 //! ```
 //! use quorate::{GroupId, Member, Node, NodeId, NodeOptions, serve_clients};

@@ -1,4 +1,4 @@
-//! Who the members are, as of the last change that this one has followed.
+//! The membership, as of the last change that this member has applied.
 //!
 //! Callers name members by their numbers, and the machine by their [names](View::name).
 

@@ -1,4 +1,4 @@
-//! What the machine says: outcomes for callers, instructions for what takes part, and who the members are.
+//! The machine's outputs: outcomes for callers, instructions for the participant, and membership changes.
 
 use crate::callers::{Callers, Outcome, RunError};
 use crate::members::Members;

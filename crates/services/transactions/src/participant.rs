@@ -1,4 +1,4 @@
-//! What takes part in transactions: a store of any kind, on a thread of its own.
+//! The participant in transactions: a store of any kind, on a thread of its own.
 
 use crate::reasons::Reasons;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// Two-phase commit over work that is opaque to it.
 pub type Machine = Commit<Bytes>;
 
-/// The machine of one member, whose members may change.
+/// The state machine of one member, with support for membership changes.
 pub type Member = Views<Machine>;
 
 /// Questions that may wait for a participant. One that finds no room is answered with no.
@@ -32,7 +32,7 @@ const OVERLOADED: &str = "too many transactions wait for its store";
 /// How many instructions a participant is given before it is told that it may see to its disk.
 const INSTRUCTIONS_AT_ONCE: usize = 256;
 
-/// What ends a participant.
+/// A fatal error of a participant.
 pub type ParticipantError = Box<dyn Error + Send + Sync>;
 
 /// A store that takes part in transactions. Its functions are called one after another, on a thread that it has for
@@ -40,11 +40,11 @@ pub type ParticipantError = Box<dyn Error + Send + Sync>;
 ///
 /// # What must be durable when
 ///
-/// | when it says | it must, whatever crashes from then on, |
+/// | after calling | the store must, despite any later crash, |
 /// |---|---|
 /// | [`Voter::yes`] | be able to commit, and to abort; keep others from what it has locked; and name the transaction in [`in_doubt`](Participant::in_doubt) after a restart |
 /// | [`Voter::no`] | nothing: as if it had not been asked |
-/// | [`Done::say`] | never need to be told again |
+/// | [`Done::say`] | never need the decision again |
 ///
 /// A store that writes to the node's own record log ([`quorate::Node::log`]) may vote yes as soon as it has
 /// *appended* what it prepared: the log makes nothing durable before what was appended earlier, so the vote's own
@@ -52,33 +52,33 @@ pub type ParticipantError = Box<dyn Error + Send + Sync>;
 ///
 /// # Idempotence
 ///
-/// `commit` and `abort` of what the store has voted yes on come at least once, and again until `Done` is said; after a
-/// restart too. An `abort` while the vote is still out comes once, and once more if that turns out to be a yes: a store
-/// that cannot carry it out must try again by itself, or fail. One about a transaction that the store does not know has
-/// nothing to do and is done. `prepare` comes once; a second time at most after a no, an abort or a restart, if the
-/// network repeats the coordinator's question.
+/// After a yes vote, `commit` or `abort` is called at least once, and again until the store calls `Done::say`, also
+/// after a restart. While the vote is pending, `abort` is called once, and once more if the vote turns out to be yes: a
+/// store that cannot apply it must retry by itself, or fail. For an unknown transaction the store does nothing and
+/// reports done. `prepare` is called once; it can be called again only after a no vote, an abort or a restart, if the
+/// network duplicates the prepare request.
 pub trait Participant: Send + 'static {
-    /// The transactions that it has prepared and knows no outcome of. Asked once, before anything else.
+    /// The prepared transactions whose outcome the store does not know. Called once, before any other method.
     fn in_doubt(&mut self) -> Vec<TxnId>;
 
-    /// Sees whether it could do `work`, locks what must not change until then, and votes: now or later, here or on
-    /// another thread. `work` is what the caller gave for this member, see [`Work`](crate::Work).
+    /// Checks that `work` can be committed, locks the data that must not change until then, and votes: now or later, on
+    /// any thread. `work` is the caller's input for this member, see [`Work`](crate::Work).
     ///
-    /// A store does best not to wait for the locks of another transaction: the two might wait for each other.
+    /// A store should not wait for the locks of another transaction: the two might deadlock.
     fn prepare(&mut self, txn: TxnId, work: Bytes, vote: Voter);
 
-    /// Does what was prepared, and gives up its locks.
+    /// Applies the prepared changes, and releases their locks.
     fn commit(&mut self, txn: TxnId, done: Done);
 
-    /// Forgets what was prepared, and gives up its locks.
+    /// Discards the prepared changes, and releases their locks.
     fn abort(&mut self, txn: TxnId, done: Done);
 
-    /// Nothing else is to be done just now, or a lot has been done at once: the moment to write what was collected.
-    /// Returns after which time it wants to be called again if nothing comes.
+    /// Flushes buffered writes: called when no instruction is waiting, or after a full batch of them. Returns the delay
+    /// after which to call it again if no instruction arrives.
     ///
     /// # Errors
     ///
-    /// If the store cannot go on: it is told nothing more, and
+    /// If the store cannot continue: it gets no further calls, and
     /// [`Transactions::stopped`](crate::Transactions::stopped) returns.
     fn idle(&mut self) -> Result<Option<Duration>, ParticipantError> {
         Ok(None)
@@ -130,7 +130,7 @@ impl Answers {
     }
 }
 
-/// A question that waits for a vote. Dropped without one, it is a no.
+/// The handle for voting on a prepare request. Dropping it without a vote is a no vote.
 #[must_use]
 pub struct Voter {
     txn: TxnId,
@@ -149,12 +149,12 @@ impl Voter {
         }
     }
 
-    /// The participant can commit, whatever happens. See [`Participant`].
+    /// Votes yes: the participant can commit, whatever happens. See [`Participant`].
     pub fn yes(mut self) {
         self.vote(Vote::Yes);
     }
 
-    /// The participant cannot, for a reason that the caller is told.
+    /// Votes no, with a reason for the transaction's caller.
     pub fn no(mut self, reason: &str) {
         self.reasons.tell(self.txn, reason);
         self.vote(Vote::No);
@@ -174,8 +174,8 @@ impl Drop for Voter {
     }
 }
 
-/// A decision that the participant is to carry out. Dropped without a word, it is told again; but see
-/// [`Participant`] about an abort while the vote is out.
+/// The handle for acknowledging a decision. If it is dropped unused, the decision is delivered again; but see
+/// [`Participant`] about an abort while the vote is pending.
 #[must_use]
 pub struct Done {
     txn: TxnId,
@@ -183,7 +183,7 @@ pub struct Done {
 }
 
 impl Done {
-    /// It is carried out, durably.
+    /// Acknowledges that the decision has been applied durably.
     pub fn say(self) {
         self.answers.done(self.txn);
     }

@@ -1,7 +1,7 @@
-//! Why a participant votes no, in words for the caller.
+//! The reasons for no votes, as text for the caller.
 //!
-//! The protocol carries votes, not reasons. So a reason travels beside it, in a group of its own: it is sent before the
-//! vote on the same connection, and is there when the coordinator tells its caller. One that is lost is not missed.
+//! The protocol carries votes, not reasons. So a reason is sent in a separate group, before the vote and on the same
+//! connection, and has arrived when the coordinator answers its caller. A lost reason does not affect the outcome.
 
 use crate::members::Members;
 use crate::proto;

@@ -19,9 +19,9 @@
 //! checkpoint. The files are never ahead of the log: a checkpoint is written when the log is durable up to it.
 //!
 //! **Locks.** A transaction locks each key that it names until its outcome is known here. One that finds a key locked
-//! waits for a moment, long enough for a transaction whose caller has just been told, and is then refused with the
-//! other one's id: nobody waits for a transaction in doubt, and two that wait for each other do not for long. Reads
-//! take no locks and see what was committed last; they wait for the same moment.
+//! waits briefly, long enough for a decision in flight to arrive, and is then refused with the holder's id. So neither
+//! a transaction in doubt nor a deadlock blocks others for long. Reads take no locks and see the last committed value;
+//! they wait for a locked key for the same short time.
 
 mod state;
 
@@ -66,19 +66,19 @@ const LIST_BYTES_MAX: usize = 1 << 20;
 /// Where the checkpoint's own data is.
 const CHECKPOINT: &str = "checkpoint";
 
-/// Why the embedded store does not open.
+/// An error while opening or reading the embedded store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// Its files.
+    /// An operation on the store's files failed.
     #[error("the store's files: {0}")]
     Files(#[from] fjall::Error),
-    /// Its records cannot be read.
+    /// The store's records cannot be read.
     #[error("the store's records: {0}")]
     Log(#[from] ReadError),
-    /// Its records cannot be written.
+    /// The store's records cannot be written.
     #[error("the store's records: {0}")]
     Append(#[from] AppendError),
-    /// A checkpoint that no store has written.
+    /// The checkpoint cannot be decoded.
     #[error("the store's checkpoint cannot be read")]
     Checkpoint,
 }
@@ -93,11 +93,11 @@ struct Shared {
     unlocked: Notify,
 }
 
-/// A value, and who is about to change it.
+/// The value of a key, and the transaction that locks it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Read {
-    /// What was committed last, as far as this member knows: a crash of its own may take what it had just heard from
-    /// a coordinator. The key is locked then, until it has heard it again.
+    /// The last committed value, as far as this member knows. A crash may lose a decision that it had just received;
+    /// the key is then locked until the decision arrives again.
     pub value: Option<Bytes>,
     /// The transaction that has locked the key, if one has.
     pub locked_by: Option<TransactionId>,
@@ -106,15 +106,15 @@ pub struct Read {
 /// A transaction that waits for its outcome here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InDoubt {
-    /// The caller's name for it.
+    /// The client's id of the transaction.
     pub id: TransactionId,
-    /// What it has locked.
+    /// The keys that the transaction has locked.
     pub keys: Vec<Bytes>,
 }
 
 impl Store {
     /// Opens the store of `node`: its records in `group` of the node's log, its files in the node's data directory.
-    /// The second of the two takes part in transactions.
+    /// Returns a handle for reading, and the participant for transactions.
     ///
     /// # Errors
     ///
@@ -183,8 +183,8 @@ impl Store {
         self.0.state.lock()
     }
 
-    /// What `key` holds, once nobody has it locked, or for so long as `patience`. A caller that has been told that its
-    /// transaction has committed finds here what it has written, unless a fault gets in the way.
+    /// Reads `key`, waiting up to `patience` for it to be unlocked. Unless a fault occurs, a caller whose transaction
+    /// was reported as committed reads its own writes.
     ///
     /// # Errors
     ///
@@ -204,7 +204,7 @@ impl Store {
         }
     }
 
-    /// What `key` holds now, and who is about to change it.
+    /// The current value of `key` and the transaction that locks it, without waiting.
     ///
     /// # Errors
     ///
@@ -285,7 +285,7 @@ impl Store {
         Ok((found, false))
     }
 
-    /// Some of the transactions that wait for their outcome here, the first `limit`, and how many there are.
+    /// The first `limit` transactions that are in doubt here, and the total number.
     pub fn in_doubt(&self, limit: usize) -> (Vec<InDoubt>, usize) {
         let state = self.state();
         let some = state.prepared.values().take(limit);

@@ -1,4 +1,4 @@
-//! A member: two-phase commit, what takes part in it here, and the callers.
+//! Transactions on one member: two-phase commit, the local participant, and the callers.
 
 use crate::callers::{Admission, Callers, Outcome, RunError, Standing};
 use crate::members::Members;
@@ -18,25 +18,25 @@ use tokio::sync::watch;
 /// The groups that transactions use on a node; the same on all members.
 #[derive(Clone, Copy, Debug)]
 pub struct Groups {
-    /// Two-phase commit.
+    /// The group for two-phase commit.
     pub commit: GroupId,
-    /// What members tell each other beside it: why they vote no.
+    /// The group in which members send the reasons for their no votes.
     pub reasons: GroupId,
 }
 
-/// Why transactions do not start.
+/// An error while starting transactions on a member.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The group.
+    /// The commit group could not be started.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// The participant's thread.
+    /// The participant's thread could not be started.
     #[error("starting the participant's thread: {0}")]
     Thread(#[from] io::Error),
 }
 
-/// This member's part in transactions: it coordinates those of its callers, and takes part in those of all members.
-/// Cheap to clone; the clones are one.
+/// A handle to transactions on one member, which coordinates those of its callers and takes part in those of all
+/// members. Cheap to clone; the clones share all state.
 ///
 /// It runs until its [`Node`] is shut down; dropping it does not stop it. Its members are the founders of the cluster, or those of a replica
 /// that [leads](quorate::Replica::lead) it.
@@ -54,7 +54,8 @@ struct Inner {
     participant: watch::Receiver<()>,
 }
 
-/// The configuration of a member's [machine](Member): what a replay of its event log needs. A member that has come later knows no `founders`.
+/// The configuration of a member's [machine](Member), as needed for a replay of its event log. `founders` is empty for
+/// a member that joined later.
 pub fn member_config(
     id: NodeId,
     founders: impl IntoIterator<Item = NodeId>,
@@ -147,7 +148,7 @@ impl Transactions {
         self.0.members.is_away()
     }
 
-    /// A name for a transaction that this member is to coordinate.
+    /// A new id for a transaction that this member will coordinate.
     pub fn new_id(&self) -> TransactionId {
         TransactionId {
             coordinator: self.0.node.id(),
@@ -156,8 +157,8 @@ impl Transactions {
         }
     }
 
-    /// Runs a transaction to its outcome. Whoever calls it again with the same id is told of the same transaction: it
-    /// never takes effect twice.
+    /// Runs a transaction to its outcome. Another call with the same id refers to the same transaction, which never
+    /// takes effect twice.
     ///
     /// # Errors
     ///
@@ -209,7 +210,7 @@ impl Transactions {
         }
     }
 
-    /// What this member knows of a transaction that it coordinates.
+    /// The status of a transaction that this member coordinates.
     pub fn standing(&self, id: TransactionId) -> Standing {
         match id.coordinator == self.0.node.id() {
             true => self.0.callers.standing(id),
@@ -222,10 +223,10 @@ impl Transactions {
         self.0.callers.open()
     }
 
-    /// Prepares the removal of this member: for ten seconds it begins no transaction. Returns how many of its own are not carried out
-    /// everywhere; ask again until there is none.
+    /// Prepares the removal of this member: for ten seconds it begins no transaction. Returns the number of
+    /// transactions that it coordinates and that are not finished at all participants; repeat until that is zero.
     ///
-    /// Nothing if the group has stopped.
+    /// Returns `None` if the group has stopped.
     pub async fn hand_over(&self) -> Option<u64> {
         self.0.members.hand_over();
         let open = self.0.handle.look(|member| {

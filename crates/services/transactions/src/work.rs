@@ -1,5 +1,5 @@
-//! What a transaction is to do, and its bytes. What comes out is valid: lengths and numbers are checked here, for
-//! what callers send and for what peers and the disk say alike.
+//! The operations of a transaction, and their encoding. Lengths and counts are validated here, for input from callers,
+//! peers and the disk.
 
 use crate::{TransactionId, proto};
 use bytes::Bytes;
@@ -16,28 +16,28 @@ pub const OPERATIONS_MAX: usize = 1024;
 /// The most bytes of a transaction, roughly.
 pub const WORK_BYTES_MAX: usize = 1 << 20;
 
-/// One thing that a participant is to do.
+/// An operation on one key of a participant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// What it is about. The key is locked until the transaction's outcome is known.
+    /// The key, which is locked until the transaction's outcome is known.
     pub key: Bytes,
-    /// What to do with it.
+    /// The action on the key.
     pub action: Action,
 }
 
-/// What to do with a key.
+/// A change to a key, or a condition on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Set it.
+    /// Sets the key.
     Put(Bytes),
-    /// Remove it, if it is there.
+    /// Removes the key, if it exists.
     Delete,
-    /// Add to a number, in decimal; one that is missing is zero. Refused if the sum is below zero, or what is there is
-    /// no number.
+    /// Adds to a decimal number; a missing key counts as zero. Refused if the sum is below zero, or the value is not a
+    /// number.
     Add(i64),
-    /// Refused unless it holds this.
+    /// Requires the key to have this value.
     Expect(Bytes),
-    /// Refused unless it is missing.
+    /// Requires that the key does not exist.
     Absent,
 }
 
@@ -59,32 +59,32 @@ impl Operation {
 }
 
 impl Action {
-    /// The operation that does it to `key`.
+    /// The operation that applies this action to `key`.
     pub fn on(self, key: impl Into<Bytes>) -> Operation {
         let (key, action) = (key.into(), self);
         Operation { key, action }
     }
 }
 
-/// What one participant is to do.
+/// One participant's part of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Share {
     /// The participant.
     pub member: NodeId,
-    /// In this order; each sees what those before it did.
+    /// The operations, in order; each sees the effects of the earlier ones.
     pub operations: Vec<Operation>,
 }
 
-/// A request that cannot be carried out, whoever sent it.
+/// The reason why a request is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// Nobody is to do anything.
+    /// The transaction has no participant, or a participant has no operation.
     #[error("a transaction needs a participant, and each participant an operation")]
     Empty,
     /// A member is named twice.
     #[error("member {} is named twice", .0.0)]
     Twice(NodeId),
-    /// Not a member.
+    /// A participant is not a member.
     #[error("{} is not a member", .0.0)]
     NotAMember(NodeId),
     /// A key is empty or longer than [`KEY_BYTES_MAX`].
@@ -197,17 +197,17 @@ fn operations_of(written: Vec<proto::Operation>) -> Result<Vec<Operation>, Inval
     }
 }
 
-/// What one participant is sent: its operations, and by which name the caller knows the transaction.
+/// The payload of a prepare request: one participant's operations, and the client's id of the transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Work {
-    /// The caller's name for the transaction.
+    /// The client's id of the transaction.
     pub id: TransactionId,
-    /// What to do.
+    /// The participant's operations, in order.
     pub operations: Vec<Operation>,
 }
 
 impl Work {
-    /// The bytes of it, as they travel to the participant.
+    /// Encodes the work for sending to the participant.
     pub fn encode(self) -> Bytes {
         let work = proto::Work {
             id: Some(self.id.into()),
@@ -216,11 +216,11 @@ impl Work {
         work.encode_to_vec().into()
     }
 
-    /// What a coordinator has sent.
+    /// Decodes the work that a coordinator has sent.
     ///
     /// # Errors
     ///
-    /// If the bytes are no work, or more than may be.
+    /// If the bytes are malformed or exceed a limit.
     pub fn decode(bytes: Bytes) -> Result<Self, Malformed> {
         let work = proto::Work::decode(bytes).map_err(|why| Malformed::new(why.to_string()))?;
         let id = work.id.ok_or(Invalid::Missing("a transaction's id"))?;

@@ -1,8 +1,8 @@
 //! `quorate bench broadcast`: messages a second that reach the readers of every member.
 //!
-//! At each member some clients publish, each its next batch when the last one is durable and answered; and one
-//! reader follows everything. What counts is what the readers have in hand, each message once and in the order of
-//! its sender: they check it.
+//! At each member several clients publish, each sending its next batch once the previous one is durable and
+//! acknowledged, and one reader follows the feed. A message counts when a reader has received it. Readers check that
+//! each message arrives once and in its sender's order.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -62,7 +62,7 @@ pub(crate) struct FeedArgs {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
 
-    /// Unmeasured time before.
+    /// Unmeasured warm-up time.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=86_400))]
     warmup_seconds: u64,
 

@@ -1,4 +1,4 @@
-//! The closed loop, and what a service must offer to be put under it.
+//! The closed-loop load generator, and the interface of a service under load.
 
 use std::future::Future;
 use std::sync::Arc;

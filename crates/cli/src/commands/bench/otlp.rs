@@ -50,15 +50,15 @@ pub(crate) struct OtlpArgs {
     #[arg(long, default_value = "127.0.0.1:4317", value_parser = parse_plain)]
     endpoint: Uri,
 
-    /// What is spoken.
+    /// The OTLP transport.
     #[arg(long, value_enum, default_value = "grpc")]
     protocol: Protocol,
 
-    /// Connections.
+    /// Number of connections.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=4096))]
     connections: u16,
 
-    /// Requests under way on each connection; over HTTP/1.1 each of them has a connection of its own.
+    /// Requests in flight on each connection; over HTTP/1.1 each of them has a connection of its own.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     in_flight: u16,
 
@@ -70,11 +70,11 @@ pub(crate) struct OtlpArgs {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=604_800))]
     seconds: u64,
 
-    /// Unmeasured time before.
+    /// Unmeasured warm-up time.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=86_400))]
     warmup_seconds: u64,
 
-    /// Send so many cycles of whole traces and measure all of them, in place of a time.
+    /// Send and measure this many cycles of complete traces, instead of running for a fixed time.
     #[arg(long, conflicts_with_all = ["seconds", "warmup_seconds"],
           value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     cycles: Option<u64>,
@@ -87,7 +87,7 @@ pub(crate) struct OtlpArgs {
     #[arg(long, default_value_t = 0.0, value_parser = parse_share)]
     late: f64,
 
-    /// How long after.
+    /// The delay of late spans.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(0..=86_400))]
     late_seconds: u64,
 
@@ -99,7 +99,7 @@ pub(crate) struct OtlpArgs {
     #[arg(long, default_value_t = 0.0, value_parser = parse_share)]
     missing: f64,
 
-    /// A request without an answer for so long is sent again.
+    /// Time without a response after which a request is sent again.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
     timeout_seconds: u64,
 

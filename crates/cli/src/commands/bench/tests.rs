@@ -1,4 +1,4 @@
-//! What the command line accepts, and what it says when it does not.
+//! Tests of argument parsing and its error messages.
 
 use clap::Parser;
 

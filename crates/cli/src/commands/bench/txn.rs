@@ -1,8 +1,8 @@
 //! `quorate bench txn`: transactions a second, how long they take, and how many syncs and messages each of them costs.
 //!
-//! The loop is closed: each client moves an amount between two members and waits for the outcome before it moves the
-//! next one. Clients have accounts of their own, so nobody waits for locks, and take turns in whom they have coordinate.
-//! Syncs and messages are what all members together have counted meanwhile.
+//! The loop is closed: each client transfers an amount between two members and waits for the outcome before the next
+//! transfer. Clients have separate accounts, so none waits for locks, and use different coordinators. Syncs and
+//! messages are totals over all members during the measurement.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! What `quorate broadcast` prints: lines for people, or JSON.
+//! The output of `quorate broadcast`: text or JSON.
 
 use quorate::NodeId;
 use quorate_feed::client::Published;

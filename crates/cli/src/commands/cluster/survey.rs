@@ -1,4 +1,4 @@
-//! What all members of a cluster say of themselves, and what follows from it.
+//! The status of all members, and the health of the cluster derived from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

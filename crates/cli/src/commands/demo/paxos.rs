@@ -1,5 +1,5 @@
-//! Write-once registers decided by Paxos: two who want the same ones, a member killed in the middle of it, and one
-//! answer, whoever is asked.
+//! Write-once registers decided by Paxos: two clients compete for the same registers, a member is killed meanwhile, and
+//! all members return the same values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Money that moves between the stores of three members, a coordinator that is killed in the middle of it, and not a
-//! coin lost or made. Then the same without anybody who has to wait.
+//! Money transfers between the stores of three members: the coordinator is killed during a transaction, and the total
+//! is unchanged. The demo is then repeated in non-blocking mode.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What `quorate kv` prints: lines for people, or JSON.
+//! The output of `quorate kv`: text or JSON.
 
 use std::io::{self, IsTerminal};
 

@@ -1,7 +1,7 @@
-//! `quorate kv snapshot`: the contents of the store in a file, and from there into a store again.
+//! `quorate kv snapshot`: saves the store to a backup file, and restores it.
 //!
-//! A file becomes visible under its name once it is whole. A restore writes into a cluster that runs, key by key, and skips
-//! what is there already: so it may be interrupted and done again.
+//! A file appears under its name only when it is complete. A restore writes into a running cluster, key by key, and
+//! skips items that are already there, so it can be interrupted and repeated.
 
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
@@ -36,7 +36,7 @@ const WRITES_AHEAD: usize = 128;
 pub(super) enum Snapshot {
     /// Save all keys and values, as they are at one moment, in a file. Keys with a time to live or a lease are left out.
     Save {
-        /// The file; one of that name is replaced once the new one is whole.
+        /// The backup file; an existing one is replaced once the new one is complete.
         file: PathBuf,
         #[command(flatten)]
         readers: Readers,
@@ -44,15 +44,15 @@ pub(super) enum Snapshot {
         #[arg(long, value_name = "CONFIG", conflicts_with = "any_member")]
         config: Option<PathBuf>,
     },
-    /// Write all keys and values of a file into a cluster that runs.
+    /// Write all keys and values of a file into a running cluster.
     Restore {
         /// The file.
         file: PathBuf,
-        /// Delete and overwrite what else the store has. Without it a store is refused that has other keys or values.
+        /// Delete or overwrite keys that differ from the file. Without this option, a store with such keys is refused.
         #[arg(long)]
         replace: bool,
     },
-    /// Check that a file is whole, and print what it holds.
+    /// Check the integrity of a file, and print a summary.
     Status {
         /// The file.
         file: PathBuf,

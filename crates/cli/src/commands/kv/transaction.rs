@@ -17,7 +17,7 @@ Examples:
 /// What to compare and to do.
 #[derive(Debug, Args)]
 pub(super) struct TransactionArgs {
-    /// If a key holds a value, or holds another one or none.
+    /// If a key has this value (=), or has another value or does not exist (!=).
     #[arg(long = "if", value_name = "KEY=VALUE|KEY!=VALUE", value_parser = holds)]
     holds: Vec<Compare>,
     /// If a key does not exist.
@@ -26,13 +26,13 @@ pub(super) struct TransactionArgs {
     /// If a key exists.
     #[arg(long, value_name = "KEY", value_parser = exists)]
     if_exists: Vec<Compare>,
-    /// If a key was set by this write.
+    /// If a key was last set at this revision.
     #[arg(long, value_name = "KEY=REVISION", value_parser = revision)]
     if_revision: Vec<Compare>,
-    /// What to do if all of that holds.
+    /// A step to run if all comparisons match.
     #[arg(long, value_name = "STEP", value_parser = step, required_unless_present = "otherwise")]
     then: Vec<Step>,
-    /// What to do if not.
+    /// A step to run if any comparison fails.
     #[arg(long = "else", value_name = "STEP", value_parser = step)]
     otherwise: Vec<Step>,
 }

@@ -1,4 +1,4 @@
-//! `quorate member add`, `remove` and `replace`: who belongs to a cluster.
+//! `quorate member add`, `remove` and `replace`: membership changes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(300);
 #[derive(Debug, Args)]
 #[command(after_help = ADD_HELP)]
 pub(crate) struct AddArgs {
-    /// The numbers of the new members.
+    /// The ids of the new members.
     #[arg(required = true, value_name = "MEMBER")]
     members: Vec<u32>,
 
@@ -44,11 +44,11 @@ Example:
 #[derive(Debug, Args)]
 #[command(after_help = REMOVE_HELP)]
 pub(crate) struct RemoveArgs {
-    /// The numbers of the members.
+    /// The ids of the members to remove.
     #[arg(required = true, value_name = "MEMBER")]
     members: Vec<u32>,
 
-    /// Remove them although something is lost that only they have.
+    /// Remove the members even if data that only they have is lost.
     #[arg(long)]
     force: bool,
 
@@ -67,13 +67,13 @@ Example:
 #[derive(Debug, Args)]
 #[command(after_help = REPLACE_HELP)]
 pub(crate) struct ReplaceArgs {
-    /// The number of the member that goes.
+    /// The id of the member to remove.
     old: u32,
 
-    /// The number of the one that comes.
+    /// The id of the new member.
     new: u32,
 
-    /// Replace it although something is lost that only it has.
+    /// Replace the member even if data that only it has is lost.
     #[arg(long)]
     force: bool,
 

@@ -1,4 +1,4 @@
-//! What members hand over before they are removed, and what would be lost with them.
+//! The hand-over before members are removed, and the check for data that would be lost with them.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! The configuration file of a member: read, checked, and told what is wrong with it.
+//! The configuration file of a member: parsing, validation and error messages.
 
 use std::collections::BTreeMap;
 use std::fs;

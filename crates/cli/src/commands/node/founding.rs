@@ -1,4 +1,4 @@
-//! What a member prints of the founding of its cluster.
+//! A member's messages about the founding of its cluster.
 
 use quorate::{FoundingError, Node, Standing};
 use std::time::Duration;

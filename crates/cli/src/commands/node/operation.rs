@@ -1,4 +1,4 @@
-//! What an operator's tools ask a member over HTTP: health, and metrics for Prometheus.
+//! A member's HTTP endpoints for monitoring: health, and metrics for Prometheus.
 
 use std::fs;
 use std::sync::Arc;

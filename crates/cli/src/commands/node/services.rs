@@ -1,5 +1,5 @@
-//! What a member serves: each service is a group of its own, and all of them share the member's disk,
-//! connections and address for clients.
+//! The services of a member. Each is a group of its own, and all share the member's disk, connections and client
+//! address.
 
 use std::path::PathBuf;
 

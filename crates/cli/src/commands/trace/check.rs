@@ -1,4 +1,4 @@
-//! `quorate trace check`: whether traces are whole and consistent.
+//! `quorate trace check`: checks whether traces are complete and consistent.
 
 use std::fmt::Write;
 
@@ -20,7 +20,7 @@ pub(crate) struct CheckArgs {
     #[command(flatten)]
     selection: Selection,
 
-    /// For whom the result is.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }

@@ -1,4 +1,4 @@
-//! A running collector, asked over HTTP.
+//! An HTTP client of a running collector.
 
 use std::time::Duration;
 

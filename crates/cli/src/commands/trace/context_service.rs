@@ -1,4 +1,4 @@
-//! `quorate trace context-service`: what W3C's validation harness for Trace Context drives.
+//! `quorate trace context-service`: the test service for W3C's validation harness for Trace Context.
 //!
 //! The harness posts a JSON array of `{"url", "arguments"}`. For each element the service posts
 //! `arguments` to `url`, with the trace context that it was called with, continued: the harness listens
@@ -37,7 +37,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct ContextServiceArgs {
-    /// Where to listen. The service calls any address that it is told to: keep it to this machine.
+    /// The listen address. The service calls any address that a request names, so keep it on loopback.
     #[arg(long, default_value = "127.0.0.1:5000")]
     listen: SocketAddr,
 }

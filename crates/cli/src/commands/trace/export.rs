@@ -1,4 +1,4 @@
-//! `quorate trace export`: traces in the forms that other programs read.
+//! `quorate trace export`: writes traces in formats that other programs read.
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -35,11 +35,11 @@ pub(crate) struct ExportArgs {
     #[command(flatten)]
     pub(super) selection: Selection,
 
-    /// The form of what is written.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Form,
 
-    /// Where to write; standard output by default.
+    /// The output file; standard output by default.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }

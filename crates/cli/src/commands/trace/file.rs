@@ -1,4 +1,4 @@
-//! Files of traces: what their form is can be seen from them.
+//! Trace files, whose format is detected from their content.
 //!
 //! OTLP in protobuf, one message, or several with their lengths before them; OTLP in JSON, one object, or
 //! several one after another, as the OpenTelemetry collector's file exporter writes both; OTLP as Jaeger's

@@ -37,7 +37,7 @@ pub(crate) struct GetArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
     spans: usize,
 
-    /// For whom the result is.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }

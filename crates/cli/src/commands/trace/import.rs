@@ -35,7 +35,7 @@ pub(crate) struct ImportArgs {
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
 
-    /// Where a collector takes OTLP over HTTP; Quorate's or any other.
+    /// The OTLP/HTTP endpoint of a collector, Quorate's or any other.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:4318")]
     to: Uri,
 

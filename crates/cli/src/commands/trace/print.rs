@@ -1,5 +1,5 @@
-//! How the commands of `quorate trace` write: texts from elsewhere made safe for a terminal, durations and
-//! times as people read them, and all of it to standard output at once.
+//! Output of `quorate trace`: untrusted text made safe for a terminal, readable durations and times, and a single write
+//! to standard output.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,10 +13,10 @@ use crate::outcome::Failure;
 /// For whom the result is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// People.
+    /// Human-readable text.
     #[default]
     Text,
-    /// Programs: an object a line for every trace.
+    /// One JSON object per trace, one per line.
     Json,
 }
 

@@ -1,5 +1,4 @@
-//! What is known about a trace, in the form in which a collector tells it. Of a trace in a file the same is
-//! found out here.
+//! The report on a trace, in the collector's format. For a trace in a file, the report is computed here.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `quorate trace root-cause`: what went wrong in a trace, and where that came from.
+//! `quorate trace root-cause`: the faults in a trace and their root causes.
 
 use std::fmt::Write;
 
@@ -22,7 +22,7 @@ pub(crate) struct RootCauseArgs {
     #[command(flatten)]
     patterns: PatternArgs,
 
-    /// For whom the result is.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }

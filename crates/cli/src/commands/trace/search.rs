@@ -1,4 +1,4 @@
-//! `quorate trace search`: traces by what they are about.
+//! `quorate trace search`: lists the traces that match filters.
 
 use std::fmt::Write;
 
@@ -22,48 +22,48 @@ pub(crate) struct SearchArgs {
     #[command(flatten)]
     place: Place,
 
-    /// With a span of this service.
+    /// Only traces with a span of this service.
     #[arg(long)]
     service: Option<String>,
 
-    /// With a span of this name.
+    /// Only traces with a span of this name.
     #[arg(long)]
     operation: Option<String>,
 
-    /// With a span that has this attribute, or whose resource has it. May repeat.
+    /// Only traces with a span that has this attribute, or whose resource has it. May repeat.
     #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = parse_tag)]
     tags: Vec<(String, String)>,
 
-    /// That took at least so long, such as 250ms or 1.5s.
+    /// The minimum duration, such as 250ms or 1.5s.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     min_duration: Option<u64>,
 
-    /// That took at most so long.
+    /// The maximum duration.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     max_duration: Option<u64>,
 
-    /// That began at this time or later, in RFC 3339.
+    /// The earliest start time, inclusive, in RFC 3339.
     #[arg(long, value_name = "TIME")]
     start: Option<jiff::Timestamp>,
 
-    /// That began at this time or earlier, in RFC 3339.
+    /// The latest start time, inclusive, in RFC 3339.
     #[arg(long, value_name = "TIME")]
     end: Option<jiff::Timestamp>,
 
-    /// Whose spans are all there, or not, or are still waited for.
+    /// Only traces with this verdict on their completeness.
     #[arg(long, value_enum)]
     verdict: Option<VerdictName>,
 
-    /// With a span that failed.
+    /// Only traces with a failed span.
     #[arg(long)]
     errors: bool,
 
-    /// At most so many, the latest first.
+    /// The maximum number of traces; the latest come first.
     #[arg(long, value_name = "COUNT", default_value_t = 20,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
 
-    /// For whom the result is.
+    /// The output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
@@ -82,7 +82,7 @@ enum VerdictName {
     Complete,
     Incomplete,
     Evicted,
-    /// Of none yet: spans still arrive, or are waited for.
+    /// No verdict yet: spans are still arriving or expected.
     Open,
 }
 

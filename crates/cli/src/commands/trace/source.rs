@@ -1,4 +1,4 @@
-//! Where traces are: in files, or in a collector that runs.
+//! The sources of traces: files, or a running collector.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +23,7 @@ const LINKED_MAX: usize = 8;
 /// Which traces, and where they are.
 #[derive(Debug, Args)]
 pub(super) struct Selection {
-    /// Ids of traces; of a file all its traces by default.
+    /// Trace ids; for a file, all its traces by default.
     #[arg(value_name = "TRACE", value_parser = parse_trace_id)]
     pub(super) ids: Vec<TraceId>,
 
@@ -38,7 +38,7 @@ pub(super) struct Place {
     #[arg(short, long = "file", value_name = "FILE")]
     pub(super) files: Vec<PathBuf>,
 
-    /// Ask a collector, if no file is given.
+    /// The collector to query if no file is given.
     #[arg(
         long,
         value_name = "URL",
@@ -54,7 +54,7 @@ pub(super) struct Place {
 /// What counts as a fault.
 #[derive(Debug, Default, Args)]
 pub(super) struct PatternArgs {
-    /// What counts as a fault in a file, in TOML as under `analysis` of the collector's configuration.
+    /// Fault patterns for traces in files, in TOML as under `analysis` of the collector's configuration.
     #[arg(long, value_name = "FILE", requires = "files")]
     patterns: Option<PathBuf>,
 }

@@ -1,8 +1,7 @@
 //! A trace as a tree: a line for every span, children below the span that caused them.
 //!
-//! Spans that others name and that are not there stand where they belong, so that a trace with a hole shows
-//! the hole. A trace may be a hundred thousand spans deep: nothing here calls itself, and of deep
-//! indentation only the last levels are drawn.
+//! A span that is referenced but missing is shown as a placeholder. A trace may be a hundred thousand spans deep, so
+//! nothing here is recursive, and only the last levels of a deep indentation are drawn.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! `quorate txn path`: what recorded transactions waited for.
+//! `quorate txn path`: the messages and syncs that recorded transactions waited for.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

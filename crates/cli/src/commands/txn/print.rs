@@ -1,4 +1,4 @@
-//! What `quorate txn` prints, for people and for programs.
+//! The output of `quorate txn`: text or JSON.
 
 use bytes::Bytes;
 use quorate_transactions::{ClientError, Outcome as Ended, Read, Standing, TransactionId, proto};

@@ -16,23 +16,23 @@ pub struct Summary {
     pub revision: u64,
     /// The number of its items.
     pub keys: u64,
-    /// Its length.
+    /// The length of the file.
     pub bytes: u64,
-    /// Its checksum.
+    /// The CRC-32 stored at the end of the file.
     pub checksum: u32,
 }
 
-/// A file that is not restored.
+/// An error while reading or writing a snapshot file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
     /// The file cannot be read or written.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The file begins as no snapshot does.
+    /// The file does not begin with the magic bytes of a snapshot.
     #[error("not a snapshot of the key-value store")]
     Foreign,
-    /// The file is of a later release.
+    /// The file has an unknown format version, from a later release.
     #[error(
         "a snapshot of format version {0}, and this release reads version {VERSION}: use a later release"
     )]
@@ -40,12 +40,12 @@ pub enum SnapshotError {
     /// The end of the file is missing.
     #[error("the snapshot is cut off after {found} of {keys} keys")]
     CutOff {
-        /// Whole items that are there.
+        /// The number of complete items found.
         found: u64,
-        /// Items that there should be.
+        /// The number of items expected.
         keys: u64,
     },
-    /// The file is not as it was written.
+    /// The file is corrupt.
     #[error("the snapshot is damaged: {0}")]
     Damaged(&'static str),
 }
@@ -113,7 +113,7 @@ impl<W: Write> SnapshotWriter<W> {
     ///
     /// # Errors
     ///
-    /// If `out` fails, or if these are no items.
+    /// If `out` fails, or `items` is not a sequence of valid items.
     pub fn write(&mut self, items: &[u8]) -> Result<(), SnapshotError> {
         let mut rest = items;
         while !rest.is_empty() {
@@ -125,12 +125,12 @@ impl<W: Write> SnapshotWriter<W> {
         Ok(self.put(items)?)
     }
 
-    /// Items so far.
+    /// The number of items written so far.
     pub fn found(&self) -> u64 {
         self.found
     }
 
-    /// Ends the file, and returns what it was written to, which is yet to be flushed and synced.
+    /// Completes the file and returns the underlying writer, which the caller must flush and sync.
     ///
     /// # Errors
     ///
@@ -167,11 +167,11 @@ pub struct SnapshotReader<R: Read> {
 }
 
 impl<R: Read> SnapshotReader<R> {
-    /// Reads the beginning.
+    /// Reads the header.
     ///
     /// # Errors
     ///
-    /// If it is not that of a snapshot which this release can read.
+    /// If the header is not that of a snapshot which this release can read.
     pub fn new(from: R) -> Result<Self, SnapshotError> {
         let mut from = Summed::new(from);
         let mut header = [0; HEADER_BYTES];
@@ -197,11 +197,11 @@ impl<R: Read> SnapshotReader<R> {
         })
     }
 
-    /// Reads to the end, and returns what the file says of itself.
+    /// Verifies the file to its end, and returns its summary.
     ///
     /// # Errors
     ///
-    /// If the file is not whole.
+    /// If the file is unreadable, truncated or corrupt.
     pub fn check(mut self) -> Result<Summary, SnapshotError> {
         loop {
             self.next_item()?;
@@ -211,11 +211,11 @@ impl<R: Read> SnapshotReader<R> {
         }
     }
 
-    /// The next item; `None` after the last one, if the file is whole.
+    /// The next item; `None` after the last one, if the file is intact.
     ///
     /// # Errors
     ///
-    /// If the file is not whole.
+    /// If the file is unreadable, truncated or corrupt.
     pub fn next_item(&mut self) -> Result<Option<Item>, SnapshotError> {
         if self.summary.is_some() {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! What concerns leases, and all that is held by them.
+//! Client operations on leases, and on the claims and keys attached to them.
 
 use super::{Client, ClientError, Stub};
 use crate::state::{Command, Terms};
@@ -23,8 +23,8 @@ pub(super) fn is_fenced(failed: &Failed) -> bool {
 }
 
 impl Client {
-    /// This client with writes that happen only as long as a lock is held, and whose keys end with a lease. A refusal is
-    /// [`ClientError::Unexpected`], and nothing was changed then.
+    /// A clone of this client whose writes are fenced by the lock of `terms`, and whose keys expire with its lease. A
+    /// refused write returns [`ClientError::Unexpected`] and changes nothing.
     pub fn on(&self, terms: Terms) -> Client {
         Client {
             inner: self.inner.clone(),
@@ -33,7 +33,7 @@ impl Client {
         }
     }
 
-    /// Changes leases, or what is held by them. `quorate-coordination` has locks, elections and barriers that do it.
+    /// Changes leases or their claims. `quorate-coordination` builds locks, elections and barriers on this.
     ///
     /// # Errors
     ///
@@ -44,7 +44,7 @@ impl Client {
         Ok(written.claimed.ok_or(missing)?.try_into()?)
     }
 
-    /// Tells the leader that the client of a lease is there. False if the lease has ended.
+    /// Renews a lease at the leader. Returns `false` if the lease has ended.
     ///
     /// # Errors
     ///
@@ -65,7 +65,7 @@ impl Client {
         }
     }
 
-    /// Waits for a claim, a barrier or other holders of a name, for at most the time of an attempt.
+    /// Waits for a claim, a barrier or a change of a name's holders, for at most the timeout of one attempt.
     ///
     /// # Errors
     ///
@@ -86,8 +86,8 @@ impl Client {
         Ok(answer.await?.kind.ok_or(Invalid::Missing("an answer"))?)
     }
 
-    /// This client with keys that are removed after `ttl`, at least a second, unless they are set again: all that it sets from now on
-    /// ends together.
+    /// A clone of this client whose written keys share one lease: all are removed `ttl` (at least a second) from now,
+    /// unless they are set again without that lease.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Pages beside a plain map.
+//! Pages compared with a plain map.
 
 use super::*;
 use crate::item::save_item;

@@ -1,4 +1,4 @@
-//! Leases as a member serves them: the leader keeps their time, and every member tells those who wait.
+//! Leases on a member: the leader tracks their expiry, and every member notifies its waiting clients.
 
 use super::{KvService, invalid};
 use crate::proto;

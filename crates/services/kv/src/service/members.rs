@@ -1,4 +1,4 @@
-//! Members that come and go, in gRPC's words.
+//! Membership changes over gRPC.
 
 use super::KvService;
 use crate::proto;

@@ -1,4 +1,4 @@
-//! The map by itself, and beside a plain one.
+//! The map on its own, and compared with a plain map.
 
 use super::*;
 use proptest::prelude::*;

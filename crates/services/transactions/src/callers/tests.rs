@@ -1,4 +1,4 @@
-//! Who waits for which transaction, and what is said to them.
+//! Tests of waiting callers and the responses that they get.
 
 use super::*;
 use quorate::NodeId;

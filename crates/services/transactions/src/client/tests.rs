@@ -1,4 +1,4 @@
-//! What a client makes of answers.
+//! Tests of how the client interprets responses.
 
 use super::*;
 

@@ -1,11 +1,11 @@
-//! What the embedded store knows: a fold of its records.
+//! The state of the embedded store: a fold of its records.
 //!
 //! ```text
 //! recent changes ─► changes under way to the files ─► files
 //! ```
 //!
-//! A key is looked up from left to right. What was prepared is resolved: each key with what it will hold. It cannot
-//! change before the transaction's end, since the key is locked, so nothing is computed a second time.
+//! A key is looked up from left to right. A prepared transaction stores the resulting value of each key. The key is
+//! locked until the transaction ends, so the value need not be computed again.
 
 use crate::{Action, Operation, TransactionId, Work, fence, proto};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub(crate) struct Prepared {
 /// What a transaction does to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It was only looked at.
+    /// The key was only read.
     Kept,
     /// This value, or none.
     Written(Option<Bytes>),

@@ -1,4 +1,4 @@
-//! Who sends what when.
+//! The schedule of requests, and the workers that send them.
 //!
 //! Workers take the next request from one schedule, so that the spans of a trace leave in the order of the
 //! corpus, over whatever connection is free. Without a rate each worker sends as fast as it is answered;

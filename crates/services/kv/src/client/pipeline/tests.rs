@@ -1,4 +1,4 @@
-//! The life of a stream, in virtual time.
+//! The lifecycle of a stream, in virtual time.
 
 use super::*;
 use crate::proto::Failure;
