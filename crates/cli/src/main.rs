@@ -45,8 +45,8 @@ Exit status:
   2  the command line asks for something that cannot be done
   3  a cluster cannot be reached or does not behave
   4  this machine failed: a file, a process, a port
-  130  interrupted; what was known by then is told
-  141  whoever reads the output has closed it
+  130  interrupted; the results so far are reported
+  141  the output was closed by its reader (broken pipe)
 
 Examples:
   quorate node --config node1.toml

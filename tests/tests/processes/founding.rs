@@ -264,7 +264,7 @@ async fn directories_of_other_members_and_clusters_are_refused() {
     cluster.start_member(2);
     assert_eq!(cluster.ended(2).await, NO_PART);
     let log = cluster.log(2);
-    let why = "the cluster exists already, and member 2 is none of it";
+    let why = "the cluster exists already, and member 2 has not been added to it";
     assert!(log.contains(why), "{log}");
 
     cluster.kill(1);

@@ -111,7 +111,7 @@ async fn an_operators_mistakes_are_refused() {
     refused(&cluster, "add 4 --timeout 0.5", silent).await;
 
     cluster.kill(3);
-    let still = "of its 2 members then 1 would answer, and 2 are needed";
+    let still = "after the change 1 of 2 members would answer, and 2 are needed";
     refused(&cluster, "remove 2", still).await;
     assert_eq!(cluster.join_member(&[2]), 4);
     done(&cluster, "add 4").await;

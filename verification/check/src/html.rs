@@ -25,9 +25,9 @@ pub(crate) fn html(title: &str, runs: &[Run], diagram: DiagramOf<'_>) -> String 
     let mut out = String::new();
     let title = escape(title);
     let verdict = if passed(runs) {
-        "<span class=\"good\">everything is as it should be</span>"
+        "<span class=\"good\">all checks passed</span>"
     } else {
-        "<span class=\"bad\">not everything is as it should be</span>"
+        "<span class=\"bad\">not all checks passed</span>"
     };
     // Writing to a string cannot fail.
     let _ = write!(

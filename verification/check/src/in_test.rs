@@ -123,7 +123,7 @@ fn check_in<P: Protocol>(
             let advice = match misfit {
                 Misfit::Bounds { .. } => "Widen the bounds again, or remove the file.",
                 _ => {
-                    "If the protocol was changed on purpose, remove the file. If this is of another protocol, \
+                    "If the protocol was changed on purpose, remove the file. If it belongs to another protocol, \
                      give their configurations different names."
                 }
             };

@@ -40,7 +40,7 @@ fn end(run: &Run) -> String {
     let came = format!("after {size} {unit} and {:.0} s", run.seconds);
     match run.stopped {
         Some(Stop::Violation) => {
-            format!("{engine} ended at the first violation, {came}: mend that first")
+            format!("{engine} ended at the first violation, {came}: fix that first")
         }
         Some(Stop::Interrupted) => format!("{engine} was interrupted {came}"),
         Some(stop) => {

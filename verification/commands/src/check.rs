@@ -409,7 +409,7 @@ pub(crate) fn on_interrupt() -> Result<Arc<AtomicBool>, Failure> {
                 std::process::exit(Outcome::Interrupted as i32);
             }
             if io::stderr().is_terminal() {
-                eprintln!("\nstopping; once more to stop at once");
+                eprintln!("\nstopping; interrupt again to stop at once");
             }
         }
     });

@@ -122,7 +122,7 @@ impl Command {
     /// A check of everything, with all options at their defaults.
     fn check() -> Self {
         let line = Line::parse_from(["", "check"]);
-        line.command.expect("the command is in the line")
+        line.command.expect("the arguments contain a subcommand")
     }
 
     /// Makes `check` print its tables if `verbose` is true; other commands are unchanged.

@@ -147,7 +147,7 @@ impl SimulateArgs {
         let chosen = self.chosen(all)?;
         if self.only.is_some() || self.until.is_some() || self.log {
             let [simulated] = &chosen[..] else {
-                let message = "--only, --until and --log are of one run: name its protocol, and its \
+                let message = "--only, --until and --log apply to a single run: name its protocol, and its \
                                --configuration if there are several";
                 return Err(Failure::Usage(message.to_owned()));
             };
@@ -329,7 +329,7 @@ impl SimulateArgs {
         }
         if let Some(small) = small {
             text += &format!(
-                "\nThe first of them, made small in {} runs:\n\n",
+                "\nThe first failure, minimised in {} runs:\n\n",
                 small.runs
             );
             text += &run_text(simulated, &small.plan, &small.report);

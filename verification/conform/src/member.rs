@@ -42,7 +42,7 @@ impl<M: DrivenMachine> fmt::Display for Action<M> {
         match self {
             Action::Start => f.write_str("start"),
             Action::Recover => f.write_str("start after a crash"),
-            Action::Restate => f.write_str("what the disk holds, written anew"),
+            Action::Restate => f.write_str("rewrite of the durable state"),
             Action::Event(Event::Command(command)) => write!(f, "command {command:?}"),
             Action::Event(Event::Receive { from, message }) => {
                 write!(f, "receive {message:?} from {from}")

@@ -183,7 +183,7 @@ impl fmt::Display for Report {
             )?,
             _ => writeln!(
                 f,
-                "order          not asked, as not every replay is identical"
+                "order          not checked, as not every replay is identical"
             )?,
         }
         if self.states > 0 {
@@ -193,7 +193,7 @@ impl fmt::Display for Report {
                 "invariants     after {states} steps, with {committed} entries committed"
             )?;
         } else {
-            writeln!(f, "invariants     not asked")?;
+            writeln!(f, "invariants     not checked")?;
         }
         match &self.specification {
             Specification::Checked {
@@ -202,9 +202,9 @@ impl fmt::Display for Report {
                 windows,
             } => writeln!(
                 f,
-                "specification  {validated} of {steps} steps are steps of it, in {windows} windows"
+                "specification  {validated} of {steps} steps conform, in {windows} windows"
             )?,
-            Specification::Skipped(reason) => writeln!(f, "specification  not asked: {reason}")?,
+            Specification::Skipped(reason) => writeln!(f, "specification  not checked: {reason}")?,
         }
         for finding in &self.findings {
             write!(f, "\n{finding}")?;

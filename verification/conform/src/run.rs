@@ -67,7 +67,7 @@ pub fn conform<M: RaftLike>(
         lost: None,
         states: 0,
         committed: 0,
-        specification: Specification::Skipped("something was found before".into()),
+        specification: Specification::Skipped("an earlier check failed".into()),
         findings: Vec::new(),
     };
     let replayed = cluster.replay(&mut report)?;
@@ -82,7 +82,7 @@ pub fn conform<M: RaftLike>(
         report.findings.push(finding);
     }
     let unspecified = replayed.is_cut.then(|| Options {
-        tools: Err("the log of a member was cut, which Raft.tla does not have".into()),
+        tools: Err("the log of a member was compacted or rewritten, which Raft.tla does not model".into()),
         ..options.clone()
     });
     let options = unspecified.as_ref().unwrap_or(options);
@@ -123,7 +123,7 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
             };
             if slot.replace(life).is_some() {
                 let id = config.id;
-                return Err(ConformError::Usage(format!("{id} is there twice")));
+                return Err(ConformError::Usage(format!("the event logs of {id} were given twice")));
             }
         }
         Ok(Cluster {
@@ -140,7 +140,7 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
     pub(crate) fn config(&self) -> &'a Config<M::State> {
         let life = self.lives.iter().flatten().next();
         // `new` takes one life at least.
-        &life.expect("a life").config
+        &life.expect("at least one member has event logs").config
     }
 
     fn key(
@@ -245,7 +245,7 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
 
     /// A finding about a step that is known by its number only.
     fn at(&self, part: Part, (slot, number): (usize, usize)) -> Result<Finding, ConformError> {
-        let life = self.lives[slot].expect("a step of a member without a life");
+        let life = self.lives[slot].expect("a member with a step has event logs");
         let mut member = Member::<M>::new(self.ids[slot], &life.config, &life.logs);
         for _ in 0..number {
             // The first pass has been here.

@@ -168,7 +168,7 @@ impl<'a> Tlc<'a> {
             }
             std::thread::sleep(POLL);
         }
-        let text = fs::read(path("out")).map_err(local("reading what TLC said"))?;
+        let text = fs::read(path("out")).map_err(local("reading TLC's output"))?;
         let text = String::from_utf8_lossy(&text);
         let said = understand(&text);
         let started = text.contains("Finished computing initial states");

@@ -54,7 +54,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
         let all_disks = order.disorders.is_empty() && cluster.lives.iter().all(Option::is_some);
         let tools = match cluster.config().lease_ticks {
             0 => options.tools.as_ref().map_err(Clone::clone),
-            _ => Err("it has no leases".to_owned()),
+            _ => Err("Raft.tla does not model leases".to_owned()),
         };
         let validation = match tools {
             Ok(tools) if all_disks => Some(Validation::new(tools, parameters(cluster.config()))?),
@@ -174,7 +174,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
             return validation.finish(&self.base, report);
         }
         report.specification = Specification::Skipped(if !self.order.disorders.is_empty() {
-            "the messages have no order".into()
+            "the messages cannot be ordered causally".into()
         } else if let Some(missing) = self.cluster.lives.iter().position(Option::is_none) {
             format!("the logs of {} are missing", self.cluster.ids[missing])
         } else {

@@ -237,7 +237,7 @@ impl Words {
         }
         if !self.errors.is_empty() {
             let errors = self.errors.join("\n");
-            return format!("the specification has no value for this step:\n{errors}");
+            return format!("the specification cannot be evaluated for this step:\n{errors}");
         }
         match self.differs.get(&number) {
             Some((_, what, specified)) if what == "seen" => {
@@ -247,13 +247,13 @@ impl Words {
             Some((_, what, specified)) if what == "sent" => {
                 let one = |name| specified.field(name).map_or_else(String::new, shown);
                 format!(
-                    "it sends something else\nspecified, not sent: {}\nsent, not specified: {}",
+                    "the step sends other messages than specified\nspecified, not sent: {}\nsent, not specified: {}",
                     one("unsent"),
                     one("unspecified")
                 )
             }
             Some((_, what, specified)) => format!(
-                "after it, `{what}` differs from what the machines have; specified is\n{}",
+                "after this step, `{what}` differs from what the machines have; specified is\n{}",
                 shown(specified)
             ),
             None => {
@@ -270,7 +270,7 @@ fn differences(seen: &Value, specified: &Value) -> String {
     let (Value::Record(ours), Value::Record(theirs)) = (seen, specified) else {
         return format!("seen {}, specified {}", shown(seen), shown(specified));
     };
-    let mut text = String::from("the member is in another state after it");
+    let mut text = String::from("the member is in another state after this step than specified");
     for name in ours
         .keys()
         .chain(theirs.keys().filter(|name| !ours.contains_key(*name)))

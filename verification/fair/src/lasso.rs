@@ -77,7 +77,7 @@ impl<S: fmt::Debug, A, C: fmt::Debug> fmt::Display for Lasso<S, A, C> {
             stem => writeln!(f, "  back to the state after step {stem}.")?,
         }
         if self.fairness.is_empty() {
-            return writeln!(f, "  Nothing fair is asked for.");
+            return writeln!(f, "  No fairness is assumed.");
         }
         writeln!(f, "  It is fair:")?;
         for argument in &self.fairness {

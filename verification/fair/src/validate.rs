@@ -11,22 +11,22 @@ use std::fmt::Debug;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Flaw {
     /// The lasso begins in a state that is not initial.
-    #[error("it does not begin in an initial state")]
+    #[error("the path does not begin in an initial state")]
     NotInitial,
     /// The model has no such step, or the step leads to another state.
     #[error("step {0} is not a step of the model")]
     NotAStep(usize),
     /// The stem is longer than the whole lasso.
-    #[error("its cycle begins after its end")]
+    #[error("the cycle begins after the end of the path")]
     NoCycle,
     /// The last step does not return to the first state of the cycle.
-    #[error("its cycle does not close")]
+    #[error("the cycle does not close")]
     NotClosed,
     /// The cycle is unfair to this class.
-    #[error("it is unfair to {0}")]
+    #[error("the cycle is unfair to {0}")]
     Unfair(String),
     /// The lasso satisfies the property.
-    #[error("the property holds of it")]
+    #[error("the path satisfies the property")]
     NotViolated,
 }
 

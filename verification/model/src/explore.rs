@@ -361,7 +361,7 @@ fn not_found() -> Answer {
 }
 
 fn content(kind: &str) -> Header {
-    Header::from_bytes("Content-Type", kind).expect("a header of plain letters")
+    Header::from_bytes("Content-Type", kind).expect("the header is ASCII")
 }
 
 fn json(value: &impl Serialize) -> Answer {

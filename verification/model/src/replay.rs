@@ -43,7 +43,7 @@ pub enum Misfit {
     Property(String),
     /// No such message, timer, node or other kind of step.
     #[error(
-        "step {number} does not fit the protocol: nothing like `{step}` happens in {states} states around"
+        "step {number} does not fit the protocol: nothing like `{step}` happens in {states} nearby states"
     )]
     Step {
         /// The step, numbered from 1.

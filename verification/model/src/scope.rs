@@ -3,11 +3,11 @@
 /// How much of the state space a check explores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scope {
-    /// Some twenty seconds.
+    /// About a minute for all protocols.
     #[default]
     Quick,
     /// A few minutes.
     Ci,
-    /// An hour.
+    /// Hours.
     Deep,
 }

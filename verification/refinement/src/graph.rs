@@ -70,7 +70,7 @@ pub enum GraphError {
     #[error("no initial state")]
     NoInitial,
     /// Two of TLC's states have the same values.
-    #[error("TLC has a state twice")]
+    #[error("duplicate state in TLC's graph")]
     Twice,
     /// Numbers of states, steps and actions have 32, 32 and 16 bits.
     #[error("the graph is too large")]

@@ -111,7 +111,7 @@ impl<'t> Parser<'t> {
     fn value(&mut self) -> Result<Value, ParseError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return self.error("a value of fewer levels");
+            return self.error("a less deeply nested value");
         }
         let value = match self.rest().bytes().next() {
             Some(b'{') => {

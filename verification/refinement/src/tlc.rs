@@ -45,7 +45,7 @@ pub enum TlcError {
     #[error(transparent)]
     Graph(#[from] GraphError),
     /// Part of the graph is missing.
-    #[error("TLC tells of {told} states and wrote {written}")]
+    #[error("TLC reported {told} states but wrote {written}")]
     Incomplete {
         /// States that TLC counted.
         told: u32,

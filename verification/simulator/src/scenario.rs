@@ -57,7 +57,7 @@ impl<M: Machine> Scenario<M> {
     /// Adds a client that sends commands drawn from `commands`.
     pub fn commands(self, commands: impl IntoIterator<Item = M::Command>) -> Self {
         let commands: Vec<M::Command> = commands.into_iter().collect();
-        assert!(!commands.is_empty(), "a client needs something to ask for");
+        assert!(!commands.is_empty(), "a client needs at least one command");
         self.client(move |random| {
             let at = random.below(commands.len() as u64) as usize;
             commands[at].clone()

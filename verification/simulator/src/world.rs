@@ -115,7 +115,7 @@ impl<S: Subject> World<S> {
             self.now = at;
             self.happen(what)?;
             Violation::unless(self.steps < STEPS_MAX, "no step goes on for ever", || {
-                format!("{STEPS_MAX} steps, and no end")
+                format!("the run has not ended after {STEPS_MAX} steps")
             })?;
         }
         Ok(())

@@ -32,8 +32,8 @@ pub(crate) struct BarrierArgs {
 }
 
 const HELP: &str = "\
-All who wait get the same answer: the barrier opens once all have come, and breaks if one of them is lost or gives up. Broken is exit
-status 1; the next who come begin anew.
+All parties get the same result: the barrier opens once all have arrived, and breaks if one of them is lost or gives up. Broken is exit
+status 1; later parties start a new round.
 
 With a program, all programs begin together, and this command ends when all of them have ended. One that fails breaks the barrier for
 the others.

@@ -328,7 +328,7 @@ async fn prove_round_trip<C: KvClient>(client: &mut C, seed: u64) -> Result<(), 
         Ok(())
     } else {
         Err(Failure::Cluster(
-            "a value that was just put is not what a read returns".into(),
+            "a read did not return the value that was just put".into(),
         ))
     }
 }

@@ -58,15 +58,15 @@ pub(crate) struct OffsetArgs {
 }
 
 const HELP: &str = "\
-Asks all servers once, over SNTP, and sets nothing. Each answer puts the truth between two bounds: the
-offset, give or take half of what the way took and what the server owns to be wrong by. A server whose
+Asks all servers once, over SNTP, and sets nothing. Each answer puts the true offset between two bounds: the
+measured offset, plus or minus half the round-trip delay and the server's own error estimate. A server whose
 bounds agree with no majority of the others is outvoted. The offset is the median of those that are left,
-and as long as most servers are right the truth is within the bounds that are printed.
+and as long as most servers are right the true offset is within the bounds that are printed.
 
 Three servers are needed to find one that is wrong, five for two.
 
-Exit status 0 means that there is an offset, and that it is certainly within --within; 1 that what was
-answered does not settle it, or that it may be beyond; 3 that no server says what time it is.
+Exit status 0 means that there is an offset, and that it is certainly within --within; 1 that the
+answers are inconclusive, or that the offset may be larger; 3 that no server returned a time.
 
 Examples:
   quorate clock offset --servers ntp1.example,ntp2.example,ntp3.example
@@ -95,7 +95,7 @@ impl OffsetArgs {
             if survey.servers.iter().any(|said| said.answer.is_some()) {
                 return Ok(Outcome::Refuted);
             }
-            let why = "no time server says what time it is".to_owned();
+            let why = "no time server returned a time".to_owned();
             return Err(Failure::Cluster(why));
         };
         let off_ns = estimate
@@ -170,7 +170,7 @@ fn conclusion(survey: &Survey) -> String {
         let answers = survey.servers.iter().filter(|said| said.answer.is_some());
         return match answers.count() {
             0 => "No offset: nobody answered.\n".to_owned(),
-            1 => "No offset: the only answer does not count.\n".to_owned(),
+            1 => "No offset: the only answer was rejected.\n".to_owned(),
             many => format!("No offset: of {many} that answered, no majority agrees.\n"),
         };
     };

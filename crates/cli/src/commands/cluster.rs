@@ -126,7 +126,7 @@ async fn hand_over(
         (true, now) => json!({ "before": leader, "leader": now }).to_string(),
         (false, Some(now)) if now == leader => format!("member {leader} leads"),
         (false, Some(now)) => format!("member {now} leads instead of member {leader}"),
-        (false, None) => format!("member {leader} leads no more"),
+        (false, None) => format!("member {leader} is no longer the leader"),
     };
     print(&line)?;
     Ok(Outcome::Holds)

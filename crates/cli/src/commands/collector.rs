@@ -64,7 +64,7 @@ http://127.0.0.1:16686, with Grafana's Jaeger data source at the same address, o
 http://127.0.0.1:16686/tempo.
 
 A client is answered when its spans are on disk. SIGTERM or SIGINT stop the collector in good order; traces
-that are open stay in its log and are assembled on after the next start. Exit status 74 means that the disk
+that are open stay in its log and their assembly continues after the next start. Exit status 74 means that the disk
 failed.
 
 Examples:

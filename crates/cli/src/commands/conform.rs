@@ -64,7 +64,7 @@ pub(crate) struct ConformArgs {
 
 const HELP: &str = "\
 Asks four questions of a run, each of all its steps:
-  replay         does each machine, handed its events again, want what it wanted then?
+  replay         does each machine, given its recorded events, produce the recorded effects?
   order          was everything that was received sent before? Vector clocks decide, no host's time.
   invariants     do the protocol's properties hold of the whole history, in that order?
   specification  is each step one of specs/raft/Raft.tla? TLC decides; messages may have been lost.
@@ -72,7 +72,7 @@ Asks four questions of a run, each of all its steps:
 The logs must begin with each member's first start. Exit status 0 means that all four were asked of all
 steps, or the first three with --no-spec, and that nothing was found; 1 that something was, or was not asked.
 
-The specification is asked with TLC: a Java runtime, and tla2tools.jar from the releases of
+The specification check needs TLC: a Java runtime, and tla2tools.jar from the releases of
 github.com/tlaplus/tlaplus, or as specs/check of a checkout fetches it.
 
 Examples:
@@ -182,14 +182,14 @@ fn assigned(configs: &[NodeConfig], logs: &[PathBuf]) -> Result<Vec<Life<Raft<Ma
         };
         if group != KV {
             return Err(Failure::usage(format!(
-                "{shown}: of another group, {group}"
+                "{shown}: event log of group {group}, not of the key-value store"
             )));
         }
         let starts = of_members.entry(node).or_default();
         if let Some(other) = starts.insert(number, log.clone()) {
             let other = other.display();
             return Err(Failure::usage(format!(
-                "{shown} and {other}: both of start {number} of member {}",
+                "{shown} and {other}: two event logs for start {number} of member {}",
                 node.0
             )));
         }
@@ -202,7 +202,7 @@ fn assigned(configs: &[NodeConfig], logs: &[PathBuf]) -> Result<Vec<Life<Raft<Ma
         if !config.node.members.contains_key(&id) {
             let id = id.0;
             return Err(Failure::usage(format!(
-                "there is a log of {id}, which is no member"
+                "found an event log of node {id}, which is not a configured member"
             )));
         }
         let config = config.kv(id);

@@ -162,7 +162,7 @@ fn replays(story: &Story, members: &Members, group: GroupId) -> Result<bool, Fai
         }
     }
     story.line(format_args!(
-        "the recorded lives of all members, {steps} steps, run through the machine that `quorate check` \
+        "the event logs of all members, {steps} steps, run through the machine that `quorate check` \
          explores: every effect is the same"
     ))?;
     Ok(true)

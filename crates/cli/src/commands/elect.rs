@@ -32,7 +32,7 @@ pub(crate) struct ElectArgs {
 }
 
 const HELP: &str = "\
-Without a program the office is held until Ctrl-C. The epoch grows with every leader: it is the token of a lock, and protects in the
+Without a program leadership is held until Ctrl-C. The epoch grows with every leader: it is the token of a lock, and protects in the
 same way (see `quorate help lock`).
 
 Examples:

@@ -82,7 +82,7 @@ impl Running {
                 signal = signals.next() => if let Some(signal) = signal { tell(signal) },
                 () = session.over(), if !lost => {
                     lost = true;
-                    eprintln!("quorate: the session has ended, and with it what was held: {name} is stopped");
+                    eprintln!("quorate: the session has ended, and its lock, leadership or place at a barrier is lost: {name} is stopped");
                     tell(Signal::TERM);
                     let grace = self.ttl / 10;
                     if let Some(pid) = pid {
@@ -194,7 +194,7 @@ pub(super) async fn in_session(
 /// Closes a session, without waiting long for a cluster that is unavailable.
 pub(super) async fn close(session: Session, ttl: Duration) {
     if timeout(FAREWELL, session.close()).await.is_err() {
-        eprintln!("quorate: the cluster does not answer: others go on within {ttl:?}");
+        eprintln!("quorate: the cluster does not answer: the session is left to expire after {ttl:?}");
     }
 }
 

@@ -73,8 +73,8 @@ Examples:
   quorate node --config node1.toml";
 
 /// What to do about a data directory that lacks some of what was in it.
-const INCOMPLETE: &str = "Move the directory away and let the member return with what the others know: quorate member \
-     restore. An older copy of it has forgotten promises, and loses data";
+const INCOMPLETE: &str = "Move the directory away and recover its data from the other members: quorate member \
+     restore. Do not use an older copy of it: that lacks later votes and writes, and can lose data";
 
 impl NodeArgs {
     /// Runs the member until it is stopped.

@@ -28,8 +28,8 @@ const HELP: &str = "\
 A register needs no creation. It holds nothing until a value is decided, and that value for ever after: there is
 nothing to change or to delete. Any member answers; a majority of them must be up to decide.
 
-The exit status is 1 when a register holds another value than the one proposed, or nothing, and 3 when nobody
-with a majority could be asked. What was proposed then may still come to be held: propose it again to learn it.
+The exit status is 1 when a register holds another value than the one proposed, or nothing, and 3 when no majority
+could be reached. The proposed value may then still be decided: propose it again to learn the outcome.
 
 Examples:
   quorate paxos propose leader-of-the-day anna
@@ -152,7 +152,7 @@ fn statuses(
             .to_string(),
             (true, Err(why)) => json!({ "endpoint": endpoint, "error": why }).to_string(),
             (false, Ok(status)) => format!(
-                "{endpoint}  member {}  knows what {} registers hold  {} requests wait",
+                "{endpoint}  member {}  {} registers learned  {} requests pending",
                 status.id, status.known, status.waiting
             ),
             (false, Err(why)) => format!("{endpoint}  {why}"),

@@ -121,7 +121,7 @@ impl Recording {
             if node != member.node.id || GROUPS.iter().all(|known| known.id != group) {
                 let id = member.node.id;
                 return Err(Failure::usage(format!(
-                    "{shown}: of {node} and {group}, which is no group of {id}"
+                    "{shown}: event log of {node} and {group}, not of a group of {id}"
                 )));
             }
             logs.entry(group).or_default().push(log.clone());

@@ -16,7 +16,7 @@ pub fn node<P: Payload>(config: &Config, member: &Broadcast<P>) -> Result<(), &'
     ledger.consistent()?;
     let own = ledger.holds().get(config.id);
     if member.rows().iter().any(|row| row.get(config.id) > own) {
-        return Err("nobody has a message before its sender");
+        return Err("no member has a message before its sender does");
     }
     if ledger.pending(config.id) > 0 {
         return Err("own messages are delivered at once");
@@ -38,20 +38,20 @@ fn covers(more: &Clock, less: &Clock) -> bool {
 pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(), &'static str> {
     let (was, is) = (before.ledger(), after.ledger());
     if !covers(is.holds(), was.holds()) {
-        return Err("what is held stays held");
+        return Err("the count of received messages never decreases");
     }
     if !covers(is.delivered(), was.delivered()) || is.position() < was.position() {
-        return Err("what is delivered stays delivered");
+        return Err("the count of delivered messages never decreases");
     }
     if is.consumed() < was.consumed() || !covers(is.floor(), was.floor()) {
-        return Err("what is let go stays let go");
+        return Err("the counts of consumed and of stable messages never decrease");
     }
     let old = was.delivered_after(is.consumed());
     if !old.eq(is
         .unconsumed()
         .take(was.delivered_after(is.consumed()).count()))
     {
-        return Err("the order of what is delivered stays");
+        return Err("the order of delivered messages never changes");
     }
     Ok(())
 }

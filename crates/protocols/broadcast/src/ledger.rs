@@ -388,22 +388,22 @@ impl<P: Payload> Ledger<P> {
     pub(crate) fn consistent(&self) -> Result<(), &'static str> {
         let at_most = |less: &Clock, more: &Clock| less.iter().all(|(m, n)| n <= more.get(m));
         if !at_most(&self.delivered, &self.holds) {
-            return Err("what is delivered is held");
+            return Err("a delivered message has been received");
         }
         if !at_most(&self.consumed, &self.delivered) {
-            return Err("what is consumed was delivered");
+            return Err("a consumed message has been delivered");
         }
         if !at_most(&self.floor, &self.holds) {
-            return Err("what everybody holds is held here");
+            return Err("a stable message has been received by this member");
         }
         for stream in &self.streams {
             if stream.candidate().is_some() != stream.waits.is_some() {
-                return Err("what is pending waits for something");
+                return Err("a pending message waits for a cause");
             }
             if let Some((member, number)) = stream.waits
                 && self.has_come(member, number)
             {
-                return Err("what has its causes is delivered");
+                return Err("a message is delivered as soon as its causes are");
             }
             let mut next = None;
             for batch in &stream.batches {
@@ -413,7 +413,7 @@ impl<P: Payload> Ledger<P> {
                 next = batch.last().and_then(|last| last.checked_add(1));
             }
             if next.is_some_and(|next| next - 1 != self.holds.get(stream.sender)) {
-                return Err("what was taken last is held");
+                return Err("a sender's last stored message is the last one received");
             }
         }
         Ok(())

@@ -27,7 +27,7 @@ fn encode_clock(clock: &Clock) -> format::Clock {
 fn decode_clock(clock: Option<format::Clock>) -> Result<Clock, Malformed> {
     let format::Clock { members, counts } = clock.unwrap_or_default();
     if members.len() != counts.len() {
-        return Err(Malformed::new("a clock's lists differ in length"));
+        return Err(Malformed::new("a vector clock has different numbers of members and counts"));
     }
     let entries = members.into_iter().map(NodeId).zip(counts);
     Clock::from_entries(entries).map_err(|invalid| Malformed::new(invalid.to_string()))
@@ -59,7 +59,7 @@ fn encode_payloads<P: Wire>(payloads: &[P]) -> (Vec<u32>, Bytes) {
 fn decode_payloads<P: Wire>(sizes: &[u32], mut bytes: Bytes) -> Result<Vec<P>, Malformed> {
     let total: u64 = sizes.iter().map(|size| u64::from(*size)).sum();
     if total != bytes.len() as u64 {
-        return Err(Malformed::new("payloads are not as long as they say"));
+        return Err(Malformed::new("payload sizes do not add up to the length of the data"));
     }
     let payloads = sizes
         .iter()
@@ -78,7 +78,7 @@ fn decode_batch<P: Wire>(batch: format::Batch) -> Result<Arc<Batch<P>>, Malforme
     match batch.last() {
         Some(_) => Ok(Arc::new(batch)),
         None => Err(Malformed::new(
-            "a batch without messages, or without numbers for them",
+            "a batch is empty, or its message numbers are out of range",
         )),
     }
 }
@@ -180,7 +180,7 @@ impl Wire for Timer {
         Ok(match &bytes[..] {
             [0] => Timer::Flush,
             [1] => Timer::Repair,
-            _ => return Err(Malformed::new("no timer of causal broadcast")),
+            _ => return Err(Malformed::new("unknown causal broadcast timer")),
         })
     }
 }
@@ -222,13 +222,13 @@ impl<P: Wire> Wire for Command<P> {
                 id: first,
                 payloads,
             }),
-            _ => Err(Malformed::new("a command is followed by something")),
+            _ => Err(Malformed::new("trailing bytes after a command")),
         }
     }
 }
 
 fn cut_short() -> Malformed {
-    Malformed::new("a command is cut short")
+    Malformed::new("truncated command")
 }
 
 fn number(bytes: &mut Bytes) -> Result<u64, Malformed> {
@@ -357,10 +357,10 @@ mod tests {
     #[test]
     fn a_batch_that_cannot_be_is_malformed() {
         assert!(refused(|_| ()).starts_with("taken"));
-        let length = "does not parse: payloads are not as long as they say";
+        let length = "does not parse: payload sizes do not add up to the length of the data";
         assert_eq!(refused(|batch| batch.sizes = vec![1, 3]), length);
         assert_eq!(refused(|batch| batch.sizes = vec![u32::MAX; 4]), length);
-        let numbers = "does not parse: a batch without messages, or without numbers for them";
+        let numbers = "does not parse: a batch is empty, or its message numbers are out of range";
         assert_eq!(refused(|batch| batch.first = 0), numbers);
         assert_eq!(refused(|batch| batch.first = u64::MAX), numbers);
         let none = |batch: &mut format::Batch| {
@@ -374,7 +374,7 @@ mod tests {
         };
         assert_eq!(
             refused(uneven),
-            "does not parse: a clock's lists differ in length"
+            "does not parse: a vector clock has different numbers of members and counts"
         );
     }
 }

@@ -17,7 +17,7 @@ impl std::fmt::Display for Outdated {
         let Outdated { token, highest } = self;
         write!(
             f,
-            "token {token} is outdated: a holder with token {highest} has been here"
+            "token {token} is outdated: token {highest} has already been accepted"
         )
     }
 }

@@ -31,7 +31,7 @@ impl Claims {
                 && last > first
             {
                 return Err(format!(
-                    "{:?} has got {name:?}, and {:?} asked before",
+                    "{:?} holds {name:?}, but {:?} asked earlier and still waits",
                     holder.id, waiting.id
                 ));
             }
@@ -42,7 +42,7 @@ impl Claims {
                 let claim = lease.and_then(|lease| lease.claims.get(&id.number));
                 if claim != Some(&(name.clone(), *asked)) {
                     return Err(format!(
-                        "{id:?} has {name:?}, and its lease does not know of it"
+                        "claim {id:?} on {name:?} is not recorded in its lease"
                     ));
                 }
             }
@@ -58,7 +58,7 @@ impl Claims {
                 }
                 if round.entered.is_none() && round.present.size() >= round.parties as usize {
                     return Err(format!(
-                        "all have come to round {id} of {name:?}, and it is closed"
+                        "all parties have arrived in round {id} of {name:?}, but it has not opened"
                     ));
                 }
             }

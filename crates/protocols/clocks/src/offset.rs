@@ -118,12 +118,12 @@ pub enum InvalidExchange {
 impl fmt::Display for InvalidExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            InvalidExchange::ArrivedBeforeAsked => "this machine's clock was set back meanwhile",
+            InvalidExchange::ArrivedBeforeAsked => "this machine's clock was set back during the request",
             InvalidExchange::AnsweredBeforeReceived => {
                 "the server says that it answered before it was asked"
             }
             InvalidExchange::LongerThereThanAway => {
-                "the server says that it took longer than the answer did"
+                "the server reports a processing time longer than the round trip"
             }
             InvalidExchange::OutOfRange => "the clocks are centuries apart",
         })

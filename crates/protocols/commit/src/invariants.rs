@@ -17,7 +17,7 @@ pub fn node<W: Work>(commit: &Commit<W>) -> Result<(), &'static str> {
     let (coordinator, participant) = (commit.coordinator(), commit.participant());
     for (txn, open) in coordinator.open() {
         if coordinator.ended().contains_key(&txn) {
-            return Err("what is open has not ended");
+            return Err("no transaction is both open and ended");
         }
         let (Stage::Voting(missing) | Stage::Committed(missing)) = &open.stage else {
             continue;
@@ -29,7 +29,7 @@ pub fn node<W: Work>(commit: &Commit<W>) -> Result<(), &'static str> {
     for (txn, part) in participant.joined() {
         let latest = participant.latest().get(&txn.coordinator);
         if part.phase != Phase::Preparing && latest < Some(&txn) {
-            return Err("the mark is not below what was voted on");
+            return Err("a participant's high-water mark covers every transaction that it voted on");
         }
     }
     Ok(())
@@ -47,7 +47,7 @@ pub fn step<W: Work>(before: &Commit<W>, after: &Commit<W>) -> Result<(), &'stat
         let now = is.phase(txn);
         match (part.phase, now) {
             (Phase::Uncertain, None | Some(Phase::Preparing)) => {
-                return Err("an uncertain participant does nothing by itself");
+                return Err("a participant stays uncertain until it learns the decision");
             }
             (Phase::Decided { .. }, Some(Phase::Preparing | Phase::Uncertain)) => {
                 return Err("AC2: a decision is not undone");
@@ -58,14 +58,14 @@ pub fn step<W: Work>(before: &Commit<W>, after: &Commit<W>) -> Result<(), &'stat
                 return Err("AC2: a decision is not undone");
             }
             (Phase::Preparing, Some(Phase::Decided { .. })) => {
-                return Err("nobody decides without having voted");
+                return Err("no participant decides before it has voted");
             }
             _ => {}
         }
     }
     for (coordinator, latest) in was.latest() {
         if is.latest().get(coordinator) < Some(latest) {
-            return Err("a mark never goes back");
+            return Err("a participant's high-water mark never decreases");
         }
     }
     let ended = |txn| {
@@ -80,7 +80,7 @@ pub fn step<W: Work>(before: &Commit<W>, after: &Commit<W>) -> Result<(), &'stat
             && !ended(txn)
     });
     if lost {
-        return Err("what is committed is known until it has ended");
+        return Err("a coordinator keeps a committed transaction until it has ended");
     }
     Ok(())
 }

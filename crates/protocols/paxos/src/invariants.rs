@@ -23,7 +23,7 @@ pub fn node<K: Value + Ord, V: Value>(
         if let (Some(acceptor), Some(accepted)) = (acceptor, accepted)
             && accepted.ballot > acceptor.promised
         {
-            return Err("to accept is to promise");
+            return Err("the accepted ballot is never above the promised ballot");
         }
     }
     if paxos
@@ -32,17 +32,17 @@ pub fn node<K: Value + Ord, V: Value>(
         .keys()
         .any(|key| paxos.state().is_released(key))
     {
-        return Err("what is released is gone");
+        return Err("a released key has no state left");
     }
     for (key, attempt) in paxos.attempts() {
         if attempt.waiting() == 0 && attempt.value.is_none() {
-            return Err("an attempt is for somebody");
+            return Err("an attempt has a waiting request or a value to propose");
         }
         if attempt.waiting() > config.waiting_max {
-            return Err("no more wait than may");
+            return Err("waiting requests per key do not exceed waiting_max");
         }
         let Some(Instance::Open(acceptor)) = paxos.state().instances.get(key) else {
-            return Err("what is decided is not attempted");
+            return Err("only undecided keys have an attempt");
         };
         if let Some(ballot) = attempt.ballot()
             && ballot != acceptor.promised
@@ -56,7 +56,7 @@ pub fn node<K: Value + Ord, V: Value>(
         }
     }
     if paxos.attempts().len() > config.open_max as usize {
-        return Err("no more is attempted than may be");
+        return Err("open attempts do not exceed open_max");
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ pub fn step<K: Value + Ord, V: Value>(
 ) -> Result<(), &'static str> {
     let (before, after) = (before.state(), after.state());
     if after.released < before.released {
-        return Err("what is released stays released");
+        return Err("a released key stays released");
     }
     let kept = before
         .instances
@@ -107,7 +107,7 @@ pub fn step<K: Value + Ord, V: Value>(
         .filter(|(key, _)| !after.is_released(key));
     for (key, was) in kept {
         let is = after.instances.get(key);
-        instance(was, is.ok_or("what is not released is kept")?)?;
+        instance(was, is.ok_or("a key is kept until it is released")?)?;
     }
     Ok(())
 }

@@ -205,7 +205,7 @@ impl Wire for Timer {
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
         match *bytes {
             [0, a, b, c, d] => Ok(Timer::Retry(Slot(u32::from_le_bytes([a, b, c, d])))),
-            _ => Err(Malformed::new("no timer of Paxos")),
+            _ => Err(Malformed::new("unknown Paxos timer")),
         }
     }
 }

@@ -183,7 +183,7 @@ impl fmt::Display for ConfigError {
                 f.write_str("the range of election timeouts is empty")
             }
             ConfigError::LeaseBeyondPromise => {
-                f.write_str("a promise must last longer than two leases")
+                f.write_str("promise_ticks must be more than twice lease_ticks")
             }
             ConfigError::ZeroLimit(name) => write!(f, "{name} must be at least 1"),
         }

@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 pub fn node<S: StateMachine>(raft: &Raft<S>) -> Result<(), &'static str> {
     let last = raft.log().last();
     if raft.commit() > last.index {
-        return Err("commit is within the log");
+        return Err("the commit index is within the log");
     }
     if last.term > raft.term() {
-        return Err("no entry is of a term to come");
+        return Err("no entry has a term above the current term");
     }
     let base = raft.log().base();
     if raft
@@ -29,21 +29,21 @@ pub fn node<S: StateMachine>(raft: &Raft<S>) -> Result<(), &'static str> {
         return Err("the log begins after its snapshot");
     }
     if raft.commit() < base.index {
-        return Err("what a snapshot covers is committed");
+        return Err("a snapshot covers only committed entries");
     }
     if let Role::Leader(leader) = raft.role() {
         if leader.progress().iter().any(|p| p.matched > last.index) {
-            return Err("no member has more than the leader");
+            return Err("no member's match index is beyond the leader's log");
         }
         if leader.progress().iter().any(|p| p.next <= p.matched) {
-            return Err("what is acknowledged is not sent again");
+            return Err("acknowledged entries are not sent again");
         }
         if leader.progress().iter().any(|p| p.round > leader.round()) {
             return Err("no round is acknowledged before it began");
         }
         let asked = leader.lease().asked;
         if leader.progress().iter().any(|p| p.promised > asked) {
-            return Err("nobody promises before it is asked");
+            return Err("no member grants a lease before the leader requests it");
         }
     }
     Ok(())
@@ -180,7 +180,7 @@ impl Mark {
         let commit = after.commit();
         vote(self.vote, (after.term(), after.vote()))?;
         if commit < self.commit {
-            return Err("commit never goes back");
+            return Err("the commit index never decreases");
         }
         if !kept(self.commit) {
             return Err("committed entries stay");

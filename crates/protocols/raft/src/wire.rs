@@ -247,7 +247,7 @@ impl<C: Wire> Wire for Message<C> {
                 },
                 Kind::Install(install) => Message::Install {
                     term: Term(install.term),
-                    part: decode_part(install.part.ok_or_else(|| missing("a part"))?)?,
+                    part: decode_part(install.part.ok_or_else(|| missing("a snapshot part"))?)?,
                 },
                 Kind::Installing(installing) => Message::Installing {
                     term: Term(installing.term),
@@ -352,7 +352,7 @@ impl Wire for Timer {
             [5] => Timer::Learners,
             [6] => Timer::Lease,
             [7] => Timer::Promise,
-            _ => return Err(Malformed::new("no timer of Raft")),
+            _ => return Err(Malformed::new("unknown Raft timer")),
         })
     }
 }
@@ -411,7 +411,7 @@ where
             let bytes = bytes.get(at..at + 8).and_then(|b| b.try_into().ok());
             bytes
                 .map(u64::from_le_bytes)
-                .ok_or_else(|| Malformed::new("a command is cut short"))
+                .ok_or_else(|| Malformed::new("truncated command"))
         };
         let (first, second) = (number(1)?, number(9)?);
         let tail = bytes.slice(17..);
@@ -432,7 +432,7 @@ where
                 to: match first.checked_sub(1).map(u32::try_from) {
                     None => None,
                     Some(Ok(to)) => Some(NodeId(to)),
-                    Some(Err(_)) => return Err(Malformed::new("no member has this number")),
+                    Some(Err(_)) => return Err(Malformed::new("member ID out of range")),
                 },
             },
             6 => {
@@ -443,7 +443,7 @@ where
                     context: members.context,
                 }
             }
-            _ => return Err(Malformed::new("no command of Raft")),
+            _ => return Err(Malformed::new("unknown Raft command")),
         })
     }
 }

@@ -12,7 +12,7 @@ impl Saga {
         let done = parts.iter().filter(|part| part.is_done()).count();
         match self.next() {
             Err(End::Done) if done < parts.len() => Err(format!(
-                "the saga is done, and {done} of {} steps are",
+                "the saga is done, but only {done} of {} steps are done",
                 parts.len()
             )),
             Err(End::Undone) if done > 0 => Err(format!(
@@ -20,7 +20,7 @@ impl Saga {
             )),
             Ok(Next::Do(step)) if parts.iter().take(step as usize).any(|part| !part.is_done()) => {
                 Err(format!(
-                    "step {step} is asked for, and one before it is not done"
+                    "step {step} is requested, but an earlier step is not done"
                 ))
             }
             _ => Ok(()),

@@ -35,10 +35,10 @@ pub fn step<M: Machine>(before: &Views<M>, after: &Views<M>) -> Result<(), &'sta
     }
     let stopped = before.next().is_some() && after.view() == before.view();
     if stopped && after.machine() != before.machine() {
-        return Err("a node that has stopped adds nothing");
+        return Err("a node that has stopped for a view change keeps its protocol state unchanged");
     }
     match stopped && after.next().is_none() {
-        true => Err("a node that has stopped does not go on in the same view"),
+        true => Err("a node that has stopped for a view change does not resume in the old view"),
         false => Ok(()),
     }
 }

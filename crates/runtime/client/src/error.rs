@@ -57,7 +57,7 @@ pub enum ClientError {
 
 fn list(tried: &[Tried]) -> String {
     match tried {
-        [] => "nobody was asked".to_owned(),
+        [] => "no member was tried".to_owned(),
         tried => {
             let tried: Vec<_> = tried.iter().map(Tried::to_string).collect();
             tried.join("; ")

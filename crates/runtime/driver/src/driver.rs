@@ -474,7 +474,7 @@ where
                     self.release = Some((self.appended, first - 1));
                 }
             }
-            Err(error) => tracing::error!(%group, "stopping, the log takes no more: {error}"),
+            Err(error) => tracing::error!(%group, "the group stops: cannot append to the record log: {error}"),
         }
     }
 }

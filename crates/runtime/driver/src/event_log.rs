@@ -259,7 +259,7 @@ impl Recorder {
         }
         // The node works without its event log, and what is in it stays a valid beginning.
         if let Err(error) = self.file.write_all(&self.lines) {
-            tracing::error!(%error, "the event log ends here");
+            tracing::error!(%error, "cannot write the event log: no more events are recorded");
             self.broken = true;
         }
         self.lines.clear();
@@ -271,7 +271,7 @@ impl Recorder {
         }
         // Writing to memory does not fail, and the types are made of strings and numbers.
         if let Err(error) = serde_json::to_writer(&mut self.lines, line) {
-            tracing::error!(%error, "the event log ends here");
+            tracing::error!(%error, "cannot write the event log: no more events are recorded");
             self.broken = true;
         }
         self.lines.push(b'\n');

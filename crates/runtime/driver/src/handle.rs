@@ -70,7 +70,7 @@ pub struct Closed;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrySubmitError {
     /// The inbox is full; corresponds to gRPC's `RESOURCE_EXHAUSTED`.
-    #[error("the group has too much to do")]
+    #[error("the group's inbox is full")]
     Full,
     /// The driver has stopped.
     #[error(transparent)]

@@ -119,7 +119,7 @@ impl<M: DrivenMachine> Recorded<M> {
     }
 
     fn add(&mut self, effect: &str) -> Result<(), Malformed> {
-        let unknown = || Malformed::new(format!("no effect: {effect}"));
+        let unknown = || Malformed::new(format!("unknown effect: {effect}"));
         // Bytes come last: there may be none.
         let (what, bytes) = effect.rsplit_once(' ').ok_or_else(unknown)?;
         let mut words = what.split(' ');

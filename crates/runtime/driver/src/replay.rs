@@ -514,7 +514,7 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
         }
         let event = event::<M>(&step.event).map_err(|error| place.invalid(error))?;
         if (step.event == LoggedEvent::Start) != (step.index == 0) {
-            return Err(place.invalid("a start that is not the first step, or none"));
+            return Err(place.invalid("the first step, and no other, must be a start event"));
         }
         if let Some(event) = &event {
             machine.step(self.config, event.clone(), &mut self.fx);

@@ -136,7 +136,7 @@ impl Syncs {
 
 /// A batch that a log has not made durable yet. A log that drops it has failed: the records are not
 /// durable and never will be.
-#[must_use = "dropping it says that the log has failed"]
+#[must_use = "dropping this value reports that the log has failed"]
 pub struct InFlight {
     signals: Arc<Signals>,
     records: u64,

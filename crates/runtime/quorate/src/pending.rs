@@ -40,7 +40,7 @@ pub struct Entered<A> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
     /// The limit on pending requests, or on their bytes, is reached.
-    #[error("too much is waiting")]
+    #[error("too many pending requests")]
     Busy,
     /// The group has stopped.
     #[error("the group has stopped")]

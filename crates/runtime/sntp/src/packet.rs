@@ -151,7 +151,7 @@ pub enum Refusal {
     #[error("it answers in version {0} of NTP")]
     Version(u8),
     /// A timestamp is missing from the response.
-    #[error("it does not say what time it is")]
+    #[error("its response lacks a timestamp")]
     NoTime,
 }
 

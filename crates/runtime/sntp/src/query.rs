@@ -66,7 +66,7 @@ pub enum QueryError {
 fn others(passed_over: usize) -> String {
     match passed_over {
         0 => String::new(),
-        some => format!(", but {some} datagrams that answer another question"),
+        some => format!("; ignored {some} datagrams that do not match the request"),
     }
 }
 

@@ -38,13 +38,13 @@ impl FromStr for Server {
             Some((host, port)) => (
                 host,
                 port.parse()
-                    .map_err(|_| invalid("its port is no number up to 65535"))?,
+                    .map_err(|_| invalid("its port is not a number up to 65535"))?,
             ),
             None => (text, PORT),
         };
         let is_fit = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
         if host.is_empty() || host.len() > HOST_LENGTH_MAX || !host.chars().all(is_fit) {
-            return Err(invalid("it is no name of a host and no address"));
+            return Err(invalid("it is neither a host name nor an IP address"));
         }
         Ok(Server {
             host: host.to_ascii_lowercase(),
@@ -75,7 +75,7 @@ impl fmt::Display for Server {
 /// A text that names no time server.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{server:?} is no time server: {why}; for example ntp.example, 192.0.2.1:123 or [2001:db8::1]:123"
+    "{server:?} is not a valid time server: {why}; for example ntp.example, 192.0.2.1:123 or [2001:db8::1]:123"
 )]
 pub struct InvalidServer {
     server: String,

@@ -100,7 +100,7 @@ impl RecordLog {
         for (path, from) in scan.unsynced() {
             files
                 .write_anew(&path, from)
-                .map_err(OpenError::io("writing anew", path))?;
+                .map_err(OpenError::io("rewriting", path))?;
         }
         let next_round = scan.last_round + u64::from(recovered);
         let retention = retention(scan, recovered, options.segment_bytes);
@@ -222,7 +222,7 @@ impl RecordLog {
             Some(first) if first > batch => Err(ReadError::Damaged {
                 group,
                 batch,
-                problem: format!("the first that is there is {first}"),
+                problem: format!("the first available batch is {first}"),
             }),
             _ => Ok(batch),
         }

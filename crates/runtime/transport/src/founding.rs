@@ -64,7 +64,7 @@ pub enum FoundingError {
         peer: NodeId,
     },
     /// The cluster exists, and the member has not been added to it.
-    #[error("the cluster exists already, and member {} is none of it", member.0)]
+    #[error("the cluster exists already, and member {} has not been added to it", member.0)]
     NotAdded {
         /// The member.
         member: NodeId,

@@ -118,7 +118,7 @@ pub(crate) enum Refusal {
         ours: RangeInclusive<u32>,
     },
     /// Typically an address that now belongs to another node.
-    #[error("{peer} takes its peer for {meant}, but it is {me}")]
+    #[error("{peer} expected to reach {meant}, but reached {me}")]
     NotMe {
         peer: NodeId,
         meant: NodeId,
@@ -126,7 +126,7 @@ pub(crate) enum Refusal {
     },
     #[error("{expected} was expected at this address, {found} answered")]
     Another { expected: NodeId, found: NodeId },
-    #[error("{peer} is no peer of {me}")]
+    #[error("{peer} is not a peer of {me}")]
     Stranger { peer: NodeId, me: NodeId },
     #[error("{peer} is refused: {reason}")]
     Certificate {
@@ -251,7 +251,7 @@ mod tests {
         let refusal = hello(1, 3).check(&hello(2, 1)).unwrap_err();
         assert_eq!(
             refusal.to_string(),
-            "n1 takes its peer for n3, but it is n2"
+            "n1 expected to reach n3, but reached n2"
         );
 
         let refusal = hello(3, 2).check(&hello(2, 1)).unwrap_err();

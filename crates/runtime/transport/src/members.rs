@@ -84,7 +84,7 @@ pub enum ReadmitError {
     #[error("the cluster is not founded yet")]
     NotFounded,
     /// There is no such member, or it is this one.
-    #[error("member {} is no peer of this member", .0.0)]
+    #[error("member {} is not a peer of this member", .0.0)]
     NoPeer(NodeId),
     /// The change could not be written.
     #[error("cannot write the identity: {0}")]
@@ -298,7 +298,7 @@ impl Members {
             if own != *self.identity.borrow() {
                 // Members that lack these entries of the log learn the seats from this member's identity.
                 if let Err(error) = self.change(own) {
-                    return tracing::warn!(%error, "the members cannot be written");
+                    return tracing::warn!(%error, "cannot write the membership to the identity file");
                 }
                 continue;
             }

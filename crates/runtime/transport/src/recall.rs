@@ -53,7 +53,7 @@ pub struct Answer {
 
 /// The requesting member has disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the member that asked has gone")]
+#[error("the requesting member has disconnected")]
 pub struct Gone;
 
 impl Answer {

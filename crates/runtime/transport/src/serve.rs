@@ -165,7 +165,7 @@ impl Peer for Acceptor {
         );
         tokio::spawn(async move {
             if let Err(reason) = told.await {
-                tracing::warn!(peer = %theirs.member, "did not tell a returning member everything: {reason}");
+                tracing::warn!(peer = %theirs.member, "incomplete transfer to a member that is being restored: {reason}");
                 // An error means that the returning member has gone.
                 let _ = parts.send(Err(Status::failed_precondition(reason))).await;
             }

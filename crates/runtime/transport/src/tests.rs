@@ -258,14 +258,14 @@ async fn hellos_that_do_not_fit_are_refused_with_both_values() {
                 to: 3,
                 ..n1_to_n2()
             },
-            "n1 takes its peer for n3, but it is n2",
+            "n1 expected to reach n3, but reached n2",
         ),
         (
             proto::Hello {
                 from: 9,
                 ..n1_to_n2()
             },
-            "n9 is no peer of n2",
+            "n9 is not a peer of n2",
         ),
     ];
     for (hello, expected) in cases {

@@ -136,7 +136,7 @@ impl Transport {
     pub fn send(&self, to: NodeId, group: GroupId, payload: Bytes) {
         match self.0.links.get(to) {
             Some(link) => link.send(group, payload),
-            None => tracing::debug!(%to, %group, "a message to a node that is no peer, dropped"),
+            None => tracing::debug!(%to, %group, "a message to a node that is not a peer, dropped"),
         }
     }
 

@@ -61,7 +61,7 @@ use quorate_kv::client::ClientError;
 #[non_exhaustive]
 pub enum Error {
     /// The session was closed, or could not renew its lease in time. Everything it held is lost.
-    #[error("the session has ended, and with it all that it held")]
+    #[error("the session has ended, and all its locks and other claims are lost")]
     SessionOver,
     /// The limit on sessions, or on the claims of one session, is reached.
     #[error("the cluster has too many sessions, or this one has too many claims")]
@@ -73,7 +73,7 @@ pub enum Error {
         parties: u32,
     },
     /// A value below `saga/` is not a valid saga.
-    #[error("what the store has there is no saga: {0}")]
+    #[error("the stored value is not a valid saga: {0}")]
     NoSaga(String),
     /// The key of a counter holds something other than a decimal number.
     #[error("the value of {0} is not a 64-bit integer")]

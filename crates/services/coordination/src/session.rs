@@ -239,12 +239,12 @@ async fn give_signs(store: Client, lease: LeaseId, ttl: Duration, until: watch::
                 until.send_modify(|until| *until = extended(*until, now(), sent + trusted(ttl)));
             }
             Ok(Ok(false)) => {
-                tracing::warn!("the session has ended: the cluster has not heard of it in time");
+                tracing::warn!("the session has ended: its lease was not renewed in time");
                 until.send_replace(Duration::ZERO);
                 return;
             }
             Ok(Err(error)) => {
-                tracing::debug!("no sign could be given: {error}");
+                tracing::debug!("cannot renew the session's lease: {error}");
                 pause = AGAIN;
             }
             Err(_) => {}

@@ -213,7 +213,7 @@ impl Client {
         let last = last.and_then(|more| first.checked_add(more));
         // As a clock that came from outside: a count that nobody gets to by counting would stay for ever.
         let own = last.and_then(|last| Clock::from_entries([(member, last)]).ok());
-        let own = own.ok_or_else(|| unexpected("a number that no message has"))?;
+        let own = own.ok_or_else(|| unexpected("message number out of range"))?;
         self.0.seen.lock().merge(&own);
         Ok(Published { member, first })
     }
@@ -337,7 +337,7 @@ impl Follow {
             self.from = From::After(clock(from)?);
         }
         let From::After(seen) = &mut self.from else {
-            return Err(unexpected("a stream without its beginning"));
+            return Err(unexpected("the stream has no start position"));
         };
         if let Some(missed) = missed {
             seen.merge(&clock(missed.seen.unwrap_or_default())?);

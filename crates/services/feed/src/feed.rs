@@ -75,7 +75,7 @@ pub enum StartError {
     #[error("invalid configuration: {0}")]
     Config(#[from] ConfigError),
     /// The retention limits exceed half of the window.
-    #[error("invalid configuration: what is kept must be at most half of the window")]
+    #[error("invalid configuration: kept_messages and kept_bytes must be at most half of the window")]
     Kept,
     /// The node does not take part in the group.
     #[error(transparent)]
@@ -92,19 +92,19 @@ pub enum PublishError {
     #[error("{0} is not in the group")]
     Stranger(NodeId),
     /// This node has left the feed, is about to leave, or has not joined yet. Nothing happened.
-    #[error("this member does not publish: it has left, is about to, or has yet to come")]
+    #[error("this member does not publish: it has left, is about to leave, or has not joined yet")]
     Away,
     /// The queue of waiting requests is full. Nothing happened.
-    #[error("too much is waiting")]
+    #[error("too many pending requests")]
     Busy,
     /// The window is full: too many of this member's messages have not reached all members. Nothing happened.
-    #[error("{} is behind: it has to take earlier messages first", .waiting_for)]
+    #[error("{} is behind: the send window is full until it acknowledges earlier messages", .waiting_for)]
     Full {
         /// The member that blocks the window: one that is down or slow, or this one.
         waiting_for: NodeId,
     },
     /// This member has not delivered yet what the caller has seen elsewhere. Nothing happened.
-    #[error("this member has not caught up with what was seen elsewhere")]
+    #[error("this member has not caught up with the messages that the client has already seen")]
     Behind,
     /// The request is too old for duplicate detection: an earlier attempt may have been published.
     #[error("the request is too old to tell whether it was carried out")]

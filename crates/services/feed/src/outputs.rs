@@ -139,7 +139,7 @@ impl Outputs {
                 tracing::info!(
                     ?view,
                     records = learned.len(),
-                    "the feed has followed the members"
+                    "the feed has entered a new membership view"
                 );
                 let number = view.number;
                 self.shared.state.lock().view = view;

@@ -167,16 +167,16 @@ impl Wire for Post {
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
         let Some(head) = bytes.first().copied() else {
-            return Err(Malformed::new("a message without its first byte"));
+            return Err(Malformed::new("message without a header byte"));
         };
         if head & !(AUTHOR_BITS | ORIGIN_BIT) != 0 {
-            return Err(Malformed::new("a message of a kind that is not known"));
+            return Err(Malformed::new("unknown message kind"));
         }
         let post = Post(bytes);
         let (length, at) = (usize::from(head & AUTHOR_BITS), post.author_at());
         let whole = head & ORIGIN_BIT == 0 || post.0.len() > ORIGIN_BYTES;
         if !whole || at.len() != length {
-            return Err(Malformed::new("a message that is cut short"));
+            return Err(Malformed::new("truncated message"));
         }
         if post.0.len() - at.end > BODY_BYTES_MAX {
             return Err(Malformed::new("a message that is too long"));

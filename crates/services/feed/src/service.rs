@@ -98,7 +98,7 @@ impl Service for FeedService {
             Some(Asked::Now(_)) => From::Now,
             Some(Asked::Kept(_)) => From::Kept,
             Some(Asked::After(seen)) => From::After(clock(Some(seen))?),
-            None => return Err(Status::invalid_argument("where to begin is missing")),
+            None => return Err(Status::invalid_argument("the start position (`from`) is missing")),
         };
         let (sender, responses) = mpsc::channel(RESPONSES_AHEAD);
         tokio::spawn(tell(self.feed.follow(from), sender));

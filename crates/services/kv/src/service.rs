@@ -175,7 +175,7 @@ fn invalid(invalid: Invalid) -> Status {
 
 /// A query was answered with what belongs to another one: a fault in this file.
 fn mismatch() -> Status {
-    Status::internal("the answer does not fit the question")
+    Status::internal("the response does not match the query")
 }
 
 #[tonic::async_trait]

@@ -41,10 +41,10 @@ pub enum Invalid {
     #[error("a name of {0} bytes; at most {NAME_BYTES_MAX} are allowed")]
     NameTooLong(usize),
     /// A holder's value is longer than [`quorate_claims::VALUE_BYTES_MAX`].
-    #[error("a holder that says {0} bytes; at most {SAYING_BYTES_MAX} are allowed")]
+    #[error("a holder's value of {0} bytes; at most {SAYING_BYTES_MAX} are allowed")]
     SayingTooLong(usize),
     /// `Command::On` wraps a command that is not a plain write of keys.
-    #[error("only changes of keys depend on a lock or a lease")]
+    #[error("only writes of keys can be conditional on a lock or a lease")]
     NoTerms,
     /// A transaction changes one key twice.
     #[error("a transaction that changes a key twice")]
@@ -117,7 +117,7 @@ impl TryFrom<proto::Command> for Command {
 fn expected(expected: Option<proto::compare_and_swap::Expected>) -> Result<Expected, Invalid> {
     use proto::compare_and_swap::Expected as Wired;
     Ok(
-        match expected.ok_or(Invalid::Missing("what a compare-and-swap expects"))? {
+        match expected.ok_or(Invalid::Missing("the condition of a compare-and-swap"))? {
             Wired::Absent(proto::Absent {}) => Expected::Absent,
             Wired::Value(expected) => Expected::Value(value(expected)?),
             Wired::Revision(revision) => Expected::Revision(revision),
@@ -155,7 +155,7 @@ impl TryFrom<proto::Transaction> for Transaction {
 
 fn comparison(compare: proto::Compare) -> Result<Compare, Invalid> {
     use proto::compare::Expected as Wired;
-    let missing = Invalid::Missing("what a transaction expects of a key");
+    let missing = Invalid::Missing("the condition of a transaction's comparison");
     Ok(Compare {
         key: key(compare.key)?,
         expected: match compare.expected.ok_or(missing)? {

@@ -48,7 +48,7 @@ pub enum RegisterError {
     #[error(transparent)]
     Invalid(#[from] Invalid),
     /// The queue of waiting requests is full. The request had no effect and will have none.
-    #[error("too much is waiting")]
+    #[error("too many pending requests")]
     Busy,
     /// The register is new, and the member has reached its limit of registers. The request had no effect and will have
     /// none.
@@ -59,7 +59,7 @@ pub enum RegisterError {
     Full,
     /// The member stopped or gave up while the request waited: a proposed value may or may not be decided. Propose it
     /// again, at any member, to learn the outcome.
-    #[error("the member gave up; a value that was proposed may or may not come to be held")]
+    #[error("the member gave up; a proposed value may or may not be decided")]
     Unknown,
     /// The member has stopped. The request had no effect and will have none.
     #[error("the member has stopped")]
@@ -315,7 +315,7 @@ impl Outputs {
                 tracing::info!(
                     ?view,
                     records = learned.len(),
-                    "registers have followed the members"
+                    "registers have entered a new membership view"
                 );
                 let decided =
                     |record: &&Record<Key, Value>| matches!(record, Record::Decided { .. });
@@ -354,7 +354,7 @@ impl Outputs {
             tracing::warn!(
                 known,
                 limit = REGISTERS_MAX,
-                "there will soon be as many registers as there may be: new ones are refused then"
+                "the number of registers is near its limit: at the limit, new ones are refused"
             );
         }
     }

@@ -55,10 +55,10 @@ pub enum RunError {
     #[error("too many transactions are open")]
     Busy,
     /// The list of participants is empty, too long, or names a non-member: nothing happened.
-    #[error("no members, too many, or one that is none")]
+    #[error("the list of participants is empty, too long, or names a non-member")]
     Invalid,
     /// The id names another member as the coordinator.
-    #[error("the id is for another member to coordinate")]
+    #[error("the transaction id names another member as the coordinator")]
     NotMine,
     /// Too old: see [`Standing::Forgotten`]. This attempt did not happen.
     #[error("the id is so old that it cannot be told whether the transaction was carried out")]
@@ -67,7 +67,7 @@ pub enum RunError {
     #[error("the outcome is not known yet")]
     Unknown,
     /// This node has left the cluster, is about to leave, or has not joined yet: nothing happened.
-    #[error("this member coordinates nothing: it has left, is about to, or has yet to come")]
+    #[error("this member does not coordinate transactions: it has left, is about to leave, or has not joined yet")]
     Away,
 }
 

@@ -27,7 +27,7 @@ impl Outputs {
         match output {
             views::Output::Part(output) => self.take_part(output),
             views::Output::Entered { view, is_new, .. } => {
-                tracing::info!(?view, "transactions have followed the members");
+                tracing::info!(?view, "transactions have entered a new membership view");
                 let number = view.number;
                 if is_new {
                     self.callers.begin(commit::epochs_above(number));

@@ -334,7 +334,7 @@ pub(crate) fn run(
         }
         let served = serve(&mut participant, &instructions, &answers, &reasons);
         if let Err(error) = served {
-            tracing::error!(error, "the participant cannot go on");
+            tracing::error!(error, "the participant has stopped after an error");
         }
         // First: a file that it has open is free once it has ended.
         drop(participant);

@@ -439,7 +439,7 @@ impl EmbeddedStore {
                     .get_or_insert_with(|| Instant::now() + PATIENCE);
             }
             // The node is stopping, in order or not: nothing that is said now would be durable.
-            Err(error) => tracing::error!(%error, "the store can write no more"),
+            Err(error) => tracing::error!(%error, "the store cannot append to the record log"),
         }
     }
 

@@ -95,7 +95,7 @@ pub enum Invalid {
     ValueTooLong(usize),
     /// More operations than [`OPERATIONS_MAX`], or more bytes than [`WORK_BYTES_MAX`].
     #[error(
-        "too much for one transaction: at most {OPERATIONS_MAX} operations and {WORK_BYTES_MAX} bytes"
+        "transaction too large: at most {OPERATIONS_MAX} operations and {WORK_BYTES_MAX} bytes"
     )]
     TooMuch,
     /// A part of the request is missing.
@@ -145,7 +145,7 @@ impl TryFrom<proto::Operation> for Operation {
 
     fn try_from(operation: proto::Operation) -> Result<Self, Invalid> {
         use proto::operation::Kind;
-        let action = match operation.kind.ok_or(Invalid::Missing("what to do"))? {
+        let action = match operation.kind.ok_or(Invalid::Missing("an operation's kind"))? {
             Kind::Put(new) => Action::Put(value(new)?),
             Kind::Delete(proto::Nothing {}) => Action::Delete,
             Kind::Add(amount) => Action::Add(amount),

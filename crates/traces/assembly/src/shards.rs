@@ -37,11 +37,11 @@ pub struct Inserted {
 
 /// A trace to be judged: ask the store for its [`Base`], then [`Assembly::judge`] it, or give it back
 /// with [`Assembly::put_back`].
-#[must_use = "the trace stays with the sealer for ever"]
+#[must_use = "if this is dropped, the trace stays in the sealing phase forever"]
 pub struct Ripe<S>(Taken<S>);
 
 /// The result of judging a trace.
-#[must_use = "a trace to be sealed stays with the sealer for ever"]
+#[must_use = "if this is dropped, a trace to be sealed stays in the sealing phase forever"]
 pub enum Judgement<S> {
     /// Store this, then call [`Assembly::sealed`], or [`Assembly::failed`].
     Seal(Sealing<S>),
@@ -55,7 +55,7 @@ pub enum Judgement<S> {
 }
 
 /// A revision of a trace that is in flight to the store.
-#[must_use = "the trace stays with the sealer for ever"]
+#[must_use = "if this is dropped, the trace stays in the sealing phase forever"]
 pub struct Sealing<S> {
     taken: Taken<S>,
     new: Shared<S>,

@@ -34,7 +34,7 @@ pub(crate) fn restored(dir: &Path, store: &dyn TraceStore) -> ServiceGraph {
     match saved {
         Ok(saved) => graph.restore(saved),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "the service graph begins anew");
+            tracing::warn!(path = %path.display(), %error, "cannot read the saved service graph; starting with an empty one");
         }
     }
     graph
@@ -67,6 +67,6 @@ pub(crate) fn save(graph: &ServiceGraph, dir: &Path) {
         .and_then(|text| fs::write(path.with_extension("new"), text))
         .and_then(|()| fs::rename(path.with_extension("new"), &path));
     if let Err(error) = written {
-        tracing::warn!(path = %path.display(), %error, "the service graph is not saved");
+        tracing::warn!(path = %path.display(), %error, "cannot save the service graph");
     }
 }

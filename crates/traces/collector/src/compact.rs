@@ -54,7 +54,7 @@ impl Compactor {
             match log.append(REQUESTS, vec![held.body().clone()], done) {
                 Ok(number) => held.set_ticket(positions.ticket(number, held.body().len())),
                 // The spans keep their old records until they are sealed.
-                Err(error) => return tracing::debug!(%error, "the log is not compacted"),
+                Err(error) => return tracing::debug!(%error, "cannot compact the log"),
             }
         }
     }

@@ -147,7 +147,7 @@ fn problems(config: &Config, total: u64) -> Vec<String> {
     let mut problems = Vec::new();
     if store.as_u64() > total - reserve.as_u64() {
         problems.push(format!(
-            "store.max_size is {store} and the disk has {disk} in all: the oldest traces go when it is nearly full"
+            "store.max_size is {store} and the disk has {disk} in all: the oldest traces are deleted when it is nearly full"
         ));
     }
     let forward = config.forward.as_ref().map(|forward| forward.queue);

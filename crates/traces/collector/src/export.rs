@@ -64,7 +64,7 @@ pub(crate) struct State {
 }
 
 /// Traces that the exports have, and the store will have.
-#[must_use = "they are offered again unless they are said to be stored"]
+#[must_use = "the traces are offered to the exports again unless they are marked as stored"]
 pub(crate) struct Offered<'e> {
     exports: &'e Exports,
     kept: Vec<Revision>,
@@ -231,7 +231,7 @@ impl<E> Export<E> {
             }
             Err(error) => {
                 if self.missed.fetch_add(traces as u64, Ordering::Relaxed) == 0 {
-                    tracing::error!(name, %error, "an export takes no traces; they are in the store only");
+                    tracing::error!(name, %error, "cannot queue traces for an export; they are in the store only");
                 }
             }
         }

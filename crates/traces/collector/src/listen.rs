@@ -75,10 +75,10 @@ impl Port {
         match TcpListener::bind(address).await {
             Ok(listener) => self.ipv6 = Some(listener),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => tracing::warn!(
-                "another program listens on {address}: clients to which localhost is ::1 reach that one"
+                "another program listens on {address}: clients that resolve localhost to ::1 reach that program"
             ),
             // A host without IPv6.
-            Err(error) => tracing::debug!(%address, %error, "not listening"),
+            Err(error) => tracing::debug!(%address, %error, "cannot listen on the IPv6 loopback address"),
         }
     }
 

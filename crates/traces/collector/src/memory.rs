@@ -100,7 +100,7 @@ impl<'a> Mount<'a> {
 pub(crate) fn refuse_huge_pages() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "huge pages stay allowed");
+        tracing::debug!(%error, "cannot disable transparent huge pages");
     }
 }
 

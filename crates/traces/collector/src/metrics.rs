@@ -128,18 +128,18 @@ impl Metrics {
         );
         registry.register(
             "values_repaired",
-            "Odd values in spans that were accepted all the same: text with U+FFFD in it, other values left out",
+            "Invalid values in accepted spans: text is repaired with U+FFFD, other values are dropped",
             self.values_repaired.clone(),
         );
         registry.register_with_unit(
             "acknowledge",
-            "From a request's last byte to its answer",
+            "Time from a request's last byte to its response",
             Unit::Seconds,
             self.acknowledge_seconds.clone(),
         );
         registry.register(
             "spans_duplicate",
-            "Spans that were there already",
+            "Duplicate spans",
             self.spans_duplicate.clone(),
         );
         registry.register(
@@ -170,7 +170,7 @@ impl Metrics {
         registry.register("faults", "Faults found, by severity", self.faults.clone());
         registry.register_with_unit(
             "seal",
-            "From a trace's first span of a revision to its being stored",
+            "Time from the first span of a trace's revision until the revision is stored",
             Unit::Seconds,
             self.seal_seconds.clone(),
         );
@@ -181,7 +181,7 @@ impl Metrics {
         );
         registry.register(
             "traces_expired",
-            "Traces forgotten by age or size",
+            "Traces deleted by retention (age or size)",
             self.traces_expired.clone(),
         );
         self.gauges.register(registry);
@@ -206,7 +206,7 @@ impl Gauges {
                 "Spans of traces not yet sealed",
                 &self.open_spans,
             ),
-            ("open_bytes", "Memory that they take", &self.open_bytes),
+            ("open_bytes", "Memory of the spans of traces not yet sealed", &self.open_bytes),
             (
                 "log_bytes",
                 "Size of the log of accepted spans",
@@ -216,22 +216,22 @@ impl Gauges {
             ("store_bytes", "Size of the store", &self.store_bytes),
             (
                 "forward_waiting_bytes",
-                "What waits for the other backend",
+                "Size of the queue of traces to be forwarded",
                 &self.forward_waiting_bytes,
             ),
             (
                 "archive_waiting_bytes",
-                "What is in no finished Parquet file yet",
+                "Size of the queued traces that are not in a finished Parquet file yet",
                 &self.archive_waiting_bytes,
             ),
             (
                 "requests_bytes",
-                "Memory of requests on their way into the log and assembly",
+                "Memory of requests in flight to the log and assembly",
                 &self.requests_bytes,
             ),
             (
                 "held_bytes",
-                "Memory of open traces with all that is kept for their sake; assembly.memory bounds it",
+                "Memory of open traces, overhead included; assembly.memory bounds it",
                 &self.held_bytes,
             ),
             (
@@ -241,7 +241,7 @@ impl Gauges {
             ),
             (
                 "store_cache_bytes",
-                "Memory of what was read from the store's files",
+                "Memory of the store's read cache",
                 &self.store_cache_bytes,
             ),
             (
@@ -266,7 +266,7 @@ impl Gauges {
             ),
             (
                 "resident_bytes",
-                "Physical memory of the process; 0 where the system does not tell",
+                "Physical memory of the process; 0 where the system does not report it",
                 &self.resident_bytes,
             ),
         ];
@@ -275,7 +275,7 @@ impl Gauges {
         }
         registry.register_with_unit(
             "uptime",
-            "Since the start of the process",
+            "Time since the start of the process",
             Unit::Seconds,
             self.uptime_seconds.clone(),
         );

@@ -36,7 +36,7 @@ fn behind(pipeline: &Pipeline) -> String {
     let states = pipeline.exports.states().into_iter();
     let behind = states.filter(|export| export.stored_traces > 0);
     let line = |export: Export| {
-        let problem = export.problem.as_deref().unwrap_or("it is too slow");
+        let problem = export.problem.as_deref().unwrap_or("the export is too slow");
         let (name, traces) = (export.name, export.stored_traces);
         format!(
             "[{name}] is behind: its queue is full, and {traces} traces wait in the store ({problem})\n"
@@ -48,8 +48,8 @@ fn behind(pipeline: &Pipeline) -> String {
 /// Whether spans are taken; the error says why not.
 pub(crate) fn readiness(pipeline: &Pipeline) -> Result<(), &'static str> {
     match pipeline.stage() {
-        Stage::Recovering => Err("reads back what was accepted before"),
-        Stage::Stopping => Err("is stopping"),
+        Stage::Recovering => Err("recovering accepted spans from the log"),
+        Stage::Stopping => Err("the collector is stopping"),
         Stage::Serving if pipeline.disk.is_short() => {
             Err("the disk is nearly full: spans are refused until there is room")
         }

@@ -280,7 +280,7 @@ impl Pipeline {
             .log
             .append(REQUESTS, vec![batch.body().clone()], done)
             .map_err(|error| {
-                tracing::error!(%error, "the log took no request");
+                tracing::error!(%error, "cannot append a request to the log");
                 Refusal::Unavailable { retry_after: RETRY }
             })?;
         Ok((number, durable))

@@ -180,7 +180,7 @@ fn rules(config: &Config) -> Vec<(bool, String)> {
         ),
         (
             intake.buffered < intake.decompressed,
-            "intake.buffered is less than intake.decompressed: such a request could never be taken"
+            "intake.buffered is less than intake.decompressed: such a request could never be accepted"
                 .to_owned(),
         ),
         (
@@ -223,7 +223,7 @@ fn rules(config: &Config) -> Vec<(bool, String)> {
         ),
         (
             intake.message.as_u64() == 0 || intake.timeout.is_zero(),
-            "intake.message and intake.timeout must be more than zero: no request could be taken"
+            "intake.message and intake.timeout must be more than zero: no request could be accepted"
                 .to_owned(),
         ),
     ]

@@ -37,7 +37,7 @@ pub(crate) async fn retain(pipeline: Arc<Pipeline>, history: PathBuf) {
             }
         });
         if let Err(error) = work.await {
-            tracing::error!(%error, "forgetting old traces has failed");
+            tracing::error!(%error, "the retention task has failed");
         }
     }
 }
@@ -61,11 +61,11 @@ fn forget(pipeline: &Pipeline) {
                 let traces = expired.traces;
                 tracing::warn!(
                     traces,
-                    "the disk is nearly full: the oldest traces make room"
+                    "the disk is nearly full: the oldest traces were deleted to make room"
                 );
             }
         }
         Ok(_) => {}
-        Err(error) => tracing::error!(%error, "old traces cannot be forgotten"),
+        Err(error) => tracing::error!(%error, "cannot delete old traces"),
     }
 }

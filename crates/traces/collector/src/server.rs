@@ -158,9 +158,9 @@ impl Collector {
         let recovered = tokio::task::spawn_blocking(move || recover::recover(&recovering))
             .await
             .map_err(|error| StartError::Data(error.to_string()))?
-            .map_err(StartError::data("reading back what was accepted"))?;
+            .map_err(StartError::data("recovering accepted spans from the log"))?;
         if recovered > 0 {
-            tracing::info!(requests = recovered, "took up what was accepted before");
+            tracing::info!(requests = recovered, "recovered accepted spans from the log");
         }
         others.spawn(keep_up(Arc::clone(&pipeline)));
         pipeline.set_stage(Stage::Serving);
@@ -184,7 +184,7 @@ impl Collector {
     pub async fn ended(&mut self) -> String {
         tokio::select! {
             Some(ended) = self.intake.join_next() => {
-                format!("spans can no longer be taken: {ended:?}")
+                format!("spans can no longer be accepted: {ended:?}")
             }
             Some(ended) = self.others.join_next() => {
                 format!("a service of the collector has ended: {ended:?}")
@@ -203,7 +203,7 @@ impl Collector {
         self.stop_intake.send_replace(true);
         let drained = async { while self.intake.join_next().await.is_some() {} };
         if timeout(DRAIN, drained).await.is_err() {
-            tracing::warn!("connections are closed with requests under way");
+            tracing::warn!("closing connections with requests in flight");
             self.intake.shutdown().await;
         }
         self.others.shutdown().await;
@@ -232,7 +232,7 @@ fn open(
     runtime: &Handle,
 ) -> Result<(Parts, Option<Cors>, PortTls), StartError> {
     let dir = &config.data.dir;
-    fs::create_dir_all(dir).map_err(StartError::io(format!("making {}", dir.display())))?;
+    fs::create_dir_all(dir).map_err(StartError::io(format!("creating {}", dir.display())))?;
     let fitted = config.intake.fitted(&config.assembly);
     let options = quorate_storage::Options {
         max_record_bytes: (fitted.decompressed.as_u64() + RECORD_OVERHEAD) as usize,
@@ -295,7 +295,7 @@ fn read_history(path: &Path) -> History {
         return History::default();
     };
     serde_json::from_slice(&text).unwrap_or_else(|error| {
-        tracing::warn!(path = %path.display(), %error, "the history of latencies is learnt anew");
+        tracing::warn!(path = %path.display(), %error, "cannot parse the saved latency history; starting with an empty one");
         History::default()
     })
 }
@@ -308,7 +308,7 @@ pub(crate) fn save_history(pipeline: &Pipeline, path: &Path) {
         .and_then(|text| fs::write(path.with_extension("new"), text))
         .and_then(|()| fs::rename(path.with_extension("new"), path));
     if let Err(error) = written {
-        tracing::warn!(path = %path.display(), %error, "the history of latencies is not saved");
+        tracing::warn!(path = %path.display(), %error, "cannot save the latency history");
     }
     calls::save(&pipeline.service_graph, &pipeline.config.data.dir);
 }

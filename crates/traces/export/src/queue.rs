@@ -35,7 +35,7 @@ const REFERENCES_BYTES: u64 = 1 << 20;
 #[non_exhaustive]
 pub enum OfferError {
     /// The queue is full. Offer again later.
-    #[error("{waiting} of at most {limit} bytes wait to be exported")]
+    #[error("the export queue is full: {waiting} of at most {limit} bytes wait to be exported")]
     Full {
         /// Bytes in the queue.
         waiting: u64,
@@ -166,7 +166,7 @@ impl Queue {
             spare_bytes: 0,
             // The process goes on without the queue.
             on_failure: Arc::new(
-                |error| tracing::error!(%error, "nothing is exported until the next start"),
+                |error| tracing::error!(%error, "an export's queue has failed: the export stops until the next start"),
             ),
             ..Options::default()
         };

@@ -53,7 +53,7 @@ pub(crate) async fn serve<S: Sink>(
 ) {
     // Without TCP_NODELAY an answer waits for the acknowledgement of the one before it: 40 ms.
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!("a connection without TCP_NODELAY: {error}");
+        tracing::debug!("cannot set TCP_NODELAY on a connection: {error}");
     }
     let Some(tls) = &shared.options.tls else {
         let limits = &shared.options.limits;

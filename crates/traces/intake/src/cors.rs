@@ -23,7 +23,7 @@ pub struct Cors {
 /// The error for a string that is not a valid origin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is no origin; write it as https://example.org, without a path, with one * for any text, or as * for all"
+    "{0:?} is not an origin; write it as https://example.org, without a path, with one * for any text, or as * for all"
 )]
 pub struct InvalidOrigin(String);
 

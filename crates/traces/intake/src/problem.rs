@@ -38,7 +38,7 @@ pub(crate) enum Problem {
     Method(&'static str),
     #[error("{0}")]
     Path(&'static str),
-    #[error("too much is under way; try again")]
+    #[error("the collector is overloaded; try again")]
     Busy { retry_after: Duration },
     #[error("not available; try again")]
     Unavailable { retry_after: Duration },

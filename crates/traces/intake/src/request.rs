@@ -158,7 +158,7 @@ fn grpc_message(mut body: Bytes, encoding: Encoding) -> Result<(Bytes, Encoding)
     let message = body.split_off(GRPC_HEADER);
     if u32::from_be_bytes(length) as usize != message.len() {
         return Err(malformed(
-            "the call is not one message of the length that it says",
+            "the gRPC request is not exactly one message of the declared length",
         ));
     }
     match flag {

@@ -100,7 +100,7 @@ impl<S: Sink> Intake<S> {
         let drain = async { while connections.join_next().await.is_some() {} };
         let patience = self.shared.options.limits.drain_timeout;
         if timeout(patience, drain).await.is_err() {
-            tracing::warn!("connections are closed with requests under way");
+            tracing::warn!("closing connections with requests in flight");
             connections.shutdown().await;
         }
     }

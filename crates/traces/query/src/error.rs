@@ -19,16 +19,16 @@ pub(crate) enum Error {
     #[error("too many queries at once, try again")]
     Busy,
     /// The trace is too large to be answered in one piece.
-    #[error("the trace has {bytes} bytes, more than the {most} that an answer is made of")]
+    #[error("the trace has {bytes} bytes, more than the limit of {most} for one response")]
     TooLarge { bytes: usize, most: usize },
     /// The store fails.
-    #[error("the store fails: {0}")]
+    #[error("store error: {0}")]
     Store(#[from] StoreError),
     /// The stored trace cannot be read.
-    #[error("what is stored of the trace cannot be read: {0}")]
+    #[error("the stored trace cannot be read: {0}")]
     Unreadable(String),
     /// An answer could not be made; a fault of this program.
-    #[error("the answer could not be made: {0}")]
+    #[error("internal error: {0}")]
     Internal(String),
 }
 

@@ -73,7 +73,7 @@ impl Parameters {
     /// The number of this name.
     pub(crate) fn number<T: FromStr>(&self, name: &'static str) -> Result<Option<T>, Error> {
         self.read(name, |text| {
-            let invalid = |_| format!("'{text}' is not a number that it can have");
+            let invalid = |_| format!("'{text}' is not a number in the valid range");
             text.parse().map_err(invalid)
         })
     }
@@ -159,7 +159,7 @@ pub(crate) fn trace_id(text: &str) -> Result<TraceId, Error> {
     let padded = format!("{digits:0>32}");
     let invalid = |reason| Error::Parameter {
         name: "trace id",
-        reason: format!("'{text}' is no trace id: {reason}"),
+        reason: format!("'{text}' is not a trace id: {reason}"),
     };
     padded.parse().map_err(invalid)
 }

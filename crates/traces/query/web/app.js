@@ -43,7 +43,7 @@ function show() {
     else link.removeAttribute("aria-current");
   }
   if (!Object.hasOwn(VIEWS, view)) {
-    root.append(empty("There is no such view", "The bar above leads to those that there are."));
+    root.append(empty("There is no such view", "Choose a view in the bar above."));
     shown = { key, close() {}, update() {} };
     return;
   }

@@ -54,7 +54,7 @@ export function verdict(trace, reveal) {
   }
   const why = missingCount > 0
     ? ` ${plural(missingCount, "span")} that others name as their parent never arrived:`
-    : roots === 0 ? " no root span arrived." : " its time was up before it was quiet.";
+    : roots === 0 ? " no root span arrived." : " the trace reached its deadline before its quiet period ended.";
   return banner(word, h("b", {}, "Incomplete:"), why, missingList(ghosts, reveal),
     missingCount > 0 && roots === 0 && " There is no root either.", revision, dropped);
 }

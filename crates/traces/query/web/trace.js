@@ -86,7 +86,7 @@ class TraceView {
     const reveal = (node) => this.reveal(node);
     this.root.replaceChildren(h("div", { class: "trace" },
       headline(trace), verdict(trace, reveal), findings(trace, reveal) || null,
-      h("div", { class: "tabs", role: "tablist", "aria-label": "Ways to look at it" }, TABS.map(([name, label]) =>
+      h("div", { class: "tabs", role: "tablist", "aria-label": "Views of the trace" }, TABS.map(([name, label]) =>
         h("button", { type: "button", role: "tab", id: `tab-${name}`, on: { click: () => this.show(name) } }, label))),
       this.tools, h("div", { class: "trace-split" }, this.body, this.side)));
     this.show(this.tab);

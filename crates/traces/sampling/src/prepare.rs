@@ -203,7 +203,7 @@ fn numbers(name: &str, min: Option<i64>, max: Option<i64>) -> Result<Matcher, Co
 fn texts(name: &str, values: &[String]) -> Result<HashSet<String>, ConfigError> {
     not_empty(name, "values", values)?;
     if values.iter().any(String::is_empty) {
-        let problem = "values must not have an empty text, which matches nothing";
+        let problem = "values must not have an empty string, which matches nothing";
         return Err(ConfigError::invalid(name, problem));
     }
     Ok(values.iter().cloned().collect())

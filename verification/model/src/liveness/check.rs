@@ -30,7 +30,7 @@ pub enum LivenessError {
     #[error(transparent)]
     Judgement(#[from] quorate_fair::CheckError),
     /// A lasso that the search found failed validation: two states that were treated as equal differ.
-    #[error("the lasso against \"{property}\" is none: {flaw}")]
+    #[error("the lasso against \"{property}\" is not a valid counterexample: {flaw}")]
     NotALasso {
         /// The property.
         property: String,

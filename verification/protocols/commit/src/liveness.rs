@@ -188,7 +188,7 @@ fn non_blocking(what: &str, begun: Begun) -> CommitModel {
             Fairness::None,
         )
         .without(
-            "consensus that is heard",
+            "consensus messages that arrive",
             DECIDES_ALONE,
             consensus,
             Fairness::None,

@@ -211,7 +211,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
     ];
     if limits.impatience {
         all.push(Property::sometimes(
-            "a coordinator loses patience",
+            "a coordinator times out",
             |s: &Found, _| {
                 s.clients()
                     .callers()

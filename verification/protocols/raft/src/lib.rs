@@ -434,7 +434,7 @@ impl Protocol for RaftModel {
         invariants::node(after)?;
         self.unforced(node, before, after)?;
         if after.log().base().index > clients.past.commit() {
-            return Err("a snapshot covers what nobody has committed");
+            return Err("a snapshot covers entries that no node has committed");
         }
         if after.is_leader() && !after.members().has_vote(node) {
             return Err("a leader has a vote");

@@ -293,7 +293,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
             },
         ));
         all.push(Property::sometimes(
-            "a leader goes on that nobody has taken over from",
+            "a leader resumes after a failed hand-over",
             |s: &Found, model: &RaftModel| {
                 let clients = s.clients().clients.iter().zip(&model.scripts);
                 let mut clients = clients.into_iter();

@@ -394,7 +394,7 @@ impl Subject for RaftGroup {
         let machines = view.machines();
         let mut machines = machines.filter(|(node, _)| members.contains(self.ids[*node]));
         let Some((first, one)) = machines.next() else {
-            return Err("nobody is up".to_owned());
+            return Err("all nodes are down".to_owned());
         };
         for (other, raft) in machines {
             let same = one.commit() == raft.commit()

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const HELP: &str = "\
 Usage: quorate-refinement [--graph FILE] [CONFIGURATION]...
 
-Holds the graph of a protocol in Rust against the one that TLC finds for its specification, within the bounds
+Compares the graph of a protocol in Rust with the one that TLC finds for its specification, within the bounds
 of each configuration: specs/PROTOCOL/CONFIGURATION.cfg of Raft (MCRaftRefine*, the first if none is named),
 Paxos (MCPaxosRefine*), two-phase commit (MCCommitRefine*, MCCommitCrash) or causal broadcast
 (MCBroadcastRefine*). Run it from the root of the repository.
@@ -74,11 +74,11 @@ fn main() -> ExitCode {
 
 fn verdict(report: &Report) -> &'static str {
     if report.covers() {
-        "every step of Rust is one of the specification, and every one of the specification is Rust's"
+        "the Rust code and the specification take exactly the same steps"
     } else if report.refines() {
-        "every step of Rust is one of the specification, but Rust does not take all of them"
+        "the specification allows every step of the Rust code, but has steps that the code never takes"
     } else {
-        "Rust takes a step that is none of the specification"
+        "the Rust code takes a step that the specification does not allow"
     }
 }
 

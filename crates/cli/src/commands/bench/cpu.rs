@@ -55,7 +55,7 @@ pub(crate) fn peak_memory(pid: u32) -> Result<u64, Failure> {
     let text = text.map_err(Failure::local(format!(
         "reading the memory of process {pid}"
     )))?;
-    parse_peak(&text).ok_or_else(|| Failure::fault(format!("process {pid} tells no memory")))
+    parse_peak(&text).ok_or_else(|| Failure::fault(format!("no peak memory in /proc/{pid}/status")))
 }
 
 /// `VmHWM` of proc_pid_status(5).

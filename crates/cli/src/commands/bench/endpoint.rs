@@ -74,7 +74,7 @@ impl Endpoint {
             None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect().await,
             Some(tls) => tls.connect(endpoint, None, CONNECT_TIMEOUT).await,
         };
-        connected.map_err(|error| format!("does not accept: {}", root_cause(&error)))
+        connected.map_err(|error| format!("is not reachable: {}", root_cause(&error)))
     }
 }
 

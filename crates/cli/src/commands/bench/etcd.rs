@@ -103,7 +103,7 @@ impl Display for Role {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Role::Leads => out.write_str("leads"),
-            Role::Follows => out.write_str("follows another"),
+            Role::Follows => out.write_str("is a follower"),
             Role::Elects => out.write_str("knows no leader"),
             Role::Silent(why) => out.write_str(why),
         }
@@ -138,8 +138,8 @@ async fn status(endpoint: &Endpoint) -> Result<StatusResponse, String> {
     let answer = tokio::time::timeout(CONNECT_TIMEOUT, stub.status(StatusRequest {})).await;
     match answer {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(refusal)) => Err(format!("tells no status: {}", words(&refusal))),
-        Err(_) => Err(format!("tells no status within {CONNECT_TIMEOUT:?}")),
+        Ok(Err(refusal)) => Err(format!("returned no status: {}", words(&refusal))),
+        Err(_) => Err(format!("returned no status within {CONNECT_TIMEOUT:?}")),
     }
 }
 
@@ -232,7 +232,7 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.contains(" does not accept: Connection refused"),
+            text.contains(" is not reachable: Connection refused"),
             "{text}"
         );
     }

@@ -286,7 +286,7 @@ async fn read(
             if expected.is_some_and(|expected| expected != told.first) {
                 let (sender, first) = (told.sender, told.first);
                 let why =
-                    format!("message {first} of member {sender} does not follow the last one");
+                    format!("message {first} of member {sender} is out of sequence");
                 return Failure::Cluster(why);
             }
             delivered.fetch_add(told.said.len() as u64, Ordering::Relaxed);
@@ -341,7 +341,7 @@ async fn finish(mut publishers: JoinSet<Result<Tally, String>>) -> Result<Tally,
             }
         });
     }
-    all.ok_or_else(|| Failure::usage("nobody publishes".into()))
+    all.ok_or_else(|| Failure::usage("at least one publisher is needed".into()))
 }
 
 /// A reader reads for ever, unless something is wrong.

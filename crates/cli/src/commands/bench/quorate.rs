@@ -75,8 +75,8 @@ async fn status(endpoint: &Endpoint) -> Result<StatusResponse, String> {
     let mut stub = KvStub::new(endpoint.connect().await?);
     match tokio::time::timeout(CONNECT_TIMEOUT, stub.status(StatusRequest {})).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(refusal)) => Err(format!("tells no status: {}", words(&refusal))),
-        Err(_) => Err(format!("tells no status within {CONNECT_TIMEOUT:?}")),
+        Ok(Err(refusal)) => Err(format!("returned no status: {}", words(&refusal))),
+        Err(_) => Err(format!("returned no status within {CONNECT_TIMEOUT:?}")),
     }
 }
 
@@ -152,7 +152,7 @@ impl Unary {
             match self.stub.open_session(OpenSessionRequest {}).await {
                 Ok(opened) => return Ok(opened.into_inner().session),
                 Err(refusal) if begun.elapsed() > Duration::from_secs(1) => {
-                    return Err(format!("opens no session: {}", words(&refusal)));
+                    return Err(format!("did not open a session: {}", words(&refusal)));
                 }
                 Err(_) => tokio::time::sleep(ELECTION_POLL).await,
             }

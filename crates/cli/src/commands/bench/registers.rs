@@ -81,7 +81,7 @@ impl KvClient for RegisterClient {
         match answer.into_inner().other {
             None => Ok(()),
             Some(_) => Err(ClientError(
-                "a register that nobody else has named holds another value".into(),
+                "a new register holds a value other than the proposed one".into(),
             )),
         }
     }

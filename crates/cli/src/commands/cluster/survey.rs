@@ -201,7 +201,7 @@ impl Survey {
         let ids: BTreeSet<u32> = ids.map(|status| status.id).collect();
         let words = ids
             .iter()
-            .map(|id| format!(", member {id} follows another or nobody"));
+            .map(|id| format!(", member {id} follows another leader or none"));
         words.collect()
     }
 
@@ -311,7 +311,7 @@ mod tests {
             (
                 &[(1, 2, 2), (2, 2, 2), (3, 3, 0)],
                 Ok(
-                    "works: member 2 leads, 3 of 3 members answer, member 3 follows another or nobody",
+                    "works: member 2 leads, 3 of 3 members answer, member 3 follows another leader or none",
                 ),
             ),
             (

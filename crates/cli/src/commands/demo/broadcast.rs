@@ -73,7 +73,7 @@ fn founding(story: &Story, members: &mut Members) -> Result<(), Failure> {
         story.line(format_args!("member {id} starts, for {name}: {member}"))?;
     }
     story.line(
-        "nobody leads and no majority is needed: each member tells the others what is said at it",
+        "nobody leads and no majority is needed: each member sends its own messages to the others",
     )
 }
 
@@ -104,13 +104,13 @@ async fn conversation(story: &Story, members: &Members) -> Result<(), Failure> {
             let message = read.next().await.map_err(failure)?;
             if (message.author.as_str(), &message.body[..]) != (name, words.as_bytes()) {
                 return Err(Failure::Cluster(format!(
-                    "member {id} tells {:?} where {words:?} belongs",
+                    "member {id} delivered {:?}, expected {words:?}",
                     String::from_utf8_lossy(&message.body)
                 )));
             }
         }
     }
-    story.line("all three members tell them in this order: each answers the one before")
+    story.line("all three members deliver them in this order: each answers the one before")
 }
 
 /// One who reads at a member and answers what was read last, again and again.
@@ -257,7 +257,7 @@ async fn settle(
     while !chatters.iter().all(done) {
         running(&mut chatters)?;
         if began.elapsed() > PATIENCE {
-            return Err(Failure::Cluster("somebody does not get everything".into()));
+            return Err(Failure::Cluster("a reader did not receive all messages in time".into()));
         }
         sleep(BREATH).await;
     }
@@ -311,10 +311,10 @@ fn judge(story: &Story, told: &[Vec<Message>], said: u64) -> Result<bool, Failur
         })
         .collect();
     story.line(format_args!(
-        "{answers} deliveries, each after all that its author had read before; the numbers of every member have no \
-         gap; {} what does not depend on each other",
+        "{answers} deliveries, each after all that its author had read before; the sequence numbers of every member have no \
+         gap; {} concurrent messages",
         match orders.len() {
-            1 => "by chance all members tell in the same order even",
+            1 => "by chance all members agree even on the order of",
             _ => "members differ in the order of",
         }
     ))?;

@@ -113,7 +113,7 @@ async fn takeover(
         members.running()
     ))?;
     story.line(format_args!(
-        "writes are acknowledged again; for {} none was",
+        "writes are acknowledged again; the pause lasted {}",
         millis(load.longest_silence(killed))
     ))?;
     sleep(A_WHILE).await;
@@ -125,7 +125,7 @@ async fn readback(story: &Story, client: &Client, load: &mut Load) -> Result<boo
     let written = load.stop().await;
     let unknown = match written.unknown {
         0 => String::new(),
-        count => format!(" ({count} more whose fate is unknown)"),
+        count => format!(" ({count} more with an unknown outcome)"),
     };
     let found = load::read(client).await?;
     let lost = missing(&written.acknowledged, &found);

@@ -283,7 +283,7 @@ async fn kill_in_the_middle(
         members.start(COORDINATOR)?;
     }
     Err(Failure::Cluster(format!(
-        "member {COORDINATOR} was killed {KILLS} times, and nobody was waiting for it"
+        "member {COORDINATOR} was killed {KILLS} times, without leaving members 1 and 2 in doubt"
     )))
 }
 
@@ -403,7 +403,7 @@ async fn decided_without(
     let took = resolved(client, &[1, 2]).await?;
     let standing = client.standing(victim).await?;
     story.line(format_args!(
-        "{} later, with member {COORDINATOR} still down: members {} have lost patience, and a majority has decided: {victim} is {}",
+        "{} later, with member {COORDINATOR} still down: members {} have timed out, and a majority has decided: {victim} is {}",
         millis(took),
         members.running(),
         word(&standing)
@@ -417,7 +417,7 @@ async fn decided_without(
         )
         .await?;
     story.line(format_args!(
-        "life goes on: 1 from 1/klara to 2/leo, through member 1: {}",
+        "transfers continue: 1 from 1/klara to 2/leo, through member 1: {}",
         told(&outcome)
     ))
 }

@@ -70,7 +70,7 @@ impl Printer {
             }
             Some(_) => {}
             None if wanted => {
-                let why = "the member is of a release that does not tell revisions".to_owned();
+                let why = "the member runs an older release that does not report revisions".to_owned();
                 return Err(Failure::Cluster(why));
             }
             None => {}
@@ -210,7 +210,7 @@ impl Printer {
     /// A restore is refused because of what the store holds for `key`.
     pub(super) fn not_empty(self, key: &[u8]) -> Result<Outcome, Failure> {
         eprintln!(
-            "quorate: nothing is restored: the store has something else than the file for the key {}; restore into a new \
+            "quorate: nothing is restored: the store differs from the file at the key {}; restore into a new \
              cluster, or delete and overwrite what this one has with --replace",
             text(key)
         );

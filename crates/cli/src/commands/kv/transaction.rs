@@ -103,7 +103,7 @@ fn step(text: &str) -> Result<Step, String> {
         "delete" => Ok(Step::Delete { key }),
         "get" => Ok(Step::Get { key }),
         other => Err(format!(
-            "`{other}` is no step: put, delete or get is expected"
+            "`{other}` is not a step: put, delete or get is expected"
         )),
     }
 }

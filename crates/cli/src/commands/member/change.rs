@@ -158,7 +158,7 @@ impl Change {
         let lost = leaving.hand_over().await;
         if !lost.is_empty() && !self.force {
             return Err(Failure::Cluster(format!(
-                "{}. To go on all the same, and lose that: --force",
+                "{}. To continue anyway, and lose this data: --force",
                 lost.join("; ")
             )));
         }

@@ -111,7 +111,7 @@ impl Leaving {
             let waiting = self.waiting_for(*id).await;
             if open > 0 || waiting > 0 {
                 missing.push(format!(
-                    "{} transactions of member {id} are not carried out everywhere",
+                    "{} transactions of member {id} are not finished at all participants",
                     open.max(waiting)
                 ));
             }

@@ -252,7 +252,7 @@ impl Member {
         let congested = i64::from(log.is_congested());
         figures.gauge(
             "quorate_log_congested",
-            "1 if so much waits for the disk that protocols wait too",
+            "1 if the backlog of disk writes puts backpressure on the protocols",
             congested,
         );
         if let Some(bytes) = log.free_bytes() {
@@ -306,13 +306,13 @@ impl Member {
         );
         figures.gauge(
             "quorate_registers_waiting",
-            "Requests to registers that wait",
+            "Pending requests to registers",
             registers.waiting as u64,
         );
         if let Some((transactions, store)) = transactions {
             figures.gauge(
                 "quorate_transactions_open",
-                "Transactions of callers here without an outcome",
+                "Transactions submitted to this member that have no outcome yet",
                 transactions.open() as u64,
             );
             let (_, in_doubt) = store.in_doubt(0);

@@ -120,9 +120,9 @@ impl Services {
     pub(super) async fn stopped(&self) -> &'static str {
         tokio::select! {
             () = self.kv.stopped() => "key-value store",
-            () = self.registers.stopped() => "part in the registers",
-            () = self.transactions_stopped() => "part in transactions",
-            () = self.feed.stopped() => "part in the feed",
+            () = self.registers.stopped() => "register service",
+            () = self.transactions_stopped() => "transaction service",
+            () = self.feed.stopped() => "broadcast service",
         }
     }
 

@@ -28,7 +28,7 @@ pub(crate) struct CheckArgs {
 const HELP: &str = "\
 Checked are the structure (one root, no missing parent, no cycle, no id used twice) and the times (a child
 begins after its parent; clocks of hosts agree). The exit status is 1 if a trace is not complete or has a
-problem that is more than information.
+problem that is not merely informational.
 
 Examples:
   quorate trace check 4bf92f3577b34da6a3ce929d0e0e4736

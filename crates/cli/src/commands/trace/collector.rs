@@ -79,7 +79,7 @@ impl Collector {
     /// Traces that match; `query` is of the form `service=cart&limit=5`.
     pub(super) async fn search(&self, query: &str) -> Result<Found, Failure> {
         let found = self.json(&format!("/api/quorate/search?{query}")).await?;
-        found.ok_or_else(|| self.strange("it has no search"))
+        found.ok_or_else(|| self.strange("no search endpoint"))
     }
 
     async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
@@ -101,7 +101,7 @@ impl Collector {
             return Ok(Some(answer.body));
         }
         let Ok(refusal) = serde_json::from_slice::<Refusal>(&answer.body) else {
-            return Err(self.strange(format_args!("it answers {}", answer.status)));
+            return Err(self.strange(format_args!("HTTP status {}", answer.status)));
         };
         let message = plain(&refusal.error.message).into_owned();
         match answer.status {

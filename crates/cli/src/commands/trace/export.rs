@@ -55,7 +55,7 @@ impl ExportArgs {
         let to_terminal = self.output.is_none() && io::stdout().is_terminal();
         if self.format == Form::Otlp && to_terminal {
             return Err(Failure::usage(
-                "protobuf is nothing for a terminal: name a file with --output".into(),
+                "cannot write binary protobuf to a terminal: name a file with --output".into(),
             ));
         }
         if self.selection.place.files.is_empty() {

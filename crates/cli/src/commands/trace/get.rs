@@ -43,8 +43,8 @@ pub(crate) struct GetArgs {
 }
 
 const HELP: &str = "\
-A star marks spans that the trace's duration consists of, an exclamation mark those that failed. Times are
-corrected for clocks that must be wrong; `quorate trace check` says which.
+A star marks spans on the critical path, an exclamation mark those that failed. Times are
+corrected for clock skew; `quorate trace check` says where.
 
 Examples:
   quorate trace get 4bf92f3577b34da6a3ce929d0e0e4736

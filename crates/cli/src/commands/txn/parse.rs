@@ -33,7 +33,7 @@ pub(super) fn parse_share(text: &str) -> Result<Share, String> {
     let operations = operations.filter(|operation| !operation.is_empty());
     let operations: Vec<Operation> = operations.map(parse_operation).collect::<Result<_, _>>()?;
     match operations.is_empty() {
-        true => Err(format!("member {} has nothing to do", member.0)),
+        true => Err(format!("member {} has no operations", member.0)),
         false => Ok(Share { member, operations }),
     }
 }
@@ -55,7 +55,7 @@ fn parse_operation(text: &str) -> Result<Operation, String> {
         ("absent", None) => Action::Absent,
         _ => {
             return Err(format!(
-                "{text:?} is no operation: add KEY NUMBER, put KEY VALUE, delete KEY, expect KEY VALUE, absent KEY"
+                "{text:?} is not an operation: add KEY NUMBER, put KEY VALUE, delete KEY, expect KEY VALUE, absent KEY"
             ));
         }
     };
@@ -101,11 +101,11 @@ mod tests {
     fn what_is_wrong_is_named() {
         for (text, word) in [
             ("1: add alice ten", "\"ten\" is not a whole number"),
-            ("1: give alice 10", "is no operation"),
-            ("1: put alice", "is no operation"),
-            ("1: delete alice 10", "is no operation"),
+            ("1: give alice 10", "is not an operation"),
+            ("1: put alice", "is not an operation"),
+            ("1: delete alice 10", "is not an operation"),
             ("1: delete", "a key is needed"),
-            ("1: ;", "member 1 has nothing to do"),
+            ("1: ;", "member 1 has no operations"),
             ("one: add a 1", "a member and operations are needed"),
         ] {
             let error = parse_share(text).unwrap_err();

@@ -30,7 +30,7 @@ pub(super) struct PathArgs {
 const HELP: &str = "\
 Members with `event_log` in their configuration record every step. From that follows, without any host's time, what
 each transaction waited for: messages between members and syncs, one after the other, until its caller was told.
-Waits are for syncs of records of other transactions: what a member says leaves in the order in which it writes.
+Waits are for syncs of records of other transactions: a member sends messages in the order of its writes.
 Transactions are counted by the length of that chain; with an ID, or for the most frequent lengths, the chain is
 shown. Timers are on it only if something was lost, or slow, or crashed.
 

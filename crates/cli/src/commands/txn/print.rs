@@ -38,7 +38,7 @@ impl Printer {
                 ("unknown", Some(reason), Outcome::Refuted)
             }
             Standing::Forgotten => {
-                let reason = "too old: its coordinator has forgotten what became of it";
+                let reason = "too old: its coordinator has forgotten the outcome";
                 ("forgotten", Some(reason), Outcome::Cluster)
             }
         };
@@ -96,7 +96,7 @@ impl Printer {
                 None => eprintln!("quorate: no such key"),
             }
             if let Some(id) = locked_by {
-                eprintln!("quorate: transaction {id} is about to change it");
+                eprintln!("quorate: transaction {id} is about to change the key");
             }
         }
         Ok(match read.value {

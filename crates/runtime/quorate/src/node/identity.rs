@@ -136,7 +136,7 @@ fn parted(identity: &Identity, recorded: u64, found: Option<u64>) -> Option<&'st
 
 fn parse(bytes: &[u8]) -> Result<(Identity, Beside), String> {
     let damaged = || {
-        "has a damaged file `identity`; move the directory away and let the member return with what the others know: \
+        "has a damaged file `identity`; move the directory away and recover the member's data from the other members: \
          quorate member restore"
             .to_owned()
     };
@@ -171,7 +171,7 @@ fn foreign(identity: &Identity, options: &NodeOptions) -> Option<String> {
     if roster.has(*member) && roster.incarnation(*member) != Some(identity.incarnation) {
         return Some(format!(
             "is an older copy, and member {} has taken part with a later one: start it with that, or move this one away \
-             and let the member return with what the others know: quorate member restore",
+             and recover the member's data from the other members: quorate member restore",
             member.0
         ));
     }

@@ -208,7 +208,7 @@ pub(super) fn lost_groups(dir: &Path) -> Result<BTreeSet<GroupId>, OpenError> {
         .map_err(|_| OpenError::Damaged {
             file: path,
             offset: 0,
-            problem: "it should have the number of a group in each line".to_owned(),
+            problem: "each line must contain a group id".to_owned(),
         })
 }
 

@@ -25,7 +25,7 @@ pub enum SubmitError {
     },
     /// Too many requests or bytes are pending, a command is too long, or a leadership transfer failed. The request had
     /// no effect and will have none.
-    #[error("too much is waiting")]
+    #[error("too many pending requests, a command that is too long, or a failed leadership transfer")]
     Busy,
     /// Leadership was lost, or the replica stopped, while the request waited: it may or may not happen.
     /// Try again with the same session and sequence to learn which.
@@ -74,7 +74,7 @@ pub enum RequestError {
         leader: NodeId,
     },
     /// Too many requests or bytes are pending. The request had no effect and will have none.
-    #[error("too much is waiting")]
+    #[error("too many pending requests")]
     Busy,
     /// The command is too long to be replicated. It had no effect and will have none.
     #[error("a command of {bytes} bytes is too long: it may have {most}")]

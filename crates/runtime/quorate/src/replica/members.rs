@@ -42,7 +42,7 @@ pub enum ChangeError {
     #[error("no member would be left")]
     Nobody,
     /// Too few members of the new configuration answer: the cluster would be unavailable.
-    #[error("the cluster would stand still: of its {members} members then {answering} would answer, and {} are needed", majority(*members))]
+    #[error("the cluster would be unavailable: after the change {answering} of {members} members would answer, and {} are needed", majority(*members))]
     TooFew {
         /// The number of members after the change.
         members: usize,
@@ -86,7 +86,7 @@ impl Known {
     fn context(&self) -> (BTreeMap<NodeId, Seat>, u64) {
         let context = Roster::decode_seats(self.members.context.clone());
         context.unwrap_or_else(|error| {
-            tracing::error!(index = %self.index, %error, "where the members are cannot be read");
+            tracing::error!(index = %self.index, %error, "cannot decode the members' addresses in a membership entry");
             Default::default()
         })
     }

@@ -255,7 +255,7 @@ where
                 query: S::Query::decode(content)?,
             },
             Request::Snapshot | Request::HandOver | Request::ChangeMembers => {
-                return Err(Malformed::new("a request that no member relays"));
+                return Err(Malformed::new("this kind of request cannot be relayed"));
             }
         };
         let applied = self.0.shared.applied();

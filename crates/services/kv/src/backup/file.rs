@@ -182,7 +182,7 @@ impl<R: Read> SnapshotReader<R> {
             return Err(SnapshotError::Foreign);
         }
         header.advance(MAGIC.len());
-        let cut = |_| SnapshotError::Damaged("its first bytes are all that there is");
+        let cut = |_| SnapshotError::Damaged("its header is truncated");
         match header.try_get_u32_le().map_err(cut)? {
             VERSION => {}
             version => return Err(SnapshotError::Version(version)),

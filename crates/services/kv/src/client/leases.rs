@@ -40,7 +40,7 @@ impl Client {
     /// As [`Client::put`].
     pub async fn claim(&self, command: quorate_claims::Command) -> Result<Answer, ClientError> {
         let written = self.write(Command::Claim(command)).await?;
-        let missing = Invalid::Missing("what came of a change of leases");
+        let missing = Invalid::Missing("the result of a lease command");
         Ok(written.claimed.ok_or(missing)?.try_into()?)
     }
 

@@ -90,7 +90,7 @@ impl Leases {
                 keeper.take_due(now)
             };
             for lease in due {
-                tracing::info!("lease {} ends: its client has not been heard", lease.0);
+                tracing::info!("lease {} ends: its client has not renewed it in time", lease.0);
                 let (replica, keeper) = (replica.clone(), self.keeper.clone());
                 let expire = Change::Expire {
                     lease,
@@ -191,7 +191,7 @@ fn awaited(subject: Option<Subject>) -> Result<Awaited, Status> {
                 seen: (!seen.now).then_some(holders),
             }
         }
-        None => return Err(Status::invalid_argument("nothing to wait for")),
+        None => return Err(Status::invalid_argument("the condition to wait for is missing")),
     })
 }
 

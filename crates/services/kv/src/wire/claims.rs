@@ -66,7 +66,7 @@ impl TryFrom<proto::Claiming> for Command {
 
     fn try_from(claiming: proto::Claiming) -> Result<Self, Invalid> {
         use proto::claiming::Kind;
-        let missing = Invalid::Missing("a change of leases");
+        let missing = Invalid::Missing("a lease command");
         Ok(match claiming.kind.ok_or(missing)? {
             Kind::OpenTtlMs(ttl_ms) => Command::Open { ttl_ms },
             Kind::Close(lease) => Command::Close {
@@ -80,7 +80,7 @@ impl TryFrom<proto::Claiming> for Command {
             Kind::Claim(claim) => Command::Claim {
                 id: claim_id(claim.id)?,
                 name: name(claim.name)?,
-                holders: several(claim.holders, "how many may hold the name")?,
+                holders: several(claim.holders, "the maximum number of holders")?,
                 value: value(claim.value)?,
                 waits: claim.waits,
             },
@@ -285,7 +285,7 @@ impl TryFrom<proto::Holder> for Holder {
         Ok(Holder {
             id: claim_id(holder.id)?,
             token: holder.token,
-            holders: several(holder.holders, "how many may hold the name")?,
+            holders: several(holder.holders, "the maximum number of holders")?,
             value: value(holder.value)?,
         })
     }

@@ -232,7 +232,7 @@ pub(crate) enum Refused {
         token: i64,
         highest: u64,
     },
-    #[error("{} would be larger than numbers are here", text(.0))]
+    #[error("{} would overflow a 64-bit integer", text(.0))]
     TooLarge(Bytes),
     #[error("{} is not a number", text(.0))]
     NotANumber(Bytes),

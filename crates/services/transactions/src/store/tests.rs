@@ -133,7 +133,7 @@ async fn what_cannot_be_done_is_refused_with_the_reason() {
         (Operation::add("b", 1), "b is not a number"),
         (
             Operation::add("a", i64::MAX),
-            "a would be larger than numbers are here",
+            "a would overflow a 64-bit integer",
         ),
         (Operation::expect("a", "6"), "a is 5"),
         (Operation::expect("c", "6"), "c does not exist"),

@@ -56,7 +56,7 @@ fn directory(url: &Url) -> Result<Option<PathBuf>, String> {
         "file" => {
             let dir = url.to_file_path();
             dir.map(Some)
-                .map_err(|()| "it is not a path of this host".to_owned())
+                .map_err(|()| "not a local file path".to_owned())
         }
         "s3" => Ok(None),
         other => Err(format!("{other} is neither file nor s3")),

@@ -90,7 +90,7 @@ async fn abort(upload: &mut dyn MultipartUpload, location: &Path) {
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {ABORT_PATIENCE:?}"),
     };
-    tracing::warn!(%location, problem, "parts of an upload that was given up stay in the object store");
+    tracing::warn!(%location, problem, "cannot abort a multipart upload; its parts stay in the object store");
 }
 
 /// Asks whether the file is there: a store that says so and has not is not to be trusted with the only copy. Credentials that
@@ -102,7 +102,7 @@ async fn check(store: &dyn ObjectStore, location: &Path, bytes: u64) -> Result<(
         Err(error) => return Err(error.into()),
     };
     if there != bytes {
-        let problem = format!("{there} of {bytes} bytes are there");
+        let problem = format!("the uploaded object has {there} bytes, expected {bytes}");
         return Err(Failure::Io(std::io::Error::other(problem)));
     }
     Ok(())

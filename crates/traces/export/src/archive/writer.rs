@@ -282,7 +282,7 @@ impl Writer {
                 Err(Failure::Stopped) => break,
                 Err(error) => {
                     failures += 1;
-                    self.failed(format!("{location} cannot be put: {error}"));
+                    self.failed(format!("{location} cannot be uploaded: {error}"));
                     self.rest(self.backoff.pause(failures));
                 }
             }

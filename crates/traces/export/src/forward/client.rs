@@ -167,10 +167,10 @@ fn answer(
         }
         Some(status) => Err(Failure::of_status(&status)),
         None if code == StatusCode::OK && !is_grpc(headers) => {
-            let reason = "what answers there does not speak gRPC";
+            let reason = "the endpoint does not speak gRPC";
             Err(Failure::new(Kind::Misconfigured, reason))
         }
-        None => Err(Failure::unanswered("the answer ended without a status")),
+        None => Err(Failure::unanswered("the response ended without a gRPC status")),
     }
 }
 

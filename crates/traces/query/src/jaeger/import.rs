@@ -19,7 +19,7 @@ pub enum ImportError {
     #[error("not a trace in Jaeger's JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// A span names a process that is not there.
-    #[error("span {span} names the process '{process}', which is not there")]
+    #[error("span {span} names the process '{process}', which is not defined")]
     Process {
         /// The span's id as written.
         span: String,

@@ -195,7 +195,7 @@ fn query(parameters: &Parameters, most: usize) -> Result<Query, Error> {
 /// Tags as a JSON object of texts; other values are taken as the text that they print as.
 fn json_tags(text: &str) -> Result<BTreeMap<String, String>, String> {
     let tags: BTreeMap<String, serde_json::Value> = serde_json::from_str(text)
-        .map_err(|_| format!("'{text}' is not a JSON object of texts"))?;
+        .map_err(|_| format!("'{text}' is not a JSON object of strings"))?;
     let text = |value| match value {
         serde_json::Value::String(text) => text,
         other => other.to_string(),

@@ -86,7 +86,7 @@ impl Times {
             })
         };
         if step == 0 || length == 0 {
-            return invalid("the time and its steps must be longer than nothing".to_owned());
+            return invalid("the time range and the step must be greater than zero".to_owned());
         }
         // Steps begin at the same times whatever the range, so that panels can be compared.
         let start = start / step * step;
@@ -141,7 +141,7 @@ pub(super) fn answer(
             return Err(Error::Parameter {
                 name: "start",
                 reason: format!(
-                    "more than {} traces may match until the end; choose a shorter time",
+                    "more than {} traces may match; choose a shorter time range",
                     query.limit
                 ),
             });

@@ -263,7 +263,7 @@ async fn errors_have_a_code_and_a_message() {
         (
             "search?service=broken",
             500,
-            "the store fails: the trace store cannot reach its files: the disk is gone",
+            "store error: the trace store cannot reach its files: the disk is gone",
         ),
         ("nothing", 404, "no such endpoint"),
     ] {

@@ -122,7 +122,7 @@ fn values_that_make_no_sense_are_named() {
         ),
         (
             string("key = \"k\"\nvalues = [\"\"]"),
-            "must not have an empty text",
+            "must not have an empty string",
         ),
         (
             string("key = \"k\"\nvalues = [\"(\"]\nenabled_regex_matching = true"),

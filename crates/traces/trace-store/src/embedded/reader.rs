@@ -106,16 +106,16 @@ fn decompress(
     let damaged = |what: &str| StoreError::damaged(format!("a part of a block: {what}"));
     let (length, frame) = value
         .split_first_chunk::<LENGTH_BYTES>()
-        .ok_or_else(|| damaged("it has no length"))?;
+        .ok_or_else(|| damaged("truncated length prefix"))?;
     let length = u32::from_le_bytes(*length) as usize;
     if length > FRAGMENT_BYTES_MAX {
-        return Err(damaged("it is longer than any"));
+        return Err(damaged("the declared length exceeds the maximum"));
     }
     let part = decompressor
         .decompress(frame, length)
         .map_err(|error| damaged(&error.to_string()))?;
     if part.len() != length {
-        return Err(damaged("it is not as long as it says"));
+        return Err(damaged("the decompressed length differs from the declared length"));
     }
     Ok(part)
 }

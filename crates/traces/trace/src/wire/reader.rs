@@ -83,19 +83,19 @@ impl<'a> Reader<'a> {
             let byte = *self
                 .bytes
                 .get(self.at)
-                .ok_or(Malformed("it ends in the middle of a number"))?;
+                .ok_or(Malformed("truncated varint"))?;
             self.at += 1;
             value |= u64::from(byte & 0x7f) << (7 * count);
             if byte < 0x80 {
                 // The tenth byte has room for one bit.
                 return if count == 9 && byte > 1 {
-                    Err(Malformed("a number has more than 64 bits"))
+                    Err(Malformed("a varint has more than 64 bits"))
                 } else {
                     Ok(value)
                 };
             }
         }
-        Err(Malformed("a number has more than 64 bits"))
+        Err(Malformed("a varint has more than 64 bits"))
     }
 
     /// The next field's tag.
@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
             .bytes
             .get(self.at..)
             .and_then(<[u8]>::first_chunk)
-            .ok_or(Malformed("it ends in the middle of a number"))?;
+            .ok_or(Malformed("truncated fixed-width number"))?;
         self.at += N;
         Ok(*bytes)
     }
@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
             WireType::Fixed64 => drop(self.fixed64()?),
             WireType::Fixed32 => drop(self.fixed32()?),
             WireType::Length => drop(self.length()?),
-            WireType::EndGroup => return Err(Malformed("a group ends that did not begin")),
+            WireType::EndGroup => return Err(Malformed("an end-group tag has no matching start-group tag")),
             WireType::StartGroup => self.skip_group(tag.field, depth)?,
         }
         Ok(())
@@ -185,7 +185,7 @@ impl<'a> Reader<'a> {
                 return if tag.field == field {
                     Ok(())
                 } else {
-                    Err(Malformed("a group ends that did not begin"))
+                    Err(Malformed("an end-group tag has no matching start-group tag"))
                 };
             }
             self.skip(tag, depth - 1)?;

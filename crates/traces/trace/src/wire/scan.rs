@@ -11,7 +11,7 @@ use super::schema;
 use super::span::{Attributes, Span, SpanKind, StatusCode};
 use crate::{SpanId, SpanKey, TraceId};
 
-const TOO_LONG: Malformed = Malformed("it is longer than 4 GiB");
+const TOO_LONG: Malformed = Malformed("the message is longer than 4 GiB");
 
 /// Most spans are longer, so that the list of them seldom has to grow.
 const SPAN_BYTES_USUAL: usize = 384;

@@ -78,7 +78,7 @@ impl History {
             let fresh = self.applied.insert(*command);
             Violation::unless(fresh, ONCE, || format!("{command} at {index}"))?;
             Violation::unless(*command <= self.tokens, LINEARIZABLE, || {
-                format!("nobody has asked for {command}")
+                format!("no client has submitted {command}")
             })?;
         }
         self.told.insert(index.0, telling);

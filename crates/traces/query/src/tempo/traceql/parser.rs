@@ -108,7 +108,7 @@ impl<'a> Parser<'a> {
             self.nesting += 1;
             if self.nesting > NESTING_MAX {
                 return Err(format!(
-                    "there are more than {NESTING_MAX} parentheses within each other"
+                    "there are more than {NESTING_MAX} levels of nested parentheses"
                 ));
             }
             let filter = self.expression()?;
@@ -155,7 +155,7 @@ impl<'a> Parser<'a> {
         let pattern = matches!(operator, Operator::Match | Operator::NoMatch);
         let operand = match self.operand()? {
             Operand::Text(text) if pattern => Operand::Pattern(whole(&text)?),
-            _ if pattern => return Err("a regular expression is in quotes".to_owned()),
+            _ if pattern => return Err("a regular expression must be in quotes".to_owned()),
             operand => operand,
         };
         Ok(Filter::Is(Condition::new(field, operator, operand)))
@@ -224,7 +224,7 @@ impl<'a> Parser<'a> {
             number => match (number.parse(), duration_ns(number)) {
                 (Ok(number), _) => Operand::Number(number),
                 (_, Ok(duration)) => Operand::Duration(duration),
-                _ => return Err(format!("'{word}' is not a value; texts are in quotes")),
+                _ => return Err(format!("'{word}' is not a value; strings must be in quotes")),
             },
         })
     }
@@ -308,5 +308,5 @@ fn whole(pattern: &str) -> Result<Regex, String> {
     let built = regex::RegexBuilder::new(&format!("^(?:{pattern})$"))
         .size_limit(REGEX_BYTES_MAX)
         .build();
-    built.map_err(|_| format!("'{pattern}' is not a regular expression of a sensible size"))
+    built.map_err(|_| format!("'{pattern}' is not a regular expression, or is too large"))
 }
