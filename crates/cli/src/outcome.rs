@@ -60,7 +60,9 @@ impl From<quorate_coordination::Error> for Failure {
     fn from(error: quorate_coordination::Error) -> Self {
         match error {
             quorate_coordination::Error::Client(error) => error.into(),
-            error @ quorate_coordination::Error::Unlike { .. } => Failure::usage(error.to_string()),
+            error @ quorate_coordination::Error::PartiesMismatch { .. } => {
+                Failure::usage(error.to_string())
+            }
             error => Failure::Cluster(error.to_string()),
         }
     }

@@ -4,7 +4,7 @@ mod clocks;
 mod hand_overs;
 mod recipes;
 
-use quorate_coordination::{Ask, Observer, Session};
+use quorate_coordination::{LockRequest, Observer, Session};
 use quorate_kv::client::is_not_held;
 use quorate_kv::proto::Seen;
 use quorate_kv::proto::await_request::Subject;
@@ -88,22 +88,26 @@ async fn an_office_goes_to_the_next_and_observers_see_it() {
     let mut observer = Observer::new(&store, "office");
     assert_eq!(observer.next().await.unwrap(), None);
     let anna = first
-        .hold(Ask::alone("office").saying("anna"))
+        .hold(LockRequest::exclusive("office").with_value("anna"))
         .await
         .unwrap()
         .unwrap();
     let seen = observer.next().await.unwrap().unwrap();
     assert_eq!((&seen.value[..], seen.epoch), (&b"anna"[..], anna.token()));
-    let refused = Ask::alone("office").within(Duration::ZERO);
+    let refused = LockRequest::exclusive("office").within(Duration::ZERO);
     assert!(second.hold(refused).await.unwrap().is_none());
-    let late = Ask::alone("office").within(Duration::from_millis(200));
+    let late = LockRequest::exclusive("office").within(Duration::from_millis(200));
     assert!(second.hold(late).await.unwrap().is_none());
     anna.proclaim("anna, again").await.unwrap();
     assert_eq!(observer.next().await.unwrap().unwrap().value, "anna, again");
 
     let waiting = {
         let second = second.clone();
-        tokio::spawn(async move { second.hold(Ask::alone("office").saying("berta")).await })
+        tokio::spawn(async move {
+            second
+                .hold(LockRequest::exclusive("office").with_value("berta"))
+                .await
+        })
     };
     first.close().await.unwrap();
     assert!(!anna.is_held());

@@ -231,14 +231,26 @@ async fn a_dead_coordinator_that_is_replaced_blocks_nothing() {
         let own = known.find(|status| status.id == member);
         own.map_or(0, |status| status.in_doubt_total)
     };
+    let add_one = |key: &str| {
+        [1, 2].map(|member| Share {
+            member: NodeId(member),
+            operations: vec![Operation::add(key.to_owned(), 1)],
+        })
+    };
     let mut number = 0;
     let mark = loop {
         number += 1;
+        assert!(number < 30, "the participants are never both in doubt");
+        // Member 2 cannot connect while it is stopped, and without a connection it would get no prepare request.
+        eventually("member 3 reaches both participants", || async {
+            let id = client.new_id(Some(NodeId(3))).await.ok()?;
+            let outcome = client.run(id, &add_one("connected"), Mode::Blocking).await;
+            matches!(outcome, Ok(Outcome::Committed)).then_some(())
+        })
+        .await;
+        nothing_is_open(&cluster, 3).await;
         let mark = format!("mark/{number}");
-        let shares = [1, 2].map(|member| Share {
-            member: NodeId(member),
-            operations: vec![Operation::add(mark.clone(), 1)],
-        });
+        let shares = add_one(&mark);
         let id = eventually("member 3 gives an id", || async {
             client.new_id(Some(NodeId(3))).await.ok()
         })
@@ -270,6 +282,10 @@ async fn a_dead_coordinator_that_is_replaced_blocks_nothing() {
         }
         cluster.start_member(3);
     };
+    eventually("the client lists only members that answer", || async {
+        (client.members().await == [1, 2].map(NodeId)).then_some(())
+    })
+    .await;
     assert_eq!(cluster.join_member(&[1, 2]), 4);
     done(&cluster, &["member", "replace", "3", "4"]).await;
     nothing_is_open(&cluster, 3).await;

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::{Json, Router, routing};
 use http::StatusCode;
 use parking_lot::Mutex;
-use quorate_coordination::saga::{End, Kept, Part, begin, list};
+use quorate_coordination::saga::{End, Part, StoredSaga, begin, list};
 use quorate_kv::Client;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
@@ -121,10 +121,10 @@ fn quorate(cluster: &Cluster) -> std::process::Command {
 }
 
 /// Waits until a saga has ended or needs an operator.
-async fn settled(store: &Client, name: &str) -> Kept {
+async fn settled(store: &Client, name: &str) -> StoredSaga {
     eventually("the saga ends", || async {
         let item = store.get(format!("saga/{name}")).await.ok()??;
-        let kept: Kept = serde_json::from_slice(&item.value).unwrap();
+        let kept: StoredSaga = serde_json::from_slice(&item.value).unwrap();
         if kept.progress.next().is_err() || kept.stuck.is_some() {
             return Some(kept);
         }

@@ -58,7 +58,7 @@ fn client(cluster: &Cluster, ca: &Path) -> Client {
         ..ClientOptions::default()
     };
     let tls = Tls::of_client(ca.to_owned(), None).unwrap();
-    Client::by(cluster.endpoints(), options, Some(tls)).unwrap()
+    Client::with_tls(cluster.endpoints(), options, Some(tls)).unwrap()
 }
 
 /// The exit status of a command, and all that it says.
@@ -97,7 +97,7 @@ async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
         timeout: DEADLINE,
         ..ClientOptions::default()
     };
-    let client = Client::by(cluster.endpoints(), options, Some(tls)).unwrap();
+    let client = Client::with_tls(cluster.endpoints(), options, Some(tls)).unwrap();
     client.put("colour", "blue").await.unwrap();
 
     let path = |path: &Path| path.display().to_string();

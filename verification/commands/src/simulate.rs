@@ -328,10 +328,7 @@ impl SimulateArgs {
             text += &format!("  again: {}\n", command(simulated, &plan));
         }
         if let Some(small) = small {
-            text += &format!(
-                "\nThe first failure, minimised in {} runs:\n\n",
-                small.runs
-            );
+            text += &format!("\nThe first failure, minimised in {} runs:\n\n", small.runs);
             text += &run_text(simulated, &small.plan, &small.report);
         }
         text

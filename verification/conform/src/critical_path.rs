@@ -10,7 +10,7 @@
 //! protocol does not require that wait, but the order of a member's records does.
 
 use crate::ConformError;
-use crate::run::Life;
+use crate::run::MemberLogs;
 use quorate_commit::{
     Command, Commit, Message, Mode, Outcome, Output, RequestId, Timer, TxnId, Work,
 };
@@ -119,7 +119,7 @@ type Member<W> = Views<Commit<W>>;
 ///
 /// If a log cannot be read, or its replay diverges.
 pub fn transactions<W: Work + Wire>(
-    lives: &[Life<Member<W>>],
+    lives: &[MemberLogs<Member<W>>],
 ) -> Result<Vec<TransactionPath>, ConformError> {
     let mut recorded = Recorded::default();
     for life in lives {
@@ -217,7 +217,7 @@ struct Reader<'a, W: Work> {
 }
 
 impl<'a, W: Work + Wire> Reader<'a, W> {
-    fn new(life: &Life<Member<W>>, recorded: &'a mut Recorded) -> Self {
+    fn new(life: &MemberLogs<Member<W>>, recorded: &'a mut Recorded) -> Self {
         let slot = recorded.members.len();
         recorded.members.push(life.config.id);
         recorded.steps.push(Vec::new());
@@ -236,7 +236,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
         }
     }
 
-    fn read(mut self, life: &Life<Member<W>>) -> Result<(), ConformError> {
+    fn read(mut self, life: &MemberLogs<Member<W>>) -> Result<(), ConformError> {
         let mut replayer = Replayer::<Member<W>>::new(&life.config, &life.logs);
         while let Some(moment) = replayer.advance().map_err(failure)? {
             match moment {

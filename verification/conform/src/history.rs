@@ -61,7 +61,9 @@ impl<C: Clone + Eq + std::fmt::Debug> History<C> {
             self.marks[at] = None;
             return held;
         };
-        held = held.and(invariants::node(raft).map_err(|broken| format!("{id}: invariant violated: {broken}")));
+        held = held.and(
+            invariants::node(raft).map_err(|broken| format!("{id}: invariant violated: {broken}")),
+        );
         let now = Mark::of(raft);
         let before = self.marks[at].replace(now);
         let batch = member

@@ -37,8 +37,11 @@ mod windows;
 pub use critical_path::{Hop, Path, TransactionPath, transactions};
 pub use raft::RaftLike;
 pub use report::{Finding, MemberReport, Part, Report, Specification};
-pub use run::{Life, Options, conform};
+pub use run::{MemberLogs, Options, conform};
 pub use tlc::{Tools, ToolsError};
+
+/// The earlier name of [`MemberLogs`].
+pub use self::MemberLogs as Life;
 
 use quorate_driver::Divergence;
 use std::path::PathBuf;

@@ -24,7 +24,7 @@ const SHOWN: usize = 300;
 
 /// One member's part of a run.
 #[derive(Clone, Debug)]
-pub struct Life<M: DrivenMachine> {
+pub struct MemberLogs<M: DrivenMachine> {
     /// The member's configuration at the time of the run.
     pub config: M::Config,
     /// The member's event logs, from its first start on.
@@ -56,7 +56,7 @@ impl Options {
 ///
 /// If the members do not form one group, a file cannot be read, or TLC fails.
 pub fn conform<M: RaftLike>(
-    lives: &[Life<M>],
+    lives: &[MemberLogs<M>],
     options: &Options,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Report, ConformError> {
@@ -82,7 +82,9 @@ pub fn conform<M: RaftLike>(
         report.findings.push(finding);
     }
     let unspecified = replayed.is_cut.then(|| Options {
-        tools: Err("the log of a member was compacted or rewritten, which Raft.tla does not model".into()),
+        tools: Err(
+            "the log of a member was compacted or rewritten, which Raft.tla does not model".into(),
+        ),
         ..options.clone()
     });
     let options = unspecified.as_ref().unwrap_or(options);
@@ -93,7 +95,7 @@ pub fn conform<M: RaftLike>(
 /// The members of a run, each with its life if there is one.
 pub(crate) struct Cluster<'a, M: RaftLike> {
     pub(crate) ids: Vec<NodeId>,
-    pub(crate) lives: Vec<Option<&'a Life<M>>>,
+    pub(crate) lives: Vec<Option<&'a MemberLogs<M>>>,
 }
 
 /// What the first pass keeps.
@@ -105,7 +107,7 @@ struct Replayed {
 }
 
 impl<'a, M: RaftLike> Cluster<'a, M> {
-    fn new(lives: &'a [Life<M>]) -> Result<Self, ConformError> {
+    fn new(lives: &'a [MemberLogs<M>]) -> Result<Self, ConformError> {
         let Some(first) = lives.first() else {
             return Err(ConformError::Usage("no event logs".into()));
         };
@@ -123,7 +125,9 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
             };
             if slot.replace(life).is_some() {
                 let id = config.id;
-                return Err(ConformError::Usage(format!("the event logs of {id} were given twice")));
+                return Err(ConformError::Usage(format!(
+                    "the event logs of {id} were given twice"
+                )));
             }
         }
         Ok(Cluster {

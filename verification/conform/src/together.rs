@@ -9,7 +9,7 @@ use crate::member::{Member, Step};
 use crate::order::{Key, Order};
 use crate::raft::{Beforehand, RaftLike, Specified, TraceNames, specified};
 use crate::report::{Finding, Part, Report, Specification};
-use crate::run::{Cluster, Life, Options, finding};
+use crate::run::{Cluster, MemberLogs, Options, finding};
 use crate::validation::Validation;
 use crate::windows::{Base, Parameters};
 use quorate_machine::NodeId;
@@ -43,7 +43,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
         options: &'a Options,
         base: Base,
     ) -> Result<Self, ConformError> {
-        let member = |(id, life): (&NodeId, &Option<&'a Life<M>>)| {
+        let member = |(id, life): (&NodeId, &Option<&'a MemberLogs<M>>)| {
             let config = life.map_or_else(|| cluster.config(), |life| &life.config);
             let logs = life.map_or(&[][..], |life| &life.logs);
             Member::new(*id, config, logs)

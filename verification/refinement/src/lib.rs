@@ -22,7 +22,7 @@
 //! taken for one because of a hash.
 //!
 //! The Rust side is a [`Subject`]: each protocol has its own in `verification/protocols`, and says in a [`Compared`]
-//! where its specification is. [`grain`] has the code shared by protocols whose specifications have the machine's step
+//! where its specification is. [`mapping`] has the code shared by protocols whose specifications have the machine's step
 //! size.
 //!
 //! # Limits
@@ -34,8 +34,8 @@
 mod bounds;
 mod compare;
 mod difference;
-pub mod grain;
 mod graph;
+pub mod mapping;
 mod parse;
 mod pool;
 mod report;
@@ -55,3 +55,6 @@ pub use run::{Compared, Failed, RunError, Source, Specified, run};
 pub use subject::{Move, Subject};
 pub use tlc::{Tlc, TlcError};
 pub use value::Value;
+
+/// The earlier name of [`mapping`].
+pub use self::mapping as grain;

@@ -120,7 +120,9 @@ impl Report {
 impl fmt::Display for Wrong {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Wrong::Initial => f.write_str("the initial states of Rust and the specification differ"),
+            Wrong::Initial => {
+                f.write_str("the initial states of Rust and the specification differ")
+            }
             Wrong::NoCounterpart(reason) => write!(f, "the machine has no counterpart: {reason}"),
             Wrong::NoSuchState => f.write_str("the specification never reaches such a state"),
             Wrong::NoSuchStep => f.write_str("the specification has no such step there"),

@@ -46,10 +46,11 @@ pub struct Limits<'a> {
     pub stop: &'a AtomicBool,
 }
 
-/// Runs consecutive seeds. After each run, calls `progress` with that run's number, counted from 1.
+/// Runs consecutive seeds. After each run, calls `progress` with the number of finished runs.
 pub fn campaign(runner: &Runner, limits: Limits<'_>, progress: &(dyn Fn(u64) + Sync)) -> Campaign {
     let begun = Instant::now();
     let next = AtomicU64::new(0);
+    let finished = AtomicU64::new(0);
     let failed = AtomicBool::new(false);
     let over = || {
         let late = limits.wall.is_some_and(|wall| begun.elapsed() >= wall);
@@ -67,7 +68,7 @@ pub fn campaign(runner: &Runner, limits: Limits<'_>, progress: &(dyn Fn(u64) + S
             let report = runner(&Plan::new(seed, limits.seconds));
             failed.fetch_or(report.failure.is_some(), Ordering::Relaxed);
             part.count(report);
-            progress(number + 1);
+            progress(finished.fetch_add(1, Ordering::Relaxed) + 1);
         }
         part
     };

@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_sntp::{InvalidSurvey, Options, Said, Server, Survey, survey};
+use quorate_sntp::{InvalidSurvey, Options, Server, ServerResult, Survey, survey};
 use serde_json::{Value, json};
 
 use crate::outcome::Failure;
@@ -111,7 +111,7 @@ impl OffsetArgs {
 }
 
 fn json_of(survey: &Survey) -> Value {
-    let server = |said: &Said| {
+    let server = |said: &ServerResult| {
         let answer = said.answer;
         let sample = answer.map(|answer| answer.sample);
         json!({

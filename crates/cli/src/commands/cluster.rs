@@ -120,7 +120,7 @@ async fn hand_over(
         timeout: client.timeout,
         ..ClientOptions::default()
     };
-    let asked = Client::by([address.clone()], options, tls)?;
+    let asked = Client::with_tls([address.clone()], options, tls)?;
     let now = asked.hand_over(leader, to).await?;
     let line = match (client.json, now) {
         (true, now) => json!({ "before": leader, "leader": now }).to_string(),

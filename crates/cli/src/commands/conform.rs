@@ -14,7 +14,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorate::NodeId;
 use quorate::driver::event_log_node;
 use quorate::raft::Raft;
-use quorate_conform::{ConformError, Life, Options, Tools, conform};
+use quorate_conform::{ConformError, MemberLogs, Options, Tools, conform};
 use quorate_kv::Map;
 
 use super::node::{KV, NodeConfig};
@@ -135,7 +135,7 @@ impl ConformArgs {
     }
 
     /// Each member's configuration and logs.
-    fn lives(&self) -> Result<Vec<Life<Raft<Map>>>, Failure> {
+    fn lives(&self) -> Result<Vec<MemberLogs<Raft<Map>>>, Failure> {
         let recordings = match (&self.config[..], &self.logs[..]) {
             ([], [dir]) if dir.is_dir() => Recording::all_in(dir)?,
             ([], _) => {
@@ -158,7 +158,7 @@ impl ConformArgs {
 }
 
 /// What a member has recorded of the key-value store.
-fn life(recording: Recording) -> Result<Life<Raft<Map>>, Failure> {
+fn life(recording: Recording) -> Result<MemberLogs<Raft<Map>>, Failure> {
     let id = recording.member.node.id;
     let logs = recording.logs(KV).to_vec();
     if logs.is_empty() {
@@ -168,11 +168,14 @@ fn life(recording: Recording) -> Result<Life<Raft<Map>>, Failure> {
         )));
     }
     let config = recording.member.kv(id);
-    Ok(Life { config, logs })
+    Ok(MemberLogs { config, logs })
 }
 
 /// The logs by the members whose they are, in the order of the starts.
-fn assigned(configs: &[NodeConfig], logs: &[PathBuf]) -> Result<Vec<Life<Raft<Map>>>, Failure> {
+fn assigned(
+    configs: &[NodeConfig],
+    logs: &[PathBuf],
+) -> Result<Vec<MemberLogs<Raft<Map>>>, Failure> {
     let mut of_members: BTreeMap<NodeId, BTreeMap<u64, PathBuf>> = BTreeMap::new();
     for log in logs {
         let shown = log.display();
@@ -207,7 +210,7 @@ fn assigned(configs: &[NodeConfig], logs: &[PathBuf]) -> Result<Vec<Life<Raft<Ma
         }
         let config = config.kv(id);
         let logs = starts.into_values().collect();
-        Ok(Life { config, logs })
+        Ok(MemberLogs { config, logs })
     };
     of_members.into_iter().map(life).collect()
 }

@@ -1,7 +1,7 @@
 //! `quorate elect`: takes part in a leader election, or observes its leader.
 
 use clap::Args;
-use quorate_coordination::{Ask, Leader, Observer};
+use quorate_coordination::{Leader, LockRequest, Observer};
 use serde_json::{Map, Value};
 
 use super::client::{ClientArgs, insert, print, text};
@@ -51,7 +51,7 @@ impl ElectArgs {
                 }
             }
             in_session(&store, self.running.ttl, async |session| {
-                let ask = Ask::alone(self.name.clone()).saying(self.value.clone());
+                let ask = LockRequest::exclusive(self.name.clone()).with_value(self.value.clone());
                 let Some(held) = unless_interrupted(session.hold(ask)).await? else {
                     return Ok(Ended::Interrupted);
                 };

@@ -174,7 +174,7 @@ pub(super) fn with_store(
             timeout: args.timeout,
             ..ClientOptions::default()
         };
-        let store = Client::by(members.endpoints.clone(), options, members.tls.clone())?;
+        let store = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
         explained(request(store).await, &members, Needs::Leader).await
     })
 }
@@ -194,7 +194,9 @@ pub(super) async fn in_session(
 /// Closes a session, without waiting long for a cluster that is unavailable.
 pub(super) async fn close(session: Session, ttl: Duration) {
     if timeout(FAREWELL, session.close()).await.is_err() {
-        eprintln!("quorate: the cluster does not answer: the session is left to expire after {ttl:?}");
+        eprintln!(
+            "quorate: the cluster does not answer: the session is left to expire after {ttl:?}"
+        );
     }
 }
 

@@ -228,7 +228,7 @@ impl KvArgs {
                 timeout: self.client.timeout,
                 ..ClientOptions::default()
             };
-            let client = Client::by(members.endpoints.clone(), options, members.tls.clone())?;
+            let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
             let guard = self.lock.map(Bytes::from).zip(self.token);
             let client = client.on(Terms {
                 guard: guard.map(|(lock, token)| Guard { lock, token }),

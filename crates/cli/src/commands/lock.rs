@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_coordination::Ask;
+use quorate_coordination::LockRequest;
 use serde_json::json;
 
 use super::client::{ClientArgs, parse_seconds, print};
@@ -62,9 +62,9 @@ impl LockArgs {
         let json = self.client.json;
         with_store(&self.client, async |store| {
             let ask = match (self.shared, self.permits) {
-                (true, _) => Ask::together(self.name.clone()),
-                (_, Some(permits)) => Ask::permit(self.name.clone(), permits),
-                _ => Ask::alone(self.name.clone()),
+                (true, _) => LockRequest::shared(self.name.clone()),
+                (_, Some(permits)) => LockRequest::permit(self.name.clone(), permits),
+                _ => LockRequest::exclusive(self.name.clone()),
             };
             let ask = match within {
                 Some(time) => ask.within(time),

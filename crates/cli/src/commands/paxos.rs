@@ -72,7 +72,7 @@ impl PaxosArgs {
                 timeout: args.timeout,
                 ..ClientOptions::default()
             };
-            let client = Client::by(members.endpoints.clone(), options, members.tls.clone())?;
+            let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
             let made = request.make(&client, args.json).await;
             explained(made, &members, Needs::Majority).await
         })

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use quorate_coordination::saga::{self, Kept, Stands, list, retry};
+use quorate_coordination::saga::{self, RunResult, StoredSaga, list, retry};
 use quorate_kv::Client;
 use quorate_saga::{End, Next};
 use serde_json::json;
@@ -187,19 +187,19 @@ struct Runner {
 impl Runner {
     async fn retry(&self, args: RetryArgs, undo: bool) -> Result<Outcome, Failure> {
         let name = &args.name;
-        let report = |stands: Stands| {
+        let report = |stands: RunResult| {
             let outcome = told(name, &stands, self.json)?;
             Ok(match stands {
-                Stands::Ended(End::Undone) if undo => Outcome::Holds,
-                Stands::Ended(End::Done) if undo => Outcome::Refuted,
+                RunResult::Ended(End::Undone) if undo => Outcome::Holds,
+                RunResult::Ended(End::Done) if undo => Outcome::Refuted,
                 _ => outcome,
             })
         };
         let Some(kept) = saga::get(&self.store, name).await? else {
-            return report(Stands::Unknown);
+            return report(RunResult::Unknown);
         };
         if let Err(end) = kept.progress.next() {
-            return report(Stands::Ended(end));
+            return report(RunResult::Ended(end));
         }
         let caller = self.caller.limited_to(&if args.run_programs {
             Allowed::All
@@ -263,13 +263,13 @@ impl Runner {
     }
 }
 
-fn told(name: &str, stands: &Stands, json: bool) -> Result<Outcome, Failure> {
+fn told(name: &str, stands: &RunResult, json: bool) -> Result<Outcome, Failure> {
     let (word, why, outcome) = match stands {
-        Stands::Ended(End::Done) => ("done", None, Outcome::Holds),
-        Stands::Ended(End::Undone) => ("undone", None, Outcome::Refuted),
-        Stands::Stuck(why) => ("stuck", Some(why), Outcome::Cluster),
-        Stands::Unknown => ("unknown", None, Outcome::Refuted),
-        Stands::Taken => ("carried out by another client", None, Outcome::Refuted),
+        RunResult::Ended(End::Done) => ("done", None, Outcome::Holds),
+        RunResult::Ended(End::Undone) => ("undone", None, Outcome::Refuted),
+        RunResult::Stuck(why) => ("stuck", Some(why), Outcome::Cluster),
+        RunResult::Unknown => ("unknown", None, Outcome::Refuted),
+        RunResult::Taken => ("carried out by another client", None, Outcome::Refuted),
     };
     print(&match (json, why) {
         (true, _) => json!({ "saga": name, "state": word, "why": why }).to_string(),
@@ -280,7 +280,7 @@ fn told(name: &str, stands: &Stands, json: bool) -> Result<Outcome, Failure> {
 }
 
 /// A line of the list.
-fn line(name: &str, kept: &Kept, json: bool) -> String {
+fn line(name: &str, kept: &StoredSaga, json: bool) -> String {
     let count = kept.steps.len();
     let far = match kept.progress.next() {
         Ok(Next::Do(step)) => format!("{step} of {count} steps are done"),

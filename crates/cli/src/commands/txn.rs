@@ -195,7 +195,7 @@ impl TxnArgs {
                 ..ClientOptions::default()
             };
             let printer = Printer { json: client.json };
-            let client = Client::by(members.endpoints.clone(), options, members.tls.clone())?;
+            let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
             let made = request.make(&client, printer).await;
             explained(made, &members, Needs::Member).await
         })

@@ -14,8 +14,12 @@ use quorate_machine::NodeId;
 pub fn node<P: Payload>(config: &Config, member: &Broadcast<P>) -> Result<(), &'static str> {
     let ledger = member.ledger();
     ledger.consistent()?;
-    let own = ledger.holds().get(config.id);
-    if member.rows().iter().any(|row| row.get(config.id) > own) {
+    let own = ledger.received().get(config.id);
+    if member
+        .matrix_clock()
+        .iter()
+        .any(|row| row.get(config.id) > own)
+    {
         return Err("no member has a message before its sender does");
     }
     if ledger.pending(config.id) > 0 {
@@ -37,13 +41,13 @@ fn covers(more: &Clock, less: &Clock) -> bool {
 /// The violated invariant.
 pub fn step<P: Payload>(before: &Broadcast<P>, after: &Broadcast<P>) -> Result<(), &'static str> {
     let (was, is) = (before.ledger(), after.ledger());
-    if !covers(is.holds(), was.holds()) {
+    if !covers(is.received(), was.received()) {
         return Err("the count of received messages never decreases");
     }
     if !covers(is.delivered(), was.delivered()) || is.position() < was.position() {
         return Err("the count of delivered messages never decreases");
     }
-    if is.consumed() < was.consumed() || !covers(is.floor(), was.floor()) {
+    if is.consumed() < was.consumed() || !covers(is.stable(), was.stable()) {
         return Err("the counts of consumed and of stable messages never decrease");
     }
     let old = was.delivered_after(is.consumed());
@@ -92,12 +96,12 @@ pub fn floor_is_held<'a, P: Payload>(
     disks: impl IntoIterator<Item = (NodeId, &'a Ledger<P>)>,
 ) -> bool {
     let mut others = disks.into_iter().filter(|(member, _)| *member != id);
-    others.all(|(_, disk)| covers(disk.holds(), floor))
+    others.all(|(_, disk)| covers(disk.received(), floor))
 }
 
 /// Agreement: of two members, wherever both hold a message, it is the same message.
 pub fn same_messages<P: Payload>(sender: NodeId, one: &Ledger<P>, other: &Ledger<P>) -> bool {
-    let shared = one.holds().get(sender).min(other.holds().get(sender));
+    let shared = one.received().get(sender).min(other.received().get(sender));
     let theirs = || other.kept_after(sender, 0);
     let mut mine = one.kept_after(sender, 0);
     let mut shared = mine.by_ref().take_while(|batch| batch.first <= shared);

@@ -87,8 +87,13 @@ impl<P> Default for Ledger<P> {
 
 impl<P: Payload> Ledger<P> {
     /// The number of messages received from each member, without gaps, including those discarded since.
-    pub fn holds(&self) -> &Clock {
+    pub fn received(&self) -> &Clock {
         &self.holds
+    }
+
+    /// The earlier name of [`Self::received`].
+    pub fn holds(&self) -> &Clock {
+        self.received()
     }
 
     /// How many messages of each member are delivered.
@@ -97,8 +102,13 @@ impl<P: Payload> Ledger<P> {
     }
 
     /// The number of stable messages of each member: those known to have reached every member.
-    pub fn floor(&self) -> &Clock {
+    pub fn stable(&self) -> &Clock {
         &self.floor
+    }
+
+    /// The earlier name of [`Self::stable`].
+    pub fn floor(&self) -> &Clock {
+        self.stable()
     }
 
     /// How many messages of each member the application has consumed: whole batches only.

@@ -70,7 +70,7 @@ pub struct Broadcast<P> {
     untold: bool,
     /// Whether a request for missing batches is outstanding.
     asking: bool,
-    /// Whether [`Ledger::floor`] or [`Ledger::consumed`] has grown since the last record.
+    /// Whether [`Ledger::stable`] or [`Ledger::consumed`] has grown since the last record.
     unrecorded: bool,
 }
 
@@ -81,8 +81,13 @@ impl<P: Payload> Broadcast<P> {
     }
 
     /// The matrix clock: the messages that each member is known to have on disk, in the order of [`Config::members`].
-    pub fn rows(&self) -> &[Clock] {
+    pub fn matrix_clock(&self) -> &[Clock] {
         &self.rows
+    }
+
+    /// The earlier name of [`Self::matrix_clock`].
+    pub fn rows(&self) -> &[Clock] {
+        self.matrix_clock()
     }
 
     /// The number of messages queued for broadcast.
@@ -115,7 +120,7 @@ impl<P: Payload> Broadcast<P> {
         self.unrecorded = false;
         fx.persist(Record {
             batches,
-            ..Record::about(self.ledger.floor(), self.ledger.consumed())
+            ..Record::about(self.ledger.stable(), self.ledger.consumed())
         });
     }
 
@@ -133,10 +138,10 @@ impl<P: Payload> Broadcast<P> {
         message: Message<P>,
         fx: &mut Effects<Self>,
     ) {
-        if from == config.id || !self.is_credible(config, from, message.holds()) {
+        if from == config.id || !self.is_credible(config, from, message.received()) {
             return;
         }
-        self.learn(config, from, message.holds(), fx);
+        self.learn(config, from, message.received(), fx);
         match message {
             Message::Update { holds, news } => self.on_update(config, from, &holds, news, fx),
             Message::Offer { holds } => self.on_offer(config, from, &holds, fx),
@@ -200,8 +205,8 @@ impl<P: Payload> Machine for Broadcast<P> {
     }
 
     fn backed(_: NodeId, message: &Message<P>, sender: &Ledger<P>) -> bool {
-        let holds = |member: NodeId, number: u64| sender.holds().get(member) >= number;
-        let mut claims = message.holds().iter();
+        let holds = |member: NodeId, number: u64| sender.received().get(member) >= number;
+        let mut claims = message.received().iter();
         let mut batches = message.batches().iter();
         claims.all(|(member, number)| holds(member, number))
             && batches.all(|batch| batch.last().is_some_and(|last| holds(batch.sender, last)))

@@ -122,13 +122,18 @@ pub enum Message<P> {
 
 impl<P> Message<P> {
     /// The number of messages of each member that the sender has on disk.
-    pub fn holds(&self) -> &Clock {
+    pub fn received(&self) -> &Clock {
         match self {
             Message::Update { holds, .. }
             | Message::Offer { holds }
             | Message::Ask { holds }
             | Message::Supply { holds, .. } => holds,
         }
+    }
+
+    /// The earlier name of [`Self::received`].
+    pub fn holds(&self) -> &Clock {
+        self.received()
     }
 
     /// The batches that it carries.

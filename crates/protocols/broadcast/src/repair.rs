@@ -15,7 +15,7 @@ impl<P: Payload> Broadcast<P> {
         let mut members = holds.iter();
         // Own messages are durable here before anybody has them.
         config.slot(from).is_some()
-            && holds.get(config.id) <= self.ledger.holds().get(config.id)
+            && holds.get(config.id) <= self.ledger.received().get(config.id)
             && members.all(|(member, _)| config.may_have_sent(member))
     }
 
@@ -40,7 +40,7 @@ impl<P: Payload> Broadcast<P> {
     /// Lets go of what every member has on its disk.
     pub(crate) fn collect(&mut self, config: &Config, fx: &mut Effects<Self>) {
         let mut floor = Clock::new();
-        for (sender, held) in self.ledger.holds().iter() {
+        for (sender, held) in self.ledger.received().iter() {
             let rows = config.members.iter().zip(&self.rows);
             let others = rows.filter(|(member, _)| **member != config.id);
             // Whether the own disk has it does not matter here: until it does, the others are not told
@@ -48,7 +48,7 @@ impl<P: Payload> Broadcast<P> {
             let least = others.map(|(_, row)| row.get(sender)).fold(held, u64::min);
             floor.set(sender, least);
         }
-        let before = self.ledger.floor();
+        let before = self.ledger.stable();
         let stable = floor.get(config.id);
         if stable > before.get(config.id) {
             fx.output(Output::Stable { sequence: stable });
@@ -66,7 +66,7 @@ impl<P: Payload> Broadcast<P> {
     fn lacks(&self, config: &Config, holds: &Clock) -> bool {
         let mut theirs = holds.iter();
         theirs.any(|(sender, number)| {
-            number > self.ledger.holds().get(sender) && self.has_room(config, sender)
+            number > self.ledger.received().get(sender) && self.has_room(config, sender)
         })
     }
 
@@ -74,7 +74,7 @@ impl<P: Payload> Broadcast<P> {
     pub(crate) fn ask(&mut self, whom: NodeId, fx: &mut Effects<Self>) {
         if !self.asking {
             self.asking = true;
-            let holds = self.ledger.holds().clone();
+            let holds = self.ledger.received().clone();
             fx.send(whom, Message::Ask { holds });
         }
     }
@@ -90,7 +90,7 @@ impl<P: Payload> Broadcast<P> {
             return self.ask(from, fx);
         }
         // The sender has not heard what this member holds.
-        let holds = self.ledger.holds().clone();
+        let holds = self.ledger.received().clone();
         fx.send(from, Message::Update { holds, news: None });
     }
 
@@ -103,7 +103,7 @@ impl<P: Payload> Broadcast<P> {
     ) {
         let batches = self.supply(config, holds);
         if !batches.is_empty() {
-            let holds = self.ledger.holds().clone();
+            let holds = self.ledger.received().clone();
             fx.send(from, Message::Supply { holds, batches });
         }
     }
@@ -127,7 +127,7 @@ impl<P: Payload> Broadcast<P> {
     /// may carry. One sender after the other would not do: the first may be one whose messages the asker
     /// has no room for, until it has those of another.
     fn supply(&self, config: &Config, holds: &Clock) -> Vec<Arc<Batch<P>>> {
-        let senders = self.ledger.holds().iter();
+        let senders = self.ledger.received().iter();
         let mut streams: Vec<_> = senders
             .map(|(sender, _)| self.ledger.kept_after(sender, holds.get(sender)))
             .collect();
@@ -160,7 +160,7 @@ impl<P: Payload> Broadcast<P> {
         }
         let rows = config.members.iter().zip(&self.rows);
         for (member, row) in rows.filter(|(member, _)| **member != config.id) {
-            let holds = self.ledger.holds();
+            let holds = self.ledger.received();
             if !matches!(holds.compare(row), Causality::Before | Causality::Equal) {
                 let holds = holds.clone();
                 fx.send(*member, Message::Offer { holds });
@@ -183,7 +183,7 @@ impl<P: Payload> Broadcast<P> {
         }
         let mut lost = Clock::new();
         for (sender, number) in self.ledger.awaited() {
-            let held = self.ledger.holds().get(sender);
+            let held = self.ledger.received().get(sender);
             let last = rows().map(|(_, row)| row.get(sender)).fold(held, u64::max);
             if config.slot(sender).is_none() && number > last {
                 lost.set(sender, last.saturating_add(1));
@@ -196,7 +196,7 @@ impl<P: Payload> Broadcast<P> {
         self.ledger.lose(&lost);
         fx.persist(Record {
             lost: lost.clone(),
-            ..Record::about(self.ledger.floor(), self.ledger.consumed())
+            ..Record::about(self.ledger.stable(), self.ledger.consumed())
         });
         for (sender, first) in lost.iter() {
             fx.output(Output::Lost { sender, first });

@@ -26,7 +26,7 @@ impl<P: Payload> Ledger<P> {
 
     /// All of them; none if there is nothing.
     fn restate(&self) -> Vec<Record<P>> {
-        let senders: Vec<NodeId> = self.holds().iter().map(|(sender, _)| sender).collect();
+        let senders: Vec<NodeId> = self.received().iter().map(|(sender, _)| sender).collect();
         if senders.is_empty() {
             return Vec::new();
         }
@@ -69,7 +69,7 @@ impl<P: Payload> Ledger<P> {
                 record.batches.push(batch.clone());
             }
         }
-        records.push(Record::about(self.floor(), self.consumed()));
+        records.push(Record::about(self.stable(), self.consumed()));
         records
     }
 

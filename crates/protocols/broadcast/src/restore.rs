@@ -17,11 +17,11 @@ pub(crate) fn records<P: Payload>(
     let mut records = Vec::new();
     let mut known = durable.clone();
     let forgotten = peer.forgotten();
-    let position = match durable.holds().iter().next() {
+    let position = match durable.received().iter().next() {
         None => beyond_all_positions(config, peer),
         Some(_) => 0,
     };
-    let passed = |sender, number| number > known.holds().get(sender);
+    let passed = |sender, number| number > known.received().get(sender);
     if position > 0
         || forgotten
             .iter()
@@ -33,16 +33,16 @@ pub(crate) fn records<P: Payload>(
             ..Record::about(&forgotten, position)
         });
     }
-    let mut floor = known.floor().clone();
-    for (sender, _) in peer.holds().iter() {
-        let lacking = peer.kept_after(sender, known.holds().get(sender));
+    let mut floor = known.stable().clone();
+    for (sender, _) in peer.received().iter() {
+        let lacking = peer.kept_after(sender, known.received().get(sender));
         records.extend(lacking.map(|batch| Record {
             batches: vec![batch.clone()],
             ..Record::about(&floor, 0)
         }));
     }
     // Now this member holds all that the peer does, and so what the peer knows to be everywhere.
-    floor.merge(peer.floor());
+    floor.merge(peer.stable());
     records.push(Record::about(&floor, 0));
     records
 }
@@ -51,13 +51,13 @@ pub(crate) fn records<P: Payload>(
 /// what any other member holds.
 fn beyond_all_positions<P: Payload>(config: &Config, peer: &Ledger<P>) -> u64 {
     let window = config.window_messages as u64;
-    let held = peer.holds().iter();
+    let held = peer.received().iter();
     let former = held.filter(|(sender, _)| config.slot(*sender).is_none());
     let senders = config.members.iter().copied();
     let delivered = senders
         .chain(former.map(|(sender, _)| sender))
         .map(|sender| {
-            let held = peer.holds().get(sender);
+            let held = peer.received().get(sender);
             held.saturating_add(window)
         });
     delivered.fold(0, u64::saturating_add)

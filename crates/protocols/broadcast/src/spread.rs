@@ -101,12 +101,12 @@ impl<P: Payload> Broadcast<P> {
 
     /// Who keeps the window from moving on.
     fn slowest(&self, config: &Config) -> NodeId {
-        let mine = self.ledger.floor().get(config.id);
+        let mine = self.ledger.stable().get(config.id);
         let lacks = |(_, row): &(&NodeId, &crate::Clock)| row.get(config.id) <= mine;
         let others = config.members.iter().zip(&self.rows);
         let mut others = others.filter(|(member, _)| **member != config.id);
         // If all others have everything, it is the own application that has not consumed.
-        let behind = mine < self.ledger.holds().get(config.id);
+        let behind = mine < self.ledger.received().get(config.id);
         let slowest = others.find(lacks).filter(|_| behind);
         slowest.map_or(config.id, |(member, _)| *member)
     }
@@ -118,7 +118,7 @@ impl<P: Payload> Broadcast<P> {
             self.untold = false;
             for peer in config.peers() {
                 let message = Message::Update {
-                    holds: self.ledger.holds().clone(),
+                    holds: self.ledger.received().clone(),
                     news: news.clone(),
                 };
                 fx.send(peer, message);
@@ -131,7 +131,7 @@ impl<P: Payload> Broadcast<P> {
 
     fn cut_batch(&mut self, config: &Config, fx: &mut Effects<Self>) -> Option<Arc<Batch<P>>> {
         let (payloads, ids) = self.outbox.cut(config);
-        let first = self.ledger.holds().get(config.id).saturating_add(1);
+        let first = self.ledger.received().get(config.id).saturating_add(1);
         let batch = Arc::new(Batch {
             sender: config.id,
             first,
@@ -170,7 +170,7 @@ impl<P: Payload> Broadcast<P> {
         self.take(config, news, fx);
         // A gap in the sender's own messages: something was lost. What it holds of others is on its way
         // from them, probably.
-        if holds.get(from) > self.ledger.holds().get(from) && self.has_room(config, from) {
+        if holds.get(from) > self.ledger.received().get(from) && self.has_room(config, from) {
             self.ask(from, fx);
         }
     }

@@ -27,7 +27,9 @@ fn encode_clock(clock: &Clock) -> format::Clock {
 fn decode_clock(clock: Option<format::Clock>) -> Result<Clock, Malformed> {
     let format::Clock { members, counts } = clock.unwrap_or_default();
     if members.len() != counts.len() {
-        return Err(Malformed::new("a vector clock has different numbers of members and counts"));
+        return Err(Malformed::new(
+            "a vector clock has different numbers of members and counts",
+        ));
     }
     let entries = members.into_iter().map(NodeId).zip(counts);
     Clock::from_entries(entries).map_err(|invalid| Malformed::new(invalid.to_string()))
@@ -59,7 +61,9 @@ fn encode_payloads<P: Wire>(payloads: &[P]) -> (Vec<u32>, Bytes) {
 fn decode_payloads<P: Wire>(sizes: &[u32], mut bytes: Bytes) -> Result<Vec<P>, Malformed> {
     let total: u64 = sizes.iter().map(|size| u64::from(*size)).sum();
     if total != bytes.len() as u64 {
-        return Err(Malformed::new("payload sizes do not add up to the length of the data"));
+        return Err(Malformed::new(
+            "payload sizes do not add up to the length of the data",
+        ));
     }
     let payloads = sizes
         .iter()

@@ -31,7 +31,7 @@ pub enum Place {
         outcome: Outcome,
     },
     /// The round expects a different number of parties.
-    Unlike {
+    PartiesMismatch {
         /// The number of parties that the round expects.
         parties: u32,
     },
@@ -104,7 +104,7 @@ impl Claims {
         let (id, mut round) = match gathering {
             Some((_, round)) if round.parties != parties => {
                 let parties = round.parties;
-                return Answer::Place(Place::Unlike { parties });
+                return Answer::Place(Place::PartiesMismatch { parties });
             }
             Some((id, round)) => (*id, round.clone()),
             None => (

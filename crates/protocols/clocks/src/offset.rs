@@ -118,7 +118,9 @@ pub enum InvalidExchange {
 impl fmt::Display for InvalidExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            InvalidExchange::ArrivedBeforeAsked => "this machine's clock was set back during the request",
+            InvalidExchange::ArrivedBeforeAsked => {
+                "this machine's clock was set back during the request"
+            }
             InvalidExchange::AnsweredBeforeReceived => {
                 "the server says that it answered before it was asked"
             }

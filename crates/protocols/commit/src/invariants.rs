@@ -29,7 +29,9 @@ pub fn node<W: Work>(commit: &Commit<W>) -> Result<(), &'static str> {
     for (txn, part) in participant.joined() {
         let latest = participant.latest().get(&txn.coordinator);
         if part.phase != Phase::Preparing && latest < Some(&txn) {
-            return Err("a participant's high-water mark covers every transaction that it voted on");
+            return Err(
+                "a participant's high-water mark covers every transaction that it voted on",
+            );
         }
     }
     Ok(())

@@ -148,7 +148,9 @@ impl<W: Wire + Work> Wire for Message<W> {
                 Kind::Consensus(bytes) => {
                     let message = quorate_paxos::Message::decode(bytes)?;
                     if *message.key() != txn {
-                        return Err(Malformed::new("the Paxos message belongs to another transaction"));
+                        return Err(Malformed::new(
+                            "the Paxos message belongs to another transaction",
+                        ));
                     }
                     Message::Consensus(message)
                 }

@@ -50,7 +50,7 @@ impl<S: Clone> Members<S> {
         endpoints: impl IntoIterator<Item = E>,
         stub: fn(Channel) -> S,
     ) -> Result<Self, ClientError> {
-        Self::by(endpoints, None, stub)
+        Self::with_tls(endpoints, None, stub)
     }
 
     /// [`Members::new`] with `tls`, see [`Tls::of_client`], or in plain text if it is `None`. The setting applies to
@@ -60,7 +60,7 @@ impl<S: Clone> Members<S> {
     ///
     /// If an endpoint is not a valid address, is `https://` without `tls` or `http://` with it, or `endpoints` is
     /// empty.
-    pub fn by<E: Into<String>>(
+    pub fn with_tls<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         tls: Option<Tls>,
         stub: fn(Channel) -> S,

@@ -474,7 +474,9 @@ where
                     self.release = Some((self.appended, first - 1));
                 }
             }
-            Err(error) => tracing::error!(%group, "the group stops: cannot append to the record log: {error}"),
+            Err(error) => {
+                tracing::error!(%group, "the group stops: cannot append to the record log: {error}")
+            }
         }
     }
 }

@@ -38,7 +38,7 @@ pub use node::{
 pub use pending::{Entered, Pending, Rejected};
 pub use raft::{Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term};
 pub use replica::{
-    Change, ChangeError, Changes, Follower, Lagged, MembersChange, NotReady, Reads, Replica,
+    Change, ChangeError, Changes, Lagged, MembersChange, MembersListener, NotReady, Reads, Replica,
     RequestError, SalvageError, StartError, Status, SubmitError, Tuning,
 };
 #[cfg(feature = "check")]

@@ -130,7 +130,7 @@ mod sessions;
 mod snapshots;
 
 pub use error::{Lagged, RequestError, StartError, SubmitError};
-pub use follow::Follower;
+pub use follow::MembersListener;
 pub use members::{ChangeError, MembersChange};
 pub use options::{Reads, Tuning};
 pub use outputs::{Change, Changes, Status};
@@ -198,7 +198,7 @@ struct Inner<S: StateMachine> {
     max_sessions: usize,
     /// The warning that sessions are about to expire.
     many_sessions: Once,
-    /// See [`Replica::lead`].
+    /// See [`Replica::share_members_with`].
     followers: Mutex<Vec<watch::Receiver<u64>>>,
 }
 

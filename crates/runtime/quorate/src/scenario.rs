@@ -176,18 +176,18 @@ impl<S: StateMachine> ReplicaScenario<S> {
     ///     .terms(1)
     ///     .client(["Ada"])
     ///     .client(["Alan"])
-    ///     .always_told("a guest who was told `Reserved` has the seat", |answers| {
+    ///     .always_of_answers("a guest who was told `Reserved` has the seat", |answers| {
     ///         let mut reserved = answers.iter().filter(|answer| *answer.response == Response::Reserved);
     ///         reserved.all(|answer| answers.state().0 == Some(*answer.command))
     ///     })
-    ///     .sometimes_told("a guest is told `Taken`", |answers| {
+    ///     .sometimes_of_answers("a guest is told `Taken`", |answers| {
     ///         answers.iter().any(|answer| *answer.response == Response::Taken)
     ///     });
     /// assert!(check(seat, Options::default())?.passed());
     /// # Ok::<(), quorate::CheckError>(())
     /// ```
     #[must_use]
-    pub fn always_told(
+    pub fn always_of_answers(
         self,
         name: &'static str,
         condition: impl Fn(&Answers<'_, S>) -> bool + Send + Sync + 'static,
@@ -197,7 +197,7 @@ impl<S: StateMachine> ReplicaScenario<S> {
 
     /// `condition` must hold of the [answers](Answers) at least once: evidence that the answers that a property is about are given.
     #[must_use]
-    pub fn sometimes_told(
+    pub fn sometimes_of_answers(
         self,
         name: &'static str,
         condition: impl Fn(&Answers<'_, S>) -> bool + Send + Sync + 'static,

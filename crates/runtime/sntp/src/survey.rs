@@ -18,14 +18,14 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 #[derive(Debug)]
 pub struct Survey {
     /// The result of each server, in the order in which the servers were given.
-    pub servers: Vec<Said>,
+    pub servers: Vec<ServerResult>,
     /// The offset of this machine's clock, if a majority of the voting servers agree.
     pub estimate: Option<Estimate>,
 }
 
 /// The result of one server.
 #[derive(Debug)]
-pub struct Said {
+pub struct ServerResult {
     /// The server as it was given.
     pub server: Server,
     /// The server's answer, if any.
@@ -101,7 +101,7 @@ fn decide(
     answers: impl Iterator<Item = Result<Answer, QueryError>>,
     options: &Options,
 ) -> Survey {
-    let mut said: Vec<Said> = Vec::with_capacity(servers.len());
+    let mut said: Vec<ServerResult> = Vec::with_capacity(servers.len());
     for (server, answer) in servers.iter().zip(answers) {
         let (answer, rejection) = match answer {
             Ok(answer) => {
@@ -116,7 +116,7 @@ fn decide(
             }
             Err(error) => (None, Some(error.into())),
         };
-        said.push(Said {
+        said.push(ServerResult {
             server: server.clone(),
             answer,
             rejection,
@@ -129,9 +129,9 @@ fn decide(
     }
 }
 
-fn vote(said: &mut [Said], options: &Options) -> Option<Estimate> {
+fn vote(said: &mut [ServerResult], options: &Options) -> Option<Estimate> {
     let voters = said.iter_mut().filter(|said| said.rejection.is_none());
-    let mut voters: Vec<(&mut Said, Sample)> = voters
+    let mut voters: Vec<(&mut ServerResult, Sample)> = voters
         .filter_map(|said| said.answer.map(|answer| (said, answer.sample)))
         .collect();
     let samples: Vec<Sample> = voters.iter().map(|(_, sample)| *sample).collect();

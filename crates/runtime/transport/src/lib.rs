@@ -74,7 +74,7 @@ pub use quorate_tls as tls;
 pub use quorate_wire::{
     Bytes, BytesMut, Malformed, Wire, decode_serde, encode_serde, wire_by_serde,
 };
-pub use recall::{Answer, Gone, Memory, RecallError, Told, Witness};
+pub use recall::{Answer, Gone, RecallError, RestoreFuture, RestoreSource, Witness};
 pub use transport::{Inbound, Transport};
 pub use versions::PROTOCOL_VERSIONS;
 

@@ -30,20 +30,20 @@ const PART_TIMEOUT: Duration = Duration::from_secs(30);
 const PART_BYTES: usize = 1 << 20;
 
 /// A future that completes when a request has been handled; an error is sent to the requesting member.
-pub type Told = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+pub type RestoreFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 /// Answers a member that has lost its data directory.
-pub trait Memory: Send + Sync + 'static {
+pub trait RestoreSource: Send + Sync + 'static {
     /// Readmits `member` as `incarnation`, and persists everything received until then.
-    fn readmit(&self, member: NodeId, incarnation: Incarnation) -> Told;
+    fn readmit(&self, member: NodeId, incarnation: Incarnation) -> RestoreFuture;
 
     /// Sends all records of all groups to `member`, readmitted as `incarnation`.
-    fn recall(&self, member: NodeId, incarnation: Incarnation, answer: Answer) -> Told;
+    fn recall(&self, member: NodeId, incarnation: Incarnation, answer: Answer) -> RestoreFuture;
 }
 
 type Part = Result<proto::Recollection, Status>;
 
-/// The response stream to which a [`Memory`] sends its records.
+/// The response stream to which a [`RestoreSource`] sends its records.
 pub struct Answer {
     parts: mpsc::Sender<Part>,
     group: GroupId,

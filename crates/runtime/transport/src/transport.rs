@@ -5,7 +5,7 @@ use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::{Applicant, Identity, Incarnation, Origin, Roster, Seat};
 use crate::link::{DELAYED, Link, Links, PeerStats};
 use crate::members::{Members, Membership, ReadmitError, Standing};
-use crate::recall::Memory;
+use crate::recall::RestoreSource;
 use crate::versions::PROTOCOL_VERSIONS;
 use crate::{Malformed, dial, meet, proto, serve};
 use bytes::Bytes;
@@ -46,7 +46,7 @@ pub(crate) struct Shared {
     /// `None` for a node without an identity.
     pub(crate) members: Option<Arc<Members>>,
     /// What a returning member is told.
-    pub(crate) memory: OnceLock<Box<dyn Memory>>,
+    pub(crate) memory: OnceLock<Box<dyn RestoreSource>>,
     /// Replaced as a whole when a group comes or goes, so that a reader locks once a frame.
     groups: RwLock<Arc<Groups>>,
     dialers: Mutex<Dialers>,
@@ -237,7 +237,7 @@ impl Transport {
     }
 
     /// Sets the handler that answers members that have lost their data directories. Only the first call has an effect.
-    pub fn remember(&self, memory: impl Memory) {
+    pub fn remember(&self, memory: impl RestoreSource) {
         // A second one is the caller's mistake and changes nothing.
         let _ = self.0.memory.set(Box::new(memory));
     }

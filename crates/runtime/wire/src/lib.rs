@@ -47,7 +47,9 @@ impl Wire for () {
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
         match bytes.len() {
             0 => Ok(()),
-            _ => Err(Malformed::new("unexpected bytes: the encoding must be empty")),
+            _ => Err(Malformed::new(
+                "unexpected bytes: the encoding must be empty",
+            )),
         }
     }
 }

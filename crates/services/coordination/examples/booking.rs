@@ -9,7 +9,7 @@
 #![allow(clippy::print_stdout, reason = "an example")]
 
 use parking_lot::Mutex;
-use quorate_coordination::saga::{self, Made, Next, Part, Participants};
+use quorate_coordination::saga::{self, Next, Part, Participants, StepResult};
 use quorate_coordination::{Counter, Fence, Protected, Session};
 use quorate_kv::Client;
 use std::collections::BTreeMap;
@@ -24,19 +24,19 @@ struct Stock {
 struct Suppliers(Mutex<Stock>);
 
 impl Participants for Suppliers {
-    async fn ask(&self, key: &str, item: &str, next: Next) -> Made {
+    async fn ask(&self, key: &str, item: &str, next: Next) -> StepResult {
         let Stock { free, steps } = &mut *self.0.lock();
         let Some(free) = free.get_mut(item) else {
-            return Made::Later(format!("unknown item {item}"));
+            return StepResult::Later(format!("unknown item {item}"));
         };
         let part = steps.entry(key.to_owned()).or_default();
         match next {
             Next::Do(_) if *free > 0 && part.ask() => *free -= 1,
             Next::Do(_) if part.is_done() => {} // a retry
-            Next::Do(_) => return Made::Refused(format!("no {item} is available")),
+            Next::Do(_) => return StepResult::Refused(format!("no {item} is available")),
             Next::Undo(_) => *free += u32::from(part.undo()),
         }
-        Made::Done
+        StepResult::Done
     }
 }
 

@@ -124,7 +124,9 @@ impl Barrier {
                         Outcome::Broken => Passed::Broken,
                     });
                 }
-                Answer::Place(Place::Unlike { parties }) => return Err(Error::Unlike { parties }),
+                Answer::Place(Place::PartiesMismatch { parties }) => {
+                    return Err(Error::PartiesMismatch { parties });
+                }
                 Answer::Place(Place::Waiting { round, .. }) => round,
                 _ => return Ok(Passed::Broken),
             };

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// A request for a lock or a semaphore permit.
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct LockRequest {
     name: Bytes,
     holders: u32,
     value: Bytes,
@@ -21,9 +21,9 @@ pub struct Ask {
     within: Option<Duration>,
 }
 
-impl Ask {
+impl LockRequest {
     fn new(name: impl Into<Bytes>, holders: u32) -> Self {
-        Ask {
+        LockRequest {
             name: name.into(),
             holders,
             value: Bytes::new(),
@@ -32,32 +32,32 @@ impl Ask {
     }
 
     /// A request to hold `name` exclusively: a lock, or the leadership of an election.
-    pub fn alone(name: impl Into<Bytes>) -> Self {
-        Ask::new(name, ALONE)
+    pub fn exclusive(name: impl Into<Bytes>) -> Self {
+        LockRequest::new(name, ALONE)
     }
 
     /// A request for a shared lock: any number of shared holders, but no exclusive one.
-    pub fn together(name: impl Into<Bytes>) -> Self {
-        Ask::new(name, TOGETHER)
+    pub fn shared(name: impl Into<Bytes>) -> Self {
+        LockRequest::new(name, TOGETHER)
     }
 
     /// A request for one permit of a semaphore with `of` permits. All its users must give the same number.
     pub fn permit(name: impl Into<Bytes>, of: u32) -> Self {
-        Ask::new(name, of.max(1))
+        LockRequest::new(name, of.max(1))
     }
 
     /// Sets the holder's value, which observers see, such as its name or address.
     #[must_use]
-    pub fn saying(self, value: impl Into<Bytes>) -> Self {
+    pub fn with_value(self, value: impl Into<Bytes>) -> Self {
         let value = value.into();
-        Ask { value, ..self }
+        LockRequest { value, ..self }
     }
 
     /// Limits the wait to `time`; zero does not wait at all.
     #[must_use]
     pub fn within(self, time: Duration) -> Self {
         let within = Some(time);
-        Ask { within, ..self }
+        LockRequest { within, ..self }
     }
 }
 
@@ -101,7 +101,7 @@ impl Claim {
 }
 
 impl Hold {
-    pub(crate) async fn ask(session: &Session, ask: Ask) -> Result<Option<Self>, Error> {
+    pub(crate) async fn ask(session: &Session, ask: LockRequest) -> Result<Option<Self>, Error> {
         let deadline = ask.within.map(|time| Instant::now() + time);
         let mut claim = Claim {
             session: session.clone(),

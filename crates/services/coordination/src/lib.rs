@@ -5,7 +5,7 @@
 //!
 //! ```no_run
 //! # async fn deploy() -> Result<(), Box<dyn std::error::Error>> {
-//! use quorate_coordination::{Ask, Session};
+//! use quorate_coordination::{LockRequest, Session};
 //! use quorate_kv::Client;
 //! use std::time::Duration;
 //!
@@ -16,8 +16,8 @@
 //! lock.store().put("version", "7").await?;
 //! lock.release().await?;
 //!
-//! let readers = session.hold(Ask::together("config")).await?;
-//! let permit = session.hold(Ask::permit("downloads", 3).within(Duration::from_secs(5))).await?;
+//! let readers = session.hold(LockRequest::shared("config")).await?;
+//! let permit = session.hold(LockRequest::permit("downloads", 3).within(Duration::from_secs(5))).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -50,7 +50,7 @@ mod session;
 pub use barrier::{Barrier, Passed};
 pub use counter::Counter;
 pub use election::{Leader, Observer};
-pub use hold::{Ask, Hold};
+pub use hold::{Hold, LockRequest};
 pub use quorate_claims::{ClaimId, Fence, LeaseId, Outdated, Protected};
 pub use session::{Session, TTL_MAX};
 
@@ -68,7 +68,7 @@ pub enum Error {
     TooMany,
     /// Others expect another number of parties at the barrier.
     #[error("the others at this barrier expect {parties} parties")]
-    Unlike {
+    PartiesMismatch {
         /// The number that the other parties expect.
         parties: u32,
     },

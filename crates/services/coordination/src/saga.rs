@@ -9,7 +9,7 @@ mod pending;
 pub use pending::Pending;
 pub use quorate_saga::{End, Next, Part};
 
-use crate::{Ask, Error, Hold, Session};
+use crate::{Error, Hold, LockRequest, Session};
 use bytes::Bytes;
 use quorate_kv::client::{Client, ClientError};
 use quorate_saga::Saga;
@@ -34,7 +34,7 @@ const ATTEMPTS: u32 = 8;
 
 /// The stored state of a saga.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct StoredSaga {
     /// The description of each step, which is passed to its participant.
     pub steps: Vec<String>,
     /// The progress through the steps and compensations.
@@ -45,7 +45,7 @@ pub struct Kept {
 
 /// A participant's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Made {
+pub enum StepResult {
     /// The step or compensation is done, by this request or an earlier one.
     Done,
     /// The step is refused, so the saga is compensated. A compensation cannot be refused: it is retried.
@@ -58,7 +58,7 @@ pub enum Made {
 pub trait Participants {
     /// Executes or compensates a step. `key` is the idempotency key, unique to the step and the same in every request
     /// for it: store a [`Part`] under it, atomically with the effect.
-    fn ask(&self, key: &str, step: &str, next: Next) -> impl Future<Output = Made>;
+    fn ask(&self, key: &str, step: &str, next: Next) -> impl Future<Output = StepResult>;
 
     /// The number of failed attempts at one step or compensation after which the saga waits for an operator.
     fn attempts(&self) -> u32 {
@@ -68,7 +68,7 @@ pub trait Participants {
 
 /// The result of an attempt to run a saga.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stands {
+pub enum RunResult {
     /// The saga has ended.
     Ended(End),
     /// The saga waits for an operator; [`retry`] continues it.
@@ -83,7 +83,7 @@ fn place(name: &str) -> String {
     format!("{PREFIX}{name}")
 }
 
-fn read(value: &[u8]) -> Result<Kept, Error> {
+fn read(value: &[u8]) -> Result<StoredSaga, Error> {
     serde_json::from_slice(value).map_err(|error| Error::NoSaga(error.to_string()))
 }
 
@@ -99,7 +99,7 @@ pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<boo
             ClientError::Invalid(format!("the name of a saga has at most {most} bytes")).into(),
         );
     }
-    let kept = Kept {
+    let kept = StoredSaga {
         progress: Saga::new(u32::try_from(steps.len()).unwrap_or(u32::MAX)),
         steps,
         stuck: None,
@@ -121,14 +121,14 @@ pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<boo
 /// # Errors
 ///
 /// If no leader can be reached.
-pub async fn list(store: &Client) -> Result<Vec<(String, Kept)>, Error> {
+pub async fn list(store: &Client) -> Result<Vec<(String, StoredSaga)>, Error> {
     list_where(store, |_| true).await
 }
 
 async fn list_where(
     store: &Client,
-    wanted: fn(&Kept) -> bool,
-) -> Result<Vec<(String, Kept)>, Error> {
+    wanted: fn(&StoredSaga) -> bool,
+) -> Result<Vec<(String, StoredSaga)>, Error> {
     let mut all = Vec::new();
     let mut start = Bytes::from(PREFIX);
     loop {
@@ -157,7 +157,7 @@ pub async fn run(
     name: &str,
     steps: Vec<String>,
     participants: &impl Participants,
-) -> Result<Option<Stands>, Error> {
+) -> Result<Option<RunResult>, Error> {
     // Before it can be seen, or another client could begin with it.
     let hold = session.lock(place(name)).await?;
     if !begin(&hold.store(), name, steps).await? {
@@ -178,7 +178,7 @@ pub async fn retry(
     name: &str,
     undo: bool,
     participants: &impl Participants,
-) -> Result<Stands, Error> {
+) -> Result<RunResult, Error> {
     let hold = session.lock(place(name)).await?;
     unblock(&hold, name, undo).await?;
     let stands = carried_out(&hold, name, participants).await?;
@@ -202,7 +202,7 @@ pub async fn resubmit(session: &Session, name: &str, undo: bool) -> Result<(), E
 /// # Errors
 ///
 /// If no leader can be reached, or its key holds something else.
-pub async fn get(store: &Client, name: &str) -> Result<Option<Kept>, Error> {
+pub async fn get(store: &Client, name: &str) -> Result<Option<StoredSaga>, Error> {
     let item = store.get(place(name)).await?;
     item.map(|item| read(&item.value)).transpose()
 }
@@ -231,12 +231,12 @@ pub async fn carry_out(
     session: &Session,
     name: &str,
     participants: &impl Participants,
-) -> Result<Stands, Error> {
+) -> Result<RunResult, Error> {
     let Some(hold) = session
-        .hold(Ask::alone(place(name)).within(Duration::ZERO))
+        .hold(LockRequest::exclusive(place(name)).within(Duration::ZERO))
         .await?
     else {
-        return Ok(Stands::Taken);
+        return Ok(RunResult::Taken);
     };
     let stands = carried_out(&hold, name, participants).await?;
     hold.release().await?;
@@ -247,19 +247,19 @@ async fn carried_out(
     hold: &Hold,
     name: &str,
     participants: &impl Participants,
-) -> Result<Stands, Error> {
+) -> Result<RunResult, Error> {
     let store = hold.store();
     let Some(mut kept) = get(&store, name).await? else {
-        return Ok(Stands::Unknown);
+        return Ok(RunResult::Unknown);
     };
     let mut attempts = 0;
     loop {
         if let Some(why) = kept.stuck {
-            return Ok(Stands::Stuck(why));
+            return Ok(RunResult::Stuck(why));
         }
         let next = match kept.progress.next() {
             Ok(next) => next,
-            Err(end) => return Ok(Stands::Ended(end)),
+            Err(end) => return Ok(RunResult::Ended(end)),
         };
         let (Next::Do(number) | Next::Undo(number)) = next;
         let step = kept.steps.get(number as usize).map_or("", String::as_str);
@@ -270,12 +270,12 @@ async fn carried_out(
             made = participants.ask(&key, step, next) => made,
         };
         match (made, next) {
-            (Made::Done, _) => kept.progress.succeeded(next),
-            (Made::Refused(why), Next::Do(step)) => {
+            (StepResult::Done, _) => kept.progress.succeeded(next),
+            (StepResult::Refused(why), Next::Do(step)) => {
                 tracing::warn!("saga {name}: step {step} was refused, all are undone: {why}");
                 kept.progress.refused(step);
             }
-            (Made::Refused(why) | Made::Later(why), _) => {
+            (StepResult::Refused(why) | StepResult::Later(why), _) => {
                 attempts += 1;
                 if attempts < participants.attempts() {
                     let pause = FIRST_PAUSE * 2_u32.saturating_pow(attempts - 1);
@@ -294,7 +294,7 @@ async fn carried_out(
     }
 }
 
-fn encoded(kept: &Kept) -> Vec<u8> {
+fn encoded(kept: &StoredSaga) -> Vec<u8> {
     // Texts and numbers always have a form in JSON.
     serde_json::to_vec(kept).unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! Sessions: leases that a client renews with keep-alives.
 
 use crate::clock::now;
-use crate::{Ask, Error, Hold};
+use crate::{Error, Hold, LockRequest};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_claims::{Answer, ClaimId, Command, LeaseId};
@@ -122,7 +122,7 @@ impl Session {
     ///
     /// If the session ends first.
     pub async fn lock(&self, name: impl Into<Bytes>) -> Result<Hold, Error> {
-        match self.hold(Ask::alone(name)).await? {
+        match self.hold(LockRequest::exclusive(name)).await? {
             Some(hold) => Ok(hold),
             // Only a question with a limit of time ends so.
             None => Err(Error::SessionOver),
@@ -134,7 +134,7 @@ impl Session {
     /// # Errors
     ///
     /// If the session ends first.
-    pub async fn hold(&self, ask: Ask) -> Result<Option<Hold>, Error> {
+    pub async fn hold(&self, ask: LockRequest) -> Result<Option<Hold>, Error> {
         Hold::ask(self, ask).await
     }
 

@@ -78,7 +78,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
     ) -> Result<Self, ClientError> {
-        Self::by(endpoints, options, None)
+        Self::with_tls(endpoints, options, None)
     }
 
     /// [`Client::new`] with `tls`, see [`Tls::of_client`], or in plain text if it is `None`.
@@ -86,7 +86,7 @@ impl Client {
     /// # Errors
     ///
     /// As [`Client::new`].
-    pub fn by<E: Into<String>>(
+    pub fn with_tls<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
         tls: Option<Tls>,
@@ -94,14 +94,14 @@ impl Client {
         let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
         let homes = endpoints.iter().map(|endpoint| {
             Ok(Home {
-                member: Members::by([endpoint], tls.clone(), stub)?,
+                member: Members::with_tls([endpoint], tls.clone(), stub)?,
                 published: Mutex::default(),
             })
         });
         Ok(Client(Arc::new(Inner {
             options,
             homes: homes.collect::<Result<_, ClientError>>()?,
-            readers: Members::by(endpoints, tls, stub)?,
+            readers: Members::with_tls(endpoints, tls, stub)?,
             home: AtomicUsize::new(0),
             seen: Mutex::default(),
             client: rand::random(),

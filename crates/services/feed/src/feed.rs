@@ -75,7 +75,9 @@ pub enum StartError {
     #[error("invalid configuration: {0}")]
     Config(#[from] ConfigError),
     /// The retention limits exceed half of the window.
-    #[error("invalid configuration: kept_messages and kept_bytes must be at most half of the window")]
+    #[error(
+        "invalid configuration: kept_messages and kept_bytes must be at most half of the window"
+    )]
     Kept,
     /// The node does not take part in the group.
     #[error(transparent)]
@@ -185,7 +187,7 @@ pub(crate) fn ahead(more: &Clock, less: &Clock) -> u64 {
 /// A handle to the feed on one member. Cheap to clone; the clones share all state.
 ///
 /// It runs until its [`Node`] is shut down; dropping it does not stop it. Its members are the founders of the cluster, or those of a replica
-/// that [leads](quorate::Replica::lead) it.
+/// that [shares its members](quorate::Replica::share_members_with) with it.
 #[derive(Clone)]
 pub struct Feed(Arc<Inner>);
 
@@ -408,7 +410,7 @@ impl Feed {
             let others = members::others(member, id);
             Status {
                 delivered: ledger.delivered().clone(),
-                received: ledger.holds().clone(),
+                received: ledger.received().clone(),
                 position: ledger.position(),
                 window_used: ledger.kept(view.name(id)).0 as u64,
                 lacks: others
@@ -455,7 +457,7 @@ enum Asked {
     Now(Waiting),
 }
 
-impl quorate::Follower for Feed {
+impl quorate::MembersListener for Feed {
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
         tokio::spawn(async move {

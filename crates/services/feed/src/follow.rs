@@ -71,7 +71,7 @@ impl News {
     /// # Errors
     ///
     /// If messages were discarded before they were read; reading continues after them.
-    pub async fn next(&mut self) -> Option<Result<Vec<Told>, Missed>> {
+    pub async fn next(&mut self) -> Option<Result<Vec<MessageBatch>, Missed>> {
         loop {
             self.told.mark_unchanged();
             let deliveries = match self.deliveries() {
@@ -85,7 +85,7 @@ impl News {
                 self.position = delivery.last();
                 self.unseen(delivery)
             });
-            let told: Vec<Told> = unseen.collect();
+            let told: Vec<MessageBatch> = unseen.collect();
             if !told.is_empty() {
                 return Some(Ok(told));
             }
@@ -105,7 +105,7 @@ impl News {
     }
 
     /// What of a delivery was not seen yet.
-    fn unseen(&mut self, delivery: Arc<Delivery<Post>>) -> Option<Told> {
+    fn unseen(&mut self, delivery: Arc<Delivery<Post>>) -> Option<MessageBatch> {
         let batch = &delivery.batch;
         let (sender, last) = (batch.sender, batch.last()?);
         let seen = self.seen.get(sender);
@@ -114,13 +114,13 @@ impl News {
         }
         self.seen.set(sender, last);
         let first = batch.first.max(seen.saturating_add(1));
-        Some(Told { delivery, first })
+        Some(MessageBatch { delivery, first })
     }
 }
 
 /// A batch of consecutive messages from one member.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct MessageBatch {
     delivery: Arc<Delivery<Post>>,
     first: u64,
 }
@@ -143,7 +143,7 @@ pub struct Message {
     pub body: Bytes,
 }
 
-impl Told {
+impl MessageBatch {
     /// The member that they were published at.
     pub fn sender(&self) -> NodeId {
         self.delivery.batch.sender

@@ -65,7 +65,7 @@ pub use feed::{
     Feed, Machine, Member, Options, PublishError, Published, Request, StartError, Status, config,
     member_config,
 };
-pub use follow::{From, Message, Missed, News, Told};
+pub use follow::{From, Message, MessageBatch, Missed, News};
 pub use post::{
     AUTHOR_BYTES_MAX, BODIES_MAX, BODY_BYTES_MAX, Invalid, Origin, Post, REQUEST_BYTES_MAX,
 };
@@ -73,6 +73,9 @@ pub use service::FeedService;
 
 /// The vector clock (a message count per member), and the machine's configuration.
 pub use quorate_broadcast::{Clock, Config};
+
+/// The earlier name of [`MessageBatch`].
+pub use self::MessageBatch as Told;
 
 /// The generated service, client and messages of `feed.proto`.
 #[allow(missing_docs, unreachable_pub, clippy::all)]

@@ -47,7 +47,9 @@ fn taken(member: &Member, me: NodeId) -> HashSet<Origin> {
 /// The members but `me`, and what they are known to have.
 pub(crate) fn others(member: &Member, me: NodeId) -> impl Iterator<Item = (NodeId, &Clock)> {
     let view = member.view();
-    let rows = member.machine().map_or(&[][..], |machine| machine.rows());
+    let rows = member
+        .machine()
+        .map_or(&[][..], |machine| machine.matrix_clock());
     let rows = view.names().into_iter().zip(rows);
     let rows = rows.filter_map(|(name, row)| Some((view.member(name)?, row)));
     rows.filter(move |(other, _)| *other != me)
@@ -59,9 +61,9 @@ pub(crate) fn alone(member: &Member, me: NodeId) -> u64 {
         return 0;
     };
     let ledger = machine.ledger();
-    let mut elsewhere = ledger.floor().clone();
+    let mut elsewhere = ledger.stable().clone();
     for (_, row) in others(member, me) {
         elsewhere.merge(row);
     }
-    ahead(ledger.holds(), &elsewhere)
+    ahead(ledger.received(), &elsewhere)
 }

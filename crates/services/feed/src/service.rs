@@ -1,7 +1,7 @@
 //! The gRPC service over a [`Feed`].
 
 use crate::feed::{Feed, PublishError, Request as Publication};
-use crate::follow::{From, News, Told};
+use crate::follow::{From, MessageBatch, News};
 use crate::post::Origin;
 use crate::proto::feed_server::{Feed as Service, FeedServer};
 use crate::wire::{clock_of, proto_of};
@@ -98,7 +98,11 @@ impl Service for FeedService {
             Some(Asked::Now(_)) => From::Now,
             Some(Asked::Kept(_)) => From::Kept,
             Some(Asked::After(seen)) => From::After(clock(Some(seen))?),
-            None => return Err(Status::invalid_argument("the start position (`from`) is missing")),
+            None => {
+                return Err(Status::invalid_argument(
+                    "the start position (`from`) is missing",
+                ));
+            }
         };
         let (sender, responses) = mpsc::channel(RESPONSES_AHEAD);
         tokio::spawn(tell(self.feed.follow(from), sender));
@@ -172,7 +176,7 @@ async fn tell(mut news: News, responses: mpsc::Sender<Result<proto::FollowRespon
     }
 }
 
-fn proto_of_told(told: &Told) -> proto::Told {
+fn proto_of_told(told: &MessageBatch) -> proto::Told {
     let said = told.posts().iter().map(|post| proto::Said {
         author: post.author().to_owned(),
         body: post.body(),

@@ -155,7 +155,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
     ) -> Result<Self, ClientError> {
-        Self::by(endpoints, options, None)
+        Self::with_tls(endpoints, options, None)
     }
 
     /// [`Client::new`] with `tls`, see [`Tls::of_client`], or in plain text if it is `None`.
@@ -163,14 +163,14 @@ impl Client {
     /// # Errors
     ///
     /// As [`Client::new`].
-    pub fn by<E: Into<String>>(
+    pub fn with_tls<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
         tls: Option<Tls>,
     ) -> Result<Self, ClientError> {
         let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
-        let watched = Members::by(endpoints.clone(), tls.clone(), Stub::new)?;
-        let members = Members::by(endpoints, tls, Stub::new)?;
+        let watched = Members::with_tls(endpoints.clone(), tls.clone(), Stub::new)?;
+        let members = Members::with_tls(endpoints, tls, Stub::new)?;
         let sessions = Sessions::new(options.concurrent_writes);
         let inner = Arc::new(Inner {
             options,

@@ -50,7 +50,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
     ) -> Result<Self, ClientError> {
-        Self::by(endpoints, options, None)
+        Self::with_tls(endpoints, options, None)
     }
 
     /// [`Client::new`] with `tls`, see [`Tls::of_client`], or in plain text if it is `None`.
@@ -58,12 +58,12 @@ impl Client {
     /// # Errors
     ///
     /// As [`Client::new`].
-    pub fn by<E: Into<String>>(
+    pub fn with_tls<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
         tls: Option<Tls>,
     ) -> Result<Self, ClientError> {
-        let members = Members::by(endpoints, tls, stub)?;
+        let members = Members::with_tls(endpoints, tls, stub)?;
         Ok(Client(Arc::new(Inner { options, members })))
     }
 

@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use quorate::driver::{Handle, TrySubmitError};
 use quorate::views;
-use quorate::{Follower, GroupError, GroupId, Node, NodeId, Pending, Rejected, View};
+use quorate::{GroupError, GroupId, MembersListener, Node, NodeId, Pending, Rejected, View};
 use quorate_paxos::{Command, Config, ConfigError, Instance, Output, Record, Refusal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -121,7 +121,7 @@ pub fn config(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Config {
 /// A handle to a group's registers on one member. Cheap to clone; the clones share all state.
 ///
 /// It runs until its [`Node`] is shut down; dropping it does not stop it. Its members are the founders of the cluster, or those of a replica
-/// that [leads](quorate::Replica::lead) it.
+/// that [shares its members](quorate::Replica::share_members_with) with it.
 #[derive(Clone)]
 pub struct Registers(Arc<Inner>);
 
@@ -290,7 +290,7 @@ impl Registers {
     }
 }
 
-impl Follower for Registers {
+impl MembersListener for Registers {
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
         tokio::spawn(async move {

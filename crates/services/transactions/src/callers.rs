@@ -67,7 +67,9 @@ pub enum RunError {
     #[error("the outcome is not known yet")]
     Unknown,
     /// This node has left the cluster, is about to leave, or has not joined yet: nothing happened.
-    #[error("this member does not coordinate transactions: it has left, is about to leave, or has not joined yet")]
+    #[error(
+        "this member does not coordinate transactions: it has left, is about to leave, or has not joined yet"
+    )]
     Away,
 }
 

@@ -57,7 +57,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
     ) -> Result<Self, ClientError> {
-        Self::by(endpoints, options, None)
+        Self::with_tls(endpoints, options, None)
     }
 
     /// [`Client::new`] with `tls`, see [`Tls::of_client`], or in plain text if it is `None`.
@@ -65,7 +65,7 @@ impl Client {
     /// # Errors
     ///
     /// As [`Client::new`].
-    pub fn by<E: Into<String>>(
+    pub fn with_tls<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
         tls: Option<Tls>,
@@ -73,7 +73,7 @@ impl Client {
         let mut all = Vec::new();
         for address in endpoints {
             let address = address.into();
-            let stub = Members::by([address.clone()], tls.clone(), stub)?;
+            let stub = Members::with_tls([address.clone()], tls.clone(), stub)?;
             all.push(Endpoint { address, stub });
         }
         if all.is_empty() {
@@ -284,10 +284,15 @@ impl Client {
         Ok(self.call(member, self.deadline(), ask).await?.open)
     }
 
-    /// The ids of the members that answer now or have answered an earlier lookup.
+    /// The ids of the members that answer now.
     pub async fn members(&self) -> Vec<NodeId> {
-        self.look_around().await;
-        self.0.members.lock().keys().copied().collect()
+        let silent = self.look_around().await;
+        let mut members = self.0.members.lock().clone();
+        members.retain(|_, index| {
+            let address = &self.0.endpoints[*index].address;
+            silent.iter().all(|tried| tried.endpoint != *address)
+        });
+        members.into_keys().collect()
     }
 
     fn deadline(&self) -> Instant {

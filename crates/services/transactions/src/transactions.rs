@@ -39,7 +39,7 @@ pub enum StartError {
 /// members. Cheap to clone; the clones share all state.
 ///
 /// It runs until its [`Node`] is shut down; dropping it does not stop it. Its members are the founders of the cluster, or those of a replica
-/// that [leads](quorate::Replica::lead) it.
+/// that [shares its members](quorate::Replica::share_members_with) with it.
 #[derive(Clone)]
 pub struct Transactions(Arc<Inner>);
 
@@ -264,7 +264,7 @@ impl Transactions {
     }
 }
 
-impl quorate::Follower for Transactions {
+impl quorate::MembersListener for Transactions {
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
         tokio::spawn(async move {

@@ -145,7 +145,10 @@ impl TryFrom<proto::Operation> for Operation {
 
     fn try_from(operation: proto::Operation) -> Result<Self, Invalid> {
         use proto::operation::Kind;
-        let action = match operation.kind.ok_or(Invalid::Missing("an operation's kind"))? {
+        let action = match operation
+            .kind
+            .ok_or(Invalid::Missing("an operation's kind"))?
+        {
             Kind::Put(new) => Action::Put(value(new)?),
             Kind::Delete(proto::Nothing {}) => Action::Delete,
             Kind::Add(amount) => Action::Add(amount),

@@ -78,7 +78,9 @@ impl Port {
                 "another program listens on {address}: clients that resolve localhost to ::1 reach that program"
             ),
             // A host without IPv6.
-            Err(error) => tracing::debug!(%address, %error, "cannot listen on the IPv6 loopback address"),
+            Err(error) => {
+                tracing::debug!(%address, %error, "cannot listen on the IPv6 loopback address")
+            }
         }
     }
 

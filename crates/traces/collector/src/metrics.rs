@@ -206,7 +206,11 @@ impl Gauges {
                 "Spans of traces not yet sealed",
                 &self.open_spans,
             ),
-            ("open_bytes", "Memory of the spans of traces not yet sealed", &self.open_bytes),
+            (
+                "open_bytes",
+                "Memory of the spans of traces not yet sealed",
+                &self.open_bytes,
+            ),
             (
                 "log_bytes",
                 "Size of the log of accepted spans",

@@ -36,7 +36,10 @@ fn behind(pipeline: &Pipeline) -> String {
     let states = pipeline.exports.states().into_iter();
     let behind = states.filter(|export| export.stored_traces > 0);
     let line = |export: Export| {
-        let problem = export.problem.as_deref().unwrap_or("the export is too slow");
+        let problem = export
+            .problem
+            .as_deref()
+            .unwrap_or("the export is too slow");
         let (name, traces) = (export.name, export.stored_traces);
         format!(
             "[{name}] is behind: its queue is full, and {traces} traces wait in the store ({problem})\n"

@@ -160,7 +160,10 @@ impl Collector {
             .map_err(|error| StartError::Data(error.to_string()))?
             .map_err(StartError::data("recovering accepted spans from the log"))?;
         if recovered > 0 {
-            tracing::info!(requests = recovered, "recovered accepted spans from the log");
+            tracing::info!(
+                requests = recovered,
+                "recovered accepted spans from the log"
+            );
         }
         others.spawn(keep_up(Arc::clone(&pipeline)));
         pipeline.set_stage(Stage::Serving);

@@ -41,7 +41,9 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
     let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| "the file looks like UTF-16 but is not valid UTF-16: save the file in UTF-8".to_owned())
+    text.ok_or_else(|| {
+        "the file looks like UTF-16 but is not valid UTF-16: save the file in UTF-8".to_owned()
+    })
 }
 
 #[cfg(test)]

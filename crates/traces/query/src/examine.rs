@@ -173,7 +173,9 @@ fn verdict(loaded: &Loaded, graph: &GraphReport) -> Option<String> {
         Verdict::Incomplete if graph.root_count == 0 => {
             Some("Incomplete: it has no root.".to_owned())
         }
-        Verdict::Incomplete => Some("Incomplete: the trace reached its deadline before its quiet period ended.".to_owned()),
+        Verdict::Incomplete => Some(
+            "Incomplete: the trace reached its deadline before its quiet period ended.".to_owned(),
+        ),
         Verdict::Evicted => Some(format!(
             "Sealed early, to stay within the memory for open traces; more of it may follow.{missing}"
         )),

@@ -11,7 +11,7 @@ pub enum InvalidId {
     Length {
         /// The required length in bytes (two digits each).
         expected: usize,
-        /// The actual length in bytes; for a string, half its length, rounded down.
+        /// The actual length in bytes; for a string, half its length, rounded away from `expected`.
         found: usize,
     },
     /// A character that is not a hexadecimal digit.
@@ -84,7 +84,10 @@ macro_rules! identifier {
                 if digits.len() != 2 * $bytes {
                     return Err(InvalidId::Length {
                         expected: $bytes,
-                        found: digits.len() / 2,
+                        found: match digits.len() > 2 * $bytes {
+                            true => digits.len().div_ceil(2),
+                            false => digits.len() / 2,
+                        },
                     });
                 }
                 let mut bytes = [0; $bytes];
@@ -182,7 +185,10 @@ mod tests {
             SpanId::from_lowercase_hex("00F067AA0BA902B7"),
             Err(InvalidId::Digit)
         );
-        assert!("00f067aa".parse::<SpanId>().is_err());
+        for (digits, found) in [(8, 4), (15, 7), (17, 9)] {
+            let length = InvalidId::Length { expected: 8, found };
+            assert_eq!("1".repeat(digits).parse::<SpanId>(), Err(length));
+        }
         assert!(TraceId::try_from(&[1; 8][..]).is_err());
     }
 }

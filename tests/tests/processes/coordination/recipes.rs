@@ -1,7 +1,9 @@
 //! Elections, semaphores, barriers and counters, with members and parties that fail.
 
 use parking_lot::Mutex;
-use quorate_coordination::{Ask, Barrier, Counter, Error, Leader, Observer, Passed, Session};
+use quorate_coordination::{
+    Barrier, Counter, Error, Leader, LockRequest, Observer, Passed, Session,
+};
 use quorate_kv::Client;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
@@ -49,7 +51,7 @@ async fn party(store: &Client, history: &Mutex<History>) -> Result<Infallible, E
             continue;
         }
         let permit = session
-            .hold(Ask::permit("pool", PERMITS as u32))
+            .hold(LockRequest::permit("pool", PERMITS as u32))
             .await?
             .unwrap();
         let first = permit.store().put("pool", "").await?.revision;
@@ -62,7 +64,7 @@ async fn party(store: &Client, history: &Mutex<History>) -> Result<Infallible, E
 
         let value = bytes::Bytes::from(count.to_string());
         let leader = session
-            .hold(Ask::alone("leader").saying(value.clone()))
+            .hold(LockRequest::exclusive("leader").with_value(value.clone()))
             .await?
             .unwrap();
         let epoch = leader.token();

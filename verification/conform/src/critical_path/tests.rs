@@ -190,8 +190,8 @@ impl Group {
     }
 
     /// Until the members change, a log is that of the protocol alone.
-    fn lives(&self) -> Vec<Life<Views<Member>>> {
-        let lives = self.nodes.iter().map(|node| Life {
+    fn lives(&self) -> Vec<MemberLogs<Views<Member>>> {
+        let lives = self.nodes.iter().map(|node| MemberLogs {
             config: {
                 let config = node.config.clone();
                 let members = config.members.clone();

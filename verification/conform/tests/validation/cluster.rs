@@ -2,7 +2,7 @@
 //! messages, slow disks and crashes, all from one seed.
 
 use bytes::BytesMut;
-use quorate_conform::{Life, RaftLike};
+use quorate_conform::{MemberLogs, RaftLike};
 use quorate_driver::{Fingerprint, Recorder, event_logs};
 use quorate_machine::{Effects, Event, GroupId, Host, NodeId, Outside, Ticks};
 use quorate_raft::{Command, Config, Index, SessionId, StateMachine};
@@ -154,7 +154,7 @@ impl<M: RaftLike<State = Sum>> Node<M> {
 
 /// What a run leaves.
 pub(crate) struct Run<M: RaftLike> {
-    pub(crate) lives: Vec<Life<M>>,
+    pub(crate) lives: Vec<MemberLogs<M>>,
     /// The logs' directory, removed with the run.
     _dir: TempDir,
 }
@@ -221,7 +221,7 @@ pub(crate) fn run<M: RaftLike<State = Sum>>(
     let life = |node: Node<M>| {
         let logs = event_logs(dir.path(), node.config.id, GROUP).expect("event logs");
         let config = node.config.clone();
-        Life { config, logs }
+        MemberLogs { config, logs }
     };
     Run {
         lives: nodes.into_iter().map(life).collect(),

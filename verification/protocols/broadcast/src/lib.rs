@@ -120,7 +120,7 @@ impl Protocol for BroadcastModel {
 
     fn disk_lost(&self, state: &State<Self>, node: NodeId) -> Option<Applications> {
         let others = disks(state).filter(|(id, _)| *id != node);
-        let heard = others.map(|(_, disk)| disk.holds().get(node)).max();
+        let heard = others.map(|(_, disk)| disk.received().get(node)).max();
         let mut applications = state.clients().clone();
         applications.disk_lost(node.0 as usize - 1, heard.unwrap_or(0));
         Some(applications)
@@ -256,7 +256,7 @@ impl Protocol for BroadcastModel {
 
     fn glance(&self, member: &Broadcast<u8>) -> String {
         let ledger = member.ledger();
-        let (holds, position, consumed) = (ledger.holds(), ledger.position(), ledger.consumed());
+        let (holds, position, consumed) = (ledger.received(), ledger.position(), ledger.consumed());
         let mut line = format!("has {holds:?} · delivered {position}, consumed {consumed}");
         let outbox: Vec<_> = member.outbox().collect();
         if !outbox.is_empty() {

@@ -43,7 +43,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
             |state: &Found, _| {
                 disks(state).try_for_each(|(sender, disk)| {
                     let number = state.clients().numbered(sender.0 as usize - 1);
-                    let durable = disk.holds().get(sender);
+                    let durable = disk.received().get(sender);
                     ensure(durable >= number, || {
                         format!("message {number} of {sender} was received, its disk has {durable}")
                     })
@@ -56,7 +56,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                 disks(state).try_for_each(|(sender, _)| {
                     let stable = state.clients().told_stable(sender.0 as usize - 1);
                     disks(state).try_for_each(|(id, disk)| {
-                        let durable = disk.holds().get(sender);
+                        let durable = disk.received().get(sender);
                         ensure(durable >= stable, || {
                             format!(
                                 "message {stable} of {sender} is reported stable, \
@@ -75,7 +75,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                     running.filter_map(|(id, node)| Some((*id, node.machine()?.ledger())));
                 let mut ledgers = running.chain(disks(state));
                 ledgers.try_for_each(|(id, ledger)| {
-                    let dropped = ledger.floor();
+                    let dropped = ledger.stable();
                     ensure(invariants::floor_is_held(id, dropped, disks(state)), || {
                         format!("{id} has dropped {dropped:?}, {}", received(state))
                     })
@@ -87,7 +87,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
             |state: &Found, _| {
                 disks(state).try_for_each(|(id, disk)| {
                     ensure(keeps(state, disk), || {
-                        let dropped = disk.floor();
+                        let dropped = disk.stable();
                         format!("{id} has dropped {dropped:?}, {}", received(state))
                     })
                 })
@@ -118,7 +118,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                     let (memory, disk) = (up.machine.ledger(), &*up.durable);
                     ensure(remembers(memory, disk), || {
                         let [memory, disk] = [memory, disk].map(|ledger| {
-                            let (received, delivered) = (ledger.holds(), ledger.delivered());
+                            let (received, delivered) = (ledger.received(), ledger.delivered());
                             format!("received {received:?} and delivered {delivered:?}")
                         });
                         format!("{id} has {memory}, by its disk {disk}")
@@ -133,7 +133,7 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                     let machines = model.nodes().iter().zip(state.nodes()).enumerate();
                     let machines = machines.filter_map(|(slot, (id, node))| {
                         let ledger = node.machine()?.ledger();
-                        let (holds, told) = (ledger.holds(), state.clients().told(slot));
+                        let (holds, told) = (ledger.received(), state.clients().told(slot));
                         Some(format!(
                             "{id} has received {holds:?} and delivered {told:?}"
                         ))
@@ -147,16 +147,17 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
 
 /// Which messages are on which disk.
 fn received(state: &Found) -> String {
-    let disks = disks(state).map(|(id, disk)| format!("the disk of {id} has {:?}", disk.holds()));
+    let disks =
+        disks(state).map(|(id, disk)| format!("the disk of {id} has {:?}", disk.received()));
     Vec::from_iter(disks).join(", ")
 }
 
 /// Whether a disk that holds a message which another lacks can still supply it.
 fn keeps(state: &Found, disk: &Ledger<u8>) -> bool {
-    let mut held = disk.holds().iter();
+    let mut held = disk.received().iter();
     held.all(|(sender, number)| {
         disks(state).all(|(_, other)| {
-            let lacking = other.holds().get(sender);
+            let lacking = other.received().get(sender);
             let mut kept = disk.kept_after(sender, lacking);
             lacking >= number || kept.next().is_some_and(|batch| batch.first == lacking + 1)
         })
@@ -165,9 +166,12 @@ fn keeps(state: &Found, disk: &Ledger<u8>) -> bool {
 
 /// Whether a restart would find what is believed; the disk may be behind in what is let go.
 fn remembers(memory: &Ledger<u8>, disk: &Ledger<u8>) -> bool {
-    let positions = (memory.position(), memory.holds(), memory.delivered());
-    let let_go = disk.floor().iter().all(|(m, n)| memory.floor().get(m) >= n);
-    positions == (disk.position(), disk.holds(), disk.delivered())
+    let positions = (memory.position(), memory.received(), memory.delivered());
+    let let_go = disk
+        .stable()
+        .iter()
+        .all(|(m, n)| memory.stable().get(m) >= n);
+    positions == (disk.position(), disk.received(), disk.delivered())
         && let_go
         && disk.consumed() <= memory.consumed()
 }
@@ -181,7 +185,7 @@ fn agreement(state: &Found) -> bool {
         let up = node.up().filter(|_| !state.clients().is_renewed(slot))?;
         let ledger = up.machine.ledger();
         let idle = up.unsynced.is_empty() && up.gate().waiting().len() == 0;
-        idle.then_some((ledger.holds(), ledger.delivered(), told))
+        idle.then_some((ledger.received(), ledger.delivered(), told))
     });
     let settled: Vec<(&Clock, &Clock, Payloads)> = settled.collect();
     let same = settled.windows(2).all(|pair| pair[0].0 == pair[1].0);
@@ -257,7 +261,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<BroadcastModel>> {
             "a member drops a message that every member has",
             |s: &Found, _| {
                 disks(s).any(|(_, disk)| {
-                    let mut held = disk.holds().iter();
+                    let mut held = disk.received().iter();
                     held.any(|(sender, number)| (disk.kept(sender).0 as u64) < number)
                 })
             },
@@ -297,7 +301,7 @@ fn relayed(state: &Found, model: &BroadcastModel) -> bool {
     let up = |id: NodeId| state.nodes().nth(id.0 as usize - 1).and_then(Node::machine);
     state.network().any(|envelope| {
         let lacks = |sender: NodeId, first: u64| {
-            up(envelope.to).is_some_and(|to| to.ledger().holds().get(sender) < first)
+            up(envelope.to).is_some_and(|to| to.ledger().received().get(sender) < first)
         };
         let mut batches = envelope.message.batches().iter();
         batches.any(|batch| {

@@ -270,10 +270,10 @@ impl BroadcastSubject {
     fn ledger(&self, ledger: &Ledger<u8>) -> Value {
         let unconsumed = ledger.unconsumed().map(|delivery| self.delivery(delivery));
         Value::record([
-            ("holds", self.clock(ledger.holds())),
+            ("holds", self.clock(ledger.received())),
             ("delivered", self.clock(ledger.delivered())),
             ("consumed", self.clock(ledger.consumed_of_each())),
-            ("floor", self.clock(ledger.floor())),
+            ("floor", self.clock(ledger.stable())),
             (
                 "kept",
                 self.each(|sender| self.batches(ledger.kept_after(sender, 0))),
@@ -292,7 +292,7 @@ impl BroadcastSubject {
     }
 
     fn machine(&self, machine: &Broadcast<u8>) -> Value {
-        let rows = machine.rows().iter().map(|row| self.clock(row));
+        let rows = machine.matrix_clock().iter().map(|row| self.clock(row));
         let outbox = machine
             .outbox()
             .map(|payload| Value::number((*payload).into()));
@@ -326,7 +326,7 @@ impl BroadcastSubject {
             ("kind", Value::string(kind)),
             ("from", Value::number(from.0.into())),
             ("to", Value::number(to.0.into())),
-            ("holds", self.clock(message.holds())),
+            ("holds", self.clock(message.received())),
             ("batches", self.batches(message.batches())),
         ])
     }

@@ -18,7 +18,7 @@ use quorate_commit::{
 use quorate_machine::NodeId;
 use quorate_model::{Action, Protocol, Request, State, System};
 use quorate_refinement::Compared;
-use quorate_refinement::grain::{self, Members, Terms};
+use quorate_refinement::mapping::{self, Members, Terms};
 use quorate_refinement::{BoundsError, Value};
 use quorate_refinement::{Constants, constants};
 use quorate_refinement::{Move, Subject};
@@ -326,7 +326,7 @@ impl CommitSubject {
                 (history.impatience < self.bounds.max_impatience).then_some("LosesPatience")
             }
             Action::Timeout(node, Timer::Waiting(txn)) => {
-                let machine = &grain::up(state, *node)?.machine;
+                let machine = &mapping::up(state, *node)?.machine;
                 let uncertain = machine.participant().phase(*txn) == Some(Phase::Uncertain);
                 let waits = self.bounds.patient && uncertain && state.spent().crashes == 0;
                 (!waits).then_some("Waits")
@@ -356,7 +356,7 @@ impl CommitSubject {
         };
         let callers = history.surroundings.callers();
         let next = callers.iter().position(|caller| !caller.asked);
-        if let Some(next) = next.filter(|_| grain::up(state, 0).is_some()) {
+        if let Some(next) = next.filter(|_| mapping::up(state, 0).is_some()) {
             let others = self.system.protocol().nodes();
             let others = others.iter().filter(|node| **node != COORDINATOR);
             let command = Command::Begin {
@@ -370,7 +370,7 @@ impl CommitSubject {
             });
         }
         for (node, txn, resource) in history.surroundings.resources() {
-            let Some(up) = grain::up(state, node.0 as usize - 1) else {
+            let Some(up) = mapping::up(state, node.0 as usize - 1) else {
                 continue;
             };
             let phase = up.machine.participant().phase(txn);
@@ -474,7 +474,7 @@ impl Subject for CommitSubject {
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);
             // Promises for the same step leave together, into sets: their order and number make no difference.
             let steps = up.unsynced.iter().map(Vec::len);
-            grain::waiting(&named, NodeId(at as u32 + 1), up.gate(), steps).hash(hasher);
+            mapping::waiting(&named, NodeId(at as u32 + 1), up.gate(), steps).hash(hasher);
         }
         let network = state.network();
         network.len().hash(hasher);
@@ -498,11 +498,11 @@ impl Subject for CommitSubject {
         if let Action::Request(request) = &step.action {
             history.surroundings.says(request.node, &request.command);
         }
-        let coordinator = grain::up(after, 0).map(|up| up.machine.coordinator());
+        let coordinator = mapping::up(after, 0).map(|up| up.machine.coordinator());
         for (txn, open) in coordinator.into_iter().flat_map(|one| one.open()) {
             history.numbers.insert(txn, open.request.0 + 1);
         }
-        let node = NodeId(grain::position(&step.action) as u32 + 1);
+        let node = NodeId(mapping::position(&step.action) as u32 + 1);
         for output in &after.clients()[before.clients().len()..] {
             history.surroundings.hears(node, output);
         }
@@ -519,7 +519,7 @@ impl Subject for CommitSubject {
             numbers: &history.numbers,
         };
         let surroundings = &history.surroundings;
-        let mut variables = grain::variables(&named, self.system.protocol(), state)?;
+        let mut variables = mapping::variables(&named, self.system.protocol(), state)?;
         let resource = |node: NodeId, txn: Option<TxnId>| {
             let resource = txn.map(|txn| surroundings.resource(node, txn));
             let Resource {

@@ -8,7 +8,7 @@ mod changed;
 
 use changed::Specification;
 use quorate_model::{State, System};
-use quorate_refinement::grain::Members;
+use quorate_refinement::mapping::Members;
 use quorate_refinement::{
     BoundsError, Disagreement, Graph, Move, Pool, Report, Subject, Value, compare,
 };

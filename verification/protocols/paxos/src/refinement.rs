@@ -18,7 +18,7 @@ use quorate_paxos::{
 };
 use quorate_refinement::Compared;
 use quorate_refinement::Value;
-use quorate_refinement::grain::{self, Members, Terms, position, told};
+use quorate_refinement::mapping::{self, Members, Terms, position, told};
 use quorate_refinement::{BoundsError, Constants, constants};
 use quorate_refinement::{Move, Subject};
 use std::collections::{BTreeMap, BTreeSet};
@@ -356,7 +356,7 @@ impl PaxosSubject {
             // The same without the message afterwards.
             Action::Deliver(_) | Action::Lose(_) | Action::Request(_) => None,
             Action::Timeout(node, _) => {
-                let paxos = &grain::up(state, *node)?.machine;
+                let paxos = &mapping::up(state, *node)?.machine;
                 let may = match paxos.attempts().get(&KEY)?.phase() {
                     Phase::SetBack { .. } => self.may_begin(paxos),
                     Phase::Preparing { .. } | Phase::Accepting { .. } => self.bounds.repeats,
@@ -477,7 +477,7 @@ impl Subject for PaxosSubject {
             // make no difference. What is said to the application is in the history by now.
             let steps = up.unsynced.iter().map(Vec::len);
             let own = NodeId(0); // the same in every promise
-            let promised = grain::promised(up.gate(), steps, |to, message| {
+            let promised = mapping::promised(up.gate(), steps, |to, message| {
                 Specified.message(own, to, message)
             });
             promised.hash(hasher);
@@ -503,7 +503,7 @@ impl Subject for PaxosSubject {
         }
         let node = position(&step.action);
         if let Action::Sync(_) = step.action {
-            let batch = grain::up(before, node).and_then(|up| up.unsynced.front());
+            let batch = mapping::up(before, node).and_then(|up| up.unsynced.front());
             for record in batch.into_iter().flatten() {
                 if let Record::Accepted { proposal, .. } = record {
                     let voted = history.voted.entry(NodeId(node as u32 + 1)).or_default();
@@ -531,7 +531,7 @@ impl Subject for PaxosSubject {
         history: &History,
     ) -> Result<Value, Infallible> {
         let members = self.system.protocol();
-        let mut variables = grain::variables(&Specified, members, state)?;
+        let mut variables = mapping::variables(&Specified, members, state)?;
         let voted = members.nodes().iter().map(|node| {
             let voted = history.voted.get(node).into_iter().flatten();
             let proposals = voted.map(|(ballot, value)| Proposal {

@@ -32,7 +32,7 @@ use quorate_raft::{
     Config, Durable, Entry, Flow, Index, Leader, Lease, Log, Message, Payload, Position, Progress,
     Promise, Raft, Record, Role, SessionId, StateMachine, Term,
 };
-use quorate_refinement::{Value, grain};
+use quorate_refinement::{Value, mapping};
 
 /// The specification's names for servers and sessions, and the history that only the specification keeps.
 pub trait Names {
@@ -198,7 +198,7 @@ impl<N: Names> Abstraction<N> {
         gate: &Gate<Raft<S>>,
         batches: impl IntoIterator<Item = usize>,
     ) -> Value {
-        grain::promised(gate, batches, |to, message| self.message(node, to, message))
+        mapping::promised(gate, batches, |to, message| self.message(node, to, message))
     }
 
     /// An element of `net`.

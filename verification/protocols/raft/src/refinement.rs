@@ -29,7 +29,7 @@ use quorate_raft::{
 };
 use quorate_refinement::Compared;
 use quorate_refinement::Value;
-use quorate_refinement::grain::{self, position, told, up};
+use quorate_refinement::mapping::{self, position, told, up};
 use quorate_refinement::{Move, Subject};
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -67,7 +67,7 @@ fn session(position: usize) -> SessionId {
 }
 
 /// The nodes.
-pub type Members = grain::Members<Raft<Nothing>>;
+pub type Members = mapping::Members<Raft<Nothing>>;
 
 fn members(bounds: &Bounds) -> Members {
     let nodes: Vec<NodeId> = (1..=bounds.servers.len() as u32).map(NodeId).collect();
@@ -377,7 +377,7 @@ impl RaftSubject {
         variables.extend(self.ghosts(&abstraction, state, history));
         if self.bounds.lost_disks > 0 {
             let server = |node| abstraction.names().server(node);
-            variables.extend(grain::lost(protocol, state, server));
+            variables.extend(mapping::lost(protocol, state, server));
         }
         Ok(variables)
     }
@@ -488,7 +488,7 @@ impl Subject for RaftSubject {
         for (id, node) in self.system.protocol().nodes().iter().zip(state.nodes()) {
             node.durable().hash(hasher);
             let Some(up) = node.up() else {
-                grain::identify_down(node, hasher);
+                mapping::identify_down(node, hasher);
                 continue;
             };
             (true, &up.machine, &up.unsynced, &up.timers).hash(hasher);

@@ -74,7 +74,7 @@ fn members(state: &Found) -> impl Iterator<Item = (NodeId, &Member, &Ledger<u8>)
 fn same(state: &Found) -> Result<(), String> {
     for (one, _, a) in members(state) {
         for (other, _, b) in members(state).filter(|(other, ..)| one < *other) {
-            let mut senders = a.holds().iter().map(|(sender, _)| sender);
+            let mut senders = a.received().iter().map(|(sender, _)| sender);
             if let Some(sender) = senders.find(|sender| !invariants::same_messages(*sender, a, b)) {
                 return Err(format!(
                     "{one} and {other} have different messages of {sender}"
@@ -88,8 +88,8 @@ fn same(state: &Found) -> Result<(), String> {
 fn kept(state: &Found) -> Result<(), String> {
     for (one, _, has) in members(state) {
         for (other, _, lacks) in members(state) {
-            for (sender, held) in has.holds().iter() {
-                let received = lacks.holds().get(sender);
+            for (sender, held) in has.received().iter() {
+                let received = lacks.received().get(sender);
                 let next = has.kept_after(sender, received).next();
                 if received < held && next.is_none_or(|batch| batch.first != received + 1) {
                     return Err(format!(
@@ -109,7 +109,7 @@ fn agree(state: &Found) -> bool {
         return false;
     };
     let is_same = |ledger: &Ledger<u8>| {
-        ledger.holds() == first.holds() && ledger.delivered() == first.holds()
+        ledger.received() == first.received() && ledger.delivered() == first.received()
     };
     latest(state).is_some_and(|latest| entered(state, latest))
         && is_same(first)

@@ -246,7 +246,7 @@ impl FeedArgs {
 
 fn client(endpoint: &Endpoint) -> Result<Client, Failure> {
     let (address, tls) = (endpoint.address.clone(), endpoint.tls.clone());
-    Ok(Client::by([address], ClientOptions::default(), tls)?)
+    Ok(Client::with_tls([address], ClientOptions::default(), tls)?)
 }
 
 async fn follow(endpoint: &Endpoint) -> Result<Streaming<FollowResponse>, Failure> {
@@ -285,8 +285,7 @@ async fn read(
             let expected = next.insert(told.sender, told.first + told.said.len() as u64);
             if expected.is_some_and(|expected| expected != told.first) {
                 let (sender, first) = (told.sender, told.first);
-                let why =
-                    format!("message {first} of member {sender} is out of sequence");
+                let why = format!("message {first} of member {sender} is out of sequence");
                 return Failure::Cluster(why);
             }
             delivered.fetch_add(told.said.len() as u64, Ordering::Relaxed);

@@ -135,7 +135,8 @@ impl LockArgs {
         match self.target {
             Target::Quorate => {
                 let addresses = endpoints.iter().map(|endpoint| &endpoint.address);
-                let store = Client::by(addresses, ClientOptions::default(), self.tls.open()?)?;
+                let store =
+                    Client::with_tls(addresses, ClientOptions::default(), self.tls.open()?)?;
                 self.measure(async || Ok(Session::open(&store, ttl).await?))
                     .await
             }

@@ -42,7 +42,7 @@ impl<'a> Quorate<'a> {
             concurrent_writes: clients.into(),
             ..ClientOptions::default()
         };
-        let client = Client::by(addresses, options, leader.tls.clone());
+        let client = Client::with_tls(addresses, options, leader.tls.clone());
         Ok(QuorateClient::Library(
             client.map_err(|error| error.to_string())?,
         ))

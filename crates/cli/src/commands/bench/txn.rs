@@ -75,7 +75,7 @@ impl TxnArgs {
 
     fn client(&self) -> Result<Client, Failure> {
         let (endpoints, options) = (self.endpoints.clone(), ClientOptions::default());
-        Ok(Client::by(endpoints, options, self.tls.open()?)?)
+        Ok(Client::with_tls(endpoints, options, self.tls.open()?)?)
     }
 
     async fn measure(self) -> Result<Outcome, Failure> {

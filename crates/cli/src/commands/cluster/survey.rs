@@ -69,7 +69,7 @@ impl Survey {
         };
         let mut asked = JoinSet::new();
         for address in addresses {
-            let client = Client::by([address], options, members.tls.clone())?;
+            let client = Client::with_tls([address], options, members.tls.clone())?;
             asked.spawn(async move { client.status().await });
         }
         let answers = asked.join_all().await;

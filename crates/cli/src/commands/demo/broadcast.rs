@@ -257,7 +257,9 @@ async fn settle(
     while !chatters.iter().all(done) {
         running(&mut chatters)?;
         if began.elapsed() > PATIENCE {
-            return Err(Failure::Cluster("a reader did not receive all messages in time".into()));
+            return Err(Failure::Cluster(
+                "a reader did not receive all messages in time".into(),
+            ));
         }
         sleep(BREATH).await;
     }

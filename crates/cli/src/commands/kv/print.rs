@@ -70,7 +70,8 @@ impl Printer {
             }
             Some(_) => {}
             None if wanted => {
-                let why = "the member runs an older release that does not report revisions".to_owned();
+                let why =
+                    "the member runs an older release that does not report revisions".to_owned();
                 return Err(Failure::Cluster(why));
             }
             None => {}

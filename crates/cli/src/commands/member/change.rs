@@ -181,7 +181,7 @@ impl Change {
             ..ClientOptions::default()
         };
         let known = survey.addresses().chain(members.endpoints.iter().cloned());
-        let asked = Client::by(known, options, members.tls.clone())?;
+        let asked = Client::with_tls(known, options, members.tls.clone())?;
         let mut request = ChangeMembersRequest {
             add,
             remove: self.remove.iter().copied().collect(),

@@ -42,10 +42,10 @@ impl Leaving {
                 continue;
             };
             let options = quorate_feed::ClientOptions::default();
-            let feed = quorate_feed::Client::by([address], options, members.tls.clone())?;
+            let feed = quorate_feed::Client::with_tls([address], options, members.tls.clone())?;
             feeds.push((*id, feed));
         }
-        let stores = quorate_transactions::Client::by(
+        let stores = quorate_transactions::Client::with_tls(
             survey.addresses().chain(members.endpoints.iter().cloned()),
             quorate_transactions::ClientOptions::default(),
             members.tls.clone(),

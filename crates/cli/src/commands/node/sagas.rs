@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_coordination::saga::{End, Stands};
+use quorate_coordination::saga::{End, RunResult};
 use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
 use serde::Deserialize;
 
@@ -95,17 +95,17 @@ impl Sagas {
         let participants = open("participant_tls", self.participant_tls.as_ref())?;
         let timeout = Duration::from_secs(self.timeout_seconds.into());
         Ok(Worker {
-            store: Client::by(endpoints, ClientOptions::default(), cluster)?,
+            store: Client::with_tls(endpoints, ClientOptions::default(), cluster)?,
             caller: Caller::new(self.attempts, timeout, participants),
             allowed: Allowed::Origins(self.participants.clone().into()),
             ttl: Duration::from_secs(self.ttl_seconds.into()),
             concurrency: self.concurrency,
             report: |name, stands| {
                 match stands {
-                    Stands::Stuck(why) => {
+                    RunResult::Stuck(why) => {
                         tracing::warn!("saga {name} waits for `quorate saga retry --detach`: {why}")
                     }
-                    Stands::Ended(End::Undone) => tracing::info!("saga {name} is undone"),
+                    RunResult::Ended(End::Undone) => tracing::info!("saga {name} is undone"),
                     _ => tracing::info!("saga {name} is done"),
                 }
                 Ok(())

@@ -91,10 +91,10 @@ impl Services {
         };
         let feed = Feed::start(node, FEED, &quorate_feed::Options::default());
         let feed = feed.map_err(|error| Failure::fault(error.to_string()))?;
-        kv.lead(registers.clone());
-        kv.lead(feed.clone());
+        kv.share_members_with(registers.clone());
+        kv.share_members_with(feed.clone());
         if let Some((transactions, _)) = &transactions {
-            kv.lead(transactions.clone());
+            kv.share_members_with(transactions.clone());
         }
         Ok(Services {
             kv,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::Args;
 use http::{Request, StatusCode, Uri, header};
-use quorate_coordination::saga::{Made, Next, Participants};
+use quorate_coordination::saga::{Next, Participants, StepResult};
 use quorate_kv::{KeyPair, Tls};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
@@ -272,7 +272,7 @@ impl Caller {
     }
 
     /// An error is a failure that may be temporary.
-    async fn post(&self, url: &str, body: Value) -> Result<Made, String> {
+    async fn post(&self, url: &str, body: Value) -> Result<StepResult, String> {
         let request = Request::post(url)
             .header(header::CONTENT_TYPE, "application/json")
             .body(Bytes::from(body.to_string()))
@@ -288,9 +288,9 @@ impl Caller {
         let text = String::from_utf8_lossy(&answer.body);
         let why = format!("{} {}", answer.status, text.replace(char::is_control, " "));
         match answer.status {
-            status if status.is_success() => Ok(Made::Done),
+            status if status.is_success() => Ok(StepResult::Done),
             StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {
-                Ok(Made::Refused(format!("{url}: {}", why.trim())))
+                Ok(StepResult::Refused(format!("{url}: {}", why.trim())))
             }
             _ => Err(why.trim().to_owned()),
         }
@@ -298,9 +298,9 @@ impl Caller {
 }
 
 impl Participants for Caller {
-    async fn ask(&self, key: &str, step: &str, next: Next) -> Made {
+    async fn ask(&self, key: &str, step: &str, next: Next) -> StepResult {
         let Ok(step) = serde_json::from_str::<Step>(step) else {
-            return Made::Later("the step names neither a program nor a URL".to_owned());
+            return StepResult::Later("the step names neither a program nor a URL".to_owned());
         };
         let (action, call) = match next {
             Next::Do(_) => ("do", step.act),
@@ -308,13 +308,13 @@ impl Participants for Caller {
         };
         match call {
             _ if !self.allowed.allows(&call) => {
-                Made::Later("this worker may not call that participant".to_owned())
+                StepResult::Later("this worker may not call that participant".to_owned())
             }
             Call::Program(words) => execute(&words, key, &step.input).await,
             Call::Url(url) => {
                 let body = json!({ "key": key, "action": action, "input": step.input });
                 let made = self.post(&url, body).await;
-                made.unwrap_or_else(|why| Made::Later(format!("{url}: {why}")))
+                made.unwrap_or_else(|why| StepResult::Later(format!("{url}: {why}")))
             }
         }
     }
@@ -336,9 +336,9 @@ impl Drop for Stopped {
     }
 }
 
-async fn execute(words: &[String], key: &str, input: &Value) -> Made {
+async fn execute(words: &[String], key: &str, input: &Value) -> StepResult {
     let Some((program, arguments)) = words.split_first() else {
-        return Made::Done;
+        return StepResult::Done;
     };
     let mut command = Command::new(program);
     command
@@ -349,7 +349,7 @@ async fn execute(words: &[String], key: &str, input: &Value) -> Made {
     let mut child = match command.spawn() {
         Ok(child) => child,
         // A problem of this machine, such as a wrong directory, is no reason to undo the saga.
-        Err(error) => return Made::Later(format!("{program}: {error}")),
+        Err(error) => return StepResult::Later(format!("{program}: {error}")),
     };
     let mut stopped = Stopped(Some(Pid::from_child(&child)));
     let ended = spawn_blocking(move || child.wait()).await;
@@ -358,12 +358,12 @@ async fn execute(words: &[String], key: &str, input: &Value) -> Made {
         .map_err(std::io::Error::other)
         .and_then(|status| status)
     {
-        Ok(status) if status.success() => Made::Done,
+        Ok(status) if status.success() => StepResult::Done,
         Ok(status) => match status.code() {
-            Some(LATER) | None => Made::Later(format!("{program}: {status}")),
-            Some(_) => Made::Refused(format!("{program}: {status}")),
+            Some(LATER) | None => StepResult::Later(format!("{program}: {status}")),
+            Some(_) => StepResult::Refused(format!("{program}: {status}")),
         },
-        Err(error) => Made::Later(format!("{program}: {error}")),
+        Err(error) => StepResult::Later(format!("{program}: {error}")),
     }
 }
 
@@ -432,7 +432,7 @@ mod tests {
         };
         let caller = Caller::new(1, Duration::from_secs(60), None);
         let (made, _open) = tokio::join!(caller.post(&url, Value::Null), participant);
-        assert_eq!(made, Ok(Made::Done));
+        assert_eq!(made, Ok(StepResult::Done));
     }
 
     #[tokio::test]
@@ -441,11 +441,11 @@ mod tests {
             .unwrap()
             .remove(0);
         let caller = Caller::new(1, Duration::from_secs(1), None);
-        assert_eq!(caller.ask("k", &step, Next::Do(0)).await, Made::Done);
+        assert_eq!(caller.ask("k", &step, Next::Do(0)).await, StepResult::Done);
         let made = caller
             .limited_to(&Allowed::Http)
             .ask("k", &step, Next::Do(0))
             .await;
-        assert!(matches!(made, Made::Later(_)), "{made:?}");
+        assert!(matches!(made, StepResult::Later(_)), "{made:?}");
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_coordination::saga::{Pending, Stands, carry_out};
+use quorate_coordination::saga::{Pending, RunResult, carry_out};
 use quorate_coordination::{Error, Session};
 use quorate_kv::{Client, ClientError};
 use tokio::task::{JoinSet, yield_now};
@@ -23,7 +23,7 @@ pub(in crate::commands) const CONCURRENCY_MAX: u16 = 512;
 const RECONNECT: Duration = Duration::from_millis(500);
 
 /// Receives the name and the state of each saga that the worker has run.
-type Report = fn(&str, &Stands) -> Result<(), Failure>;
+type Report = fn(&str, &RunResult) -> Result<(), Failure>;
 
 pub(in crate::commands) struct Worker {
     pub(in crate::commands) store: Client,
@@ -98,7 +98,7 @@ impl Worker {
                     let (stands, name) = ended.map_err(|error| Failure::Cluster(error.to_string()))?;
                     running.remove(&name);
                     match stands {
-                        Ok(Stands::Taken | Stands::Unknown) => {}
+                        Ok(RunResult::Taken | RunResult::Unknown) => {}
                         Ok(stands) => (self.report)(&name, &stands)?,
                         // One saga, such as one with too long a name, must not stop the others.
                         Err(error @ (Error::NoSaga(_) | Error::Client(ClientError::Invalid(_)))) => {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_conform::{Hop, Life, Path, TransactionPath, transactions};
+use quorate_conform::{Hop, MemberLogs, Path, TransactionPath, transactions};
 use quorate_transactions::{Member, TransactionId};
 
 use crate::commands::client::print;
@@ -44,7 +44,7 @@ impl PathArgs {
     pub(super) fn run(self, json: bool) -> Result<Outcome, Failure> {
         let mut lives = Vec::new();
         for recording in Recording::all_in(&self.recorded)? {
-            lives.push(Life::<Member> {
+            lives.push(MemberLogs::<Member> {
                 config: recording.member.transactions(),
                 logs: recording.logs(TRANSACTIONS).to_vec(),
             });

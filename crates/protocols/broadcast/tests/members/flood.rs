@@ -38,7 +38,7 @@ fn flooded(batches: &[usize], consumes: bool) -> usize {
         };
         let from = FLOODS;
         member.step(&config, Event::Receive { from, message }, &mut fx);
-        let held = member.ledger().holds().get(FLOODS);
+        let held = member.ledger().received().get(FLOODS);
         if held >= first {
             first = held + 1;
         }

@@ -133,7 +133,7 @@ impl Group {
 
     /// What has not reached everybody.
     pub(crate) fn unsettled(&self) -> Vec<String> {
-        let holds = |member: &Member| member.disk.holds().clone();
+        let holds = |member: &Member| member.disk.received().clone();
         let first = holds(&self.members[0]);
         let mut wrong = Vec::new();
         for member in &self.members {
@@ -308,7 +308,7 @@ impl Group {
                 assert!(
                     disks
                         .into_iter()
-                        .all(|disk| disk.holds().get(id) >= sequence)
+                        .all(|disk| disk.received().get(id) >= sequence)
                 );
             }
             Output::Accepted { .. } | Output::Refused { .. } | Output::Lost { .. } => {}

@@ -5,8 +5,8 @@ use crate::{GroupError, GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, Handle, StartError};
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog};
 use quorate_transport::{
-    Address, Answer, Bytes, BytesMut, Identity, Incarnation, Memory, PeerConfig, RecallError,
-    Roster, Stage, Told, Wire, Witness,
+    Address, Answer, Bytes, BytesMut, Identity, Incarnation, PeerConfig, RecallError,
+    RestoreFuture, RestoreSource, Roster, Stage, Wire, Witness,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -445,8 +445,8 @@ impl Remembering {
     }
 }
 
-impl Memory for Remembering {
-    fn readmit(&self, member: NodeId, incarnation: Incarnation) -> Told {
+impl RestoreSource for Remembering {
+    fn readmit(&self, member: NodeId, incarnation: Incarnation) -> RestoreFuture {
         let node = self.node();
         Box::pin(async move {
             let node = node?;
@@ -456,7 +456,7 @@ impl Memory for Remembering {
         })
     }
 
-    fn recall(&self, member: NodeId, incarnation: Incarnation, answer: Answer) -> Told {
+    fn recall(&self, member: NodeId, incarnation: Incarnation, answer: Answer) -> RestoreFuture {
         let node = self.node();
         Box::pin(async move { node?.tell(member, incarnation, answer).await })
     }

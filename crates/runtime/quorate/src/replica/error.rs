@@ -25,7 +25,9 @@ pub enum SubmitError {
     },
     /// Too many requests or bytes are pending, a command is too long, or a leadership transfer failed. The request had
     /// no effect and will have none.
-    #[error("too many pending requests, a command that is too long, or a failed leadership transfer")]
+    #[error(
+        "too many pending requests, a command that is too long, or a failed leadership transfer"
+    )]
     Busy,
     /// Leadership was lost, or the replica stopped, while the request waited: it may or may not happen.
     /// Try again with the same session and sequence to learn which.

@@ -5,8 +5,8 @@ use super::{Replica, SubmitError};
 use crate::{NodeId, StateMachine, View, Wire};
 use tokio::sync::watch;
 
-/// A group that follows the members of a replica, see [`Replica::lead`]. Its machine is one of [`views`](crate::views).
-pub trait Follower: Send + 'static {
+/// A group that follows the members of a replica, see [`Replica::share_members_with`]. Its machine is one of [`views`](crate::views).
+pub trait MembersListener: Send + 'static {
     /// Reports the current members. Called again with the same view after a restart.
     fn enter(&self, view: View);
 
@@ -19,7 +19,7 @@ where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
     /// Has `follower` follow the members of this replica, from now on and in every change. The same groups have to follow on all members.
-    pub fn lead(&self, follower: impl Follower) {
+    pub fn share_members_with(&self, follower: impl MembersListener) {
         self.0.followers.lock().push(follower.settled());
         let mut members = self.0.shared.members();
         tokio::spawn(async move {

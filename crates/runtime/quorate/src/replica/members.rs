@@ -153,7 +153,7 @@ where
     /// any leader.
     ///
     /// New members are sent the state and the log first, and then get a vote. The change is safe however many members
-    /// are added and removed at once. With [followers](Replica::lead) it is done in as many steps as they need, and
+    /// are added and removed at once. With [followers](Replica::share_members_with) it is done in as many steps as they need, and
     /// ends when they have followed. Other replicas of a node change their members one by one.
     ///
     /// # Errors
@@ -168,7 +168,7 @@ where
     /// # Errors
     ///
     /// See [`ChangeError`].
-    pub async fn changed_members(
+    pub async fn wait_for_members_change(
         &self,
         change: &MembersChange,
     ) -> Result<Vec<NodeId>, ChangeError> {

@@ -10,7 +10,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 /// The answers that clients of a [`ReplicaScenario`](crate::ReplicaScenario) were given so far, and the state that a
-/// query would see: the input of [`always_told`](crate::ReplicaScenario::always_told).
+/// query would see: the input of [`always_of_answers`](crate::ReplicaScenario::always_of_answers).
 pub struct Answers<'a, S: StateMachine> {
     told: &'a Told<S>,
     scripts: &'a [Vec<S::Command>],

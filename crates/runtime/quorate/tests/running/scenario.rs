@@ -77,11 +77,11 @@ fn seat(guests: &[&'static str]) -> ReplicaScenario<Seat> {
         .iter()
         .fold(scenario, |all, guest| all.client([*guest]));
     scenario
-        .always_told("a guest who was promised the seat has it", |answers| {
+        .always_of_answers("a guest who was promised the seat has it", |answers| {
             let mut promised = answers.iter().filter(|answer| *answer.response);
             promised.all(|answer| answers.state().0 == Some(*answer.command))
         })
-        .sometimes_told("a guest is promised the seat", |answers| {
+        .sometimes_of_answers("a guest is promised the seat", |answers| {
             answers.iter().any(|answer| *answer.response)
         })
 }
@@ -149,6 +149,6 @@ fn answers_are_no_part_of_the_state_unless_a_property_reads_them() {
     let clients =
         |scenario: ReplicaScenario<Seat>| format!("{:?}", quorate::Protocol::clients(&scenario));
     assert!(clients(plain()).contains("told: None"));
-    let reads = plain().always_told("anything", |_| true);
+    let reads = plain().always_of_answers("anything", |_| true);
     assert!(clients(reads).contains("told: Some"));
 }

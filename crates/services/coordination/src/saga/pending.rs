@@ -1,6 +1,6 @@
 //! The sagas that need a worker.
 
-use super::{AFTER, Kept, PREFIX, list_where, read};
+use super::{AFTER, PREFIX, StoredSaga, list_where, read};
 use crate::Error;
 use quorate_kv::client::{Client, ClientError, Event, Watch};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ pub struct Pending {
 }
 
 struct Unfinished {
-    kept: Kept,
+    kept: StoredSaga,
     /// The time of its latest change.
     since: Instant,
     due: Instant,
@@ -56,7 +56,7 @@ impl Pending {
     /// # Errors
     ///
     /// If no member can be reached.
-    pub async fn next(&mut self) -> Result<(String, Kept), Error> {
+    pub async fn next(&mut self) -> Result<(String, StoredSaga), Error> {
         loop {
             let due = self.offers.first().map(|(due, _)| *due);
             // Changes come first, or a backlog would be offered again although it is finished.
@@ -86,7 +86,7 @@ impl Pending {
         }
     }
 
-    fn offer(&mut self) -> Option<(String, Kept)> {
+    fn offer(&mut self) -> Option<(String, StoredSaga)> {
         let (_, name) = self.offers.pop_first()?;
         let saga = self.unfinished.get_mut(&name)?;
         saga.due =
@@ -95,7 +95,7 @@ impl Pending {
         Some((name, saga.kept.clone()))
     }
 
-    fn update(&mut self, name: String, kept: Option<Kept>) {
+    fn update(&mut self, name: String, kept: Option<StoredSaga>) {
         let Some(kept) = kept.filter(needs_worker) else {
             return self.skip(&name);
         };
@@ -107,7 +107,7 @@ impl Pending {
     }
 }
 
-fn needs_worker(kept: &Kept) -> bool {
+fn needs_worker(kept: &StoredSaga) -> bool {
     kept.progress.next().is_ok() && kept.stuck.is_none()
 }
 
@@ -145,7 +145,7 @@ mod tests {
             unfinished: BTreeMap::new(),
             offers: BTreeSet::new(),
         };
-        let kept = Kept {
+        let kept = StoredSaga {
             steps: vec![String::new()],
             progress: Saga::new(1),
             stuck: None,

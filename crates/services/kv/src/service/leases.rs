@@ -90,7 +90,10 @@ impl Leases {
                 keeper.take_due(now)
             };
             for lease in due {
-                tracing::info!("lease {} ends: its client has not renewed it in time", lease.0);
+                tracing::info!(
+                    "lease {} ends: its client has not renewed it in time",
+                    lease.0
+                );
                 let (replica, keeper) = (replica.clone(), self.keeper.clone());
                 let expire = Change::Expire {
                     lease,
@@ -191,7 +194,11 @@ fn awaited(subject: Option<Subject>) -> Result<Awaited, Status> {
                 seen: (!seen.now).then_some(holders),
             }
         }
-        None => return Err(Status::invalid_argument("the condition to wait for is missing")),
+        None => {
+            return Err(Status::invalid_argument(
+                "the condition to wait for is missing",
+            ));
+        }
     })
 }
 

@@ -26,7 +26,7 @@ impl KvService {
         };
         let changed = async {
             match request.under_way {
-                true => self.replica.changed_members(&change).await,
+                true => self.replica.wait_for_members_change(&change).await,
                 false => self.replica.change_members(&change).await,
             }
         };

@@ -212,7 +212,7 @@ impl From<Place> for proto::Place {
         let (kind, round) = match place {
             Place::Waiting { round, missing } => (Kind::Missing(missing), round),
             Place::Ended { round, outcome } => (Kind::Ended(saved_outcome(Some(outcome))), round),
-            Place::Unlike { parties } => (Kind::Unlike(parties), 0),
+            Place::PartiesMismatch { parties } => (Kind::Unlike(parties), 0),
             Place::None => (Kind::None(NOTHING), 0),
         };
         let kind = Some(kind);
@@ -230,7 +230,7 @@ impl From<proto::Place> for Place {
                 Some(outcome) => Place::Ended { round, outcome },
                 None => Place::None,
             },
-            Some(Kind::Unlike(parties)) => Place::Unlike { parties },
+            Some(Kind::Unlike(parties)) => Place::PartiesMismatch { parties },
             Some(Kind::None(_)) | None => Place::None,
         }
     }

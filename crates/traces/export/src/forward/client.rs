@@ -170,7 +170,9 @@ fn answer(
             let reason = "the endpoint does not speak gRPC";
             Err(Failure::new(Kind::Misconfigured, reason))
         }
-        None => Err(Failure::unanswered("the response ended without a gRPC status")),
+        None => Err(Failure::unanswered(
+            "the response ended without a gRPC status",
+        )),
     }
 }
 

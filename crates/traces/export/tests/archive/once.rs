@@ -85,7 +85,13 @@ async fn a_store_that_fails_is_tried_again() {
     fs::write(&in_the_way, "").unwrap();
     offer(&archive, &[trace(1)]);
     until("failures", || archive.figures().failures >= 3).await;
-    assert!(archive.figures().problem.unwrap().contains("cannot be uploaded"));
+    assert!(
+        archive
+            .figures()
+            .problem
+            .unwrap()
+            .contains("cannot be uploaded")
+    );
     offer(&archive, &[trace(2)]);
     assert_eq!(archive.figures().files, 0);
     fs::remove_file(in_the_way).unwrap();

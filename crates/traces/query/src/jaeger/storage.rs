@@ -235,9 +235,7 @@ fn query(wanted: proto::TraceQueryParameters, most: usize) -> Result<Query, Erro
         };
         let value = value.to_text().ok_or_else(|| Error::Parameter {
             name: "attributes",
-            reason: format!(
-                "the value of '{key}' is not a string, a number or a boolean"
-            ),
+            reason: format!("the value of '{key}' is not a string, a number or a boolean"),
         })?;
         Ok::<_, Error>((key, value.into_owned()))
     };

@@ -115,7 +115,9 @@ fn decompress(
         .decompress(frame, length)
         .map_err(|error| damaged(&error.to_string()))?;
     if part.len() != length {
-        return Err(damaged("the decompressed length differs from the declared length"));
+        return Err(damaged(
+            "the decompressed length differs from the declared length",
+        ));
     }
     Ok(part)
 }

@@ -172,7 +172,11 @@ impl<'a> Reader<'a> {
             WireType::Fixed64 => drop(self.fixed64()?),
             WireType::Fixed32 => drop(self.fixed32()?),
             WireType::Length => drop(self.length()?),
-            WireType::EndGroup => return Err(Malformed("an end-group tag has no matching start-group tag")),
+            WireType::EndGroup => {
+                return Err(Malformed(
+                    "an end-group tag has no matching start-group tag",
+                ));
+            }
             WireType::StartGroup => self.skip_group(tag.field, depth)?,
         }
         Ok(())
@@ -185,7 +189,9 @@ impl<'a> Reader<'a> {
                 return if tag.field == field {
                     Ok(())
                 } else {
-                    Err(Malformed("an end-group tag has no matching start-group tag"))
+                    Err(Malformed(
+                        "an end-group tag has no matching start-group tag",
+                    ))
                 };
             }
             self.skip(tag, depth - 1)?;

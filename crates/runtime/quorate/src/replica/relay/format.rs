@@ -98,7 +98,9 @@ impl Message {
                 applied: Index(applied),
             },
             (Some(Answer::Confirmed(_)), _) => {
-                return Err(Malformed::new("read confirmation for a request that is not a read"));
+                return Err(Malformed::new(
+                    "read confirmation for a request that is not a read",
+                ));
             }
             (Some(Answer::Refused(true)), request) => Message::Refused(request, Refusal::Busy),
             // The receiver learns from its own machine who leads instead.

@@ -224,7 +224,11 @@ impl<'a> Parser<'a> {
             number => match (number.parse(), duration_ns(number)) {
                 (Ok(number), _) => Operand::Number(number),
                 (_, Ok(duration)) => Operand::Duration(duration),
-                _ => return Err(format!("'{word}' is not a value; strings must be in quotes")),
+                _ => {
+                    return Err(format!(
+                        "'{word}' is not a value; strings must be in quotes"
+                    ));
+                }
             },
         })
     }
