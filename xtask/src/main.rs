@@ -43,6 +43,20 @@ const PURE: [&str; 6] = [
     "prost",
 ];
 
+/// The parts of the standard library through which a protocol would reach a clock, I/O, threads or a random order.
+const IMPURE: [&str; 10] = [
+    "Instant",
+    "SystemTime",
+    "HashMap",
+    "HashSet",
+    "std::env",
+    "std::fs",
+    "std::io",
+    "std::net",
+    "std::process",
+    "std::thread",
+];
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -108,8 +122,10 @@ fn tidy(root: &Path) -> ExitCode {
     mutants::apply_to(root, &mut complaints);
     let sources = sources(root);
     named_tests(root, &sources, &mut complaints);
+    assertions(root, &sources, &mut complaints);
     for file in sources {
         readable(root, &file, &mut complaints);
+        pure_source(root, &file, &mut complaints);
     }
     for complaint in &complaints {
         println!("{complaint}");
@@ -154,7 +170,7 @@ fn exists(root: &Path, room: &str) -> bool {
     }
 }
 
-/// A protocol can reach neither clock nor network, as it depends on nothing that has them.
+/// A protocol depends on no package that has a clock or a network.
 fn purity(root: &Path, complaints: &mut Vec<String>) {
     let protocols = children(&root.join("crates/protocols"));
     let name = |protocol: &PathBuf| Some(format!("quorate-{}", protocol.file_name()?.to_str()?));
@@ -179,6 +195,25 @@ fn purity(root: &Path, complaints: &mut Vec<String>) {
     }
 }
 
+/// The code of a protocol names nothing of [`IMPURE`].
+fn pure_source(root: &Path, file: &Path, complaints: &mut Vec<String>) {
+    let name = file.strip_prefix(root).unwrap_or(file);
+    let is_protocol = name.starts_with("crates/protocols") || name.starts_with("crates/machine");
+    if !is_protocol || !name.iter().any(|part| part == "src") {
+        return;
+    }
+    let text = fs::read_to_string(file).unwrap_or_default();
+    for (number, line) in (1..).zip(text.lines()) {
+        let code = line.split("//").next().unwrap_or_default();
+        if let Some(word) = IMPURE.iter().find(|word| code.contains(**word)) {
+            let name = name.display();
+            complaints.push(format!(
+                "{name}:{number}: a protocol is deterministic and may not use {word}"
+            ));
+        }
+    }
+}
+
 /// No package inherits a low level of optimisation from `release` in `production`.
 fn profiles(root: &Path, complaints: &mut Vec<String>) {
     let manifest = fs::read_to_string(root.join("Cargo.toml")).unwrap_or_default();
@@ -199,6 +234,32 @@ fn profiles(root: &Path, complaints: &mut Vec<String>) {
         if !section("[profile.production.package]").any(|line| line == wanted) {
             complaints.push(format!(
                 "Cargo.toml: [profile.production.package] lacks {wanted}"
+            ));
+        }
+    }
+}
+
+/// No debug assertion is in a package whose tests are built without them.
+fn assertions(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>) {
+    let manifest = |folder: &Path| fs::read_to_string(folder.join("Cargo.toml")).ok();
+    let workspace = manifest(root).unwrap_or_default();
+    let without: Vec<&str> = workspace
+        .lines()
+        .filter_map(|line| line.strip_suffix(".debug-assertions = false"))
+        .collect();
+    for file in sources {
+        let text = fs::read_to_string(file).unwrap_or_default();
+        let uses = ["debug_assert!", "debug_assert_", "debug_assertions"];
+        if !uses.iter().any(|word| text.contains(word)) {
+            continue;
+        }
+        let own = file.ancestors().find_map(manifest).unwrap_or_default();
+        let name = own.lines().find_map(|line| line.strip_prefix("name = "));
+        let name = name.unwrap_or_default().trim_matches('"');
+        if without.contains(&name) {
+            complaints.push(format!(
+                "{}: its debug assertions never run: remove `{name}.debug-assertions = false` from Cargo.toml",
+                file.display()
             ));
         }
     }
