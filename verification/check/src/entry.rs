@@ -5,7 +5,13 @@ use crate::safety::SafetyTask;
 use crate::simulation::SimulationTask;
 use crate::{Checks, Task};
 use quorate_model::{Configuration, Lively, Scope};
+#[cfg(feature = "refinement")]
+use quorate_refinement::Compared;
 use quorate_simulator::Simulated;
+
+/// No comparison exists without the feature `refinement`.
+#[cfg(not(feature = "refinement"))]
+type Compared = std::convert::Infallible;
 
 /// A protocol with all its checks: one entry of a table that every engine, command and report reads.
 pub struct Entry {
@@ -21,6 +27,8 @@ pub struct Entry {
     pub liveness: fn(Scope) -> Vec<Box<dyn Lively>>,
     /// The protocol's simulation, and its mutants.
     pub simulations: &'static [Simulated],
+    /// The comparison with the protocol's specification. It is slow to build, so it needs the feature `refinement`.
+    pub refinement: Option<&'static Compared>,
 }
 
 impl Entry {

@@ -154,7 +154,7 @@ Examples:
   {program} check --engine liveness
   {program} check --list --scope deep
 
-Exit status: 0 if every property holds and everything that must be reachable was reached; 1 if not, or if a
+Exit status: 0 if every property holds and everything that must be reachable was reached; 1 if not, or if a \
 limit left it undecided; 130 after an interrupt.",
         program = program()
     )

@@ -47,4 +47,5 @@ pub static ENTRY: Entry = Entry {
     configurations: |_| all(),
     liveness: |_| Vec::new(),
     simulations: &[],
+    refinement: None,
 };

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 pub struct Compared {
     /// The folder of its specification.
     pub folder: &'static str,
+    /// The configurations that CI compares.
+    pub ci: &'static [&'static str],
     /// Compares the Rust side, within the bounds in the text of a configuration, with TLC's.
     pub compare: fn(&str, Specified<'_>) -> Result<Report, Failed>,
 }

@@ -8,8 +8,6 @@ mod mutants;
 use self::mutants::Mutants;
 use quorate_check::{Checks, Entry};
 use quorate_model::Scope;
-#[cfg(feature = "refinement")]
-use quorate_refinement::Compared;
 
 /// Every protocol that is checked, in the order in which they are listed.
 pub static PROTOCOLS: &[&Entry] = &[
@@ -39,12 +37,3 @@ pub fn checks(scope: Scope) -> Vec<Checks> {
     });
     each.collect()
 }
-
-/// Every protocol whose graph is compared with that of its specification.
-#[cfg(feature = "refinement")]
-pub static COMPARED: &[&Compared] = &[
-    &quorate_verify_raft::refinement::COMPARED,
-    &quorate_verify_paxos::refinement::COMPARED,
-    &quorate_verify_commit::refinement::COMPARED,
-    &quorate_verify_broadcast::refinement::COMPARED,
-];

@@ -37,3 +37,18 @@ fn earlier_names_keep_working() {
     let all = checks(Scope::Quick);
     assert!(all.iter().any(|checks| checks.is_called("specimens")));
 }
+
+#[test]
+fn every_mapping_to_a_specification_is_in_the_table_with_configurations_for_ci() {
+    let exists = |path: String| std::path::Path::new(&path).exists();
+    for protocol in PROTOCOLS {
+        let name = protocol.name;
+        let is_mapped = exists(format!("../protocols/{name}/src/refinement.rs"));
+        let ci = protocol.refinement.map_or(&[][..], |compared| compared.ci);
+        assert_eq!(!ci.is_empty(), is_mapped, "{name}");
+        for configuration in ci {
+            let file = format!("../../specs/{name}/{configuration}.cfg");
+            assert!(exists(file), "{configuration}");
+        }
+    }
+}

@@ -110,3 +110,45 @@ pub fn same_messages<P: Payload>(sender: NodeId, one: &Ledger<P>, other: &Ledger
         same_place.is_none_or(|theirs| theirs == batch)
     })
 }
+
+/// A violation of causal delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Misdelivery {
+    /// A message before one of its causes.
+    CauseMissing,
+    /// A message after a later one of its sender.
+    OutOfOrder,
+    /// A message at two positions.
+    Twice,
+    /// Another message at a position than the first time, or a position left out.
+    OrderChanged,
+}
+
+/// Causal delivery: checks `message`, delivered at index `at`, against an application's `history`, and appends it if it
+/// is the next new one. `is_later` is true of the messages that its sender broadcast after it. Returns the violations.
+pub fn delivery<N: PartialEq>(
+    history: &mut Vec<N>,
+    at: usize,
+    message: N,
+    mut causes: impl Iterator<Item = N>,
+    is_later: impl Fn(&N) -> bool,
+) -> Vec<Misdelivery> {
+    if history.get(at) == Some(&message) {
+        return Vec::new();
+    }
+    if at != history.len() {
+        return vec![Misdelivery::OrderChanged];
+    }
+    if history.contains(&message) {
+        return vec![Misdelivery::Twice];
+    }
+    let mut violations = Vec::new();
+    if !causes.all(|cause| history.contains(&cause)) {
+        violations.push(Misdelivery::CauseMissing);
+    }
+    if history.iter().any(is_later) {
+        violations.push(Misdelivery::OutOfOrder);
+    }
+    history.push(message);
+    violations
+}

@@ -34,6 +34,7 @@ use bytes::Bytes;
 use lease::Lease;
 use queue::Queue;
 use rpds::RedBlackTreeMapSync as Map;
+use serde::{Deserialize, Serialize};
 
 /// The maximum length of a name, in bytes.
 pub const NAME_BYTES_MAX: usize = 1 << 10;
@@ -45,12 +46,16 @@ pub const LEASES_MAX: usize = 1 << 20;
 pub const CLAIMS_MAX: usize = 1 << 10;
 
 /// A lease, by the index of the entry that opened it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct LeaseId(pub u64);
 
 /// A claim, by its lease and a number that the client gives to each of its claims, from 1 on. A repeated request is the
 /// same claim; once it is released, its number is spent: a delayed request must not take a lock that nobody releases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct ClaimId {
     /// The lease by which it is held.
     pub lease: LeaseId,

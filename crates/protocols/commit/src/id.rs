@@ -1,6 +1,7 @@
 //! Identifiers of transactions and requests; votes, decisions and outcomes.
 
 use quorate_machine::NodeId;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// A transaction's identity, never used twice.
@@ -8,7 +9,7 @@ use std::fmt;
 /// A coordinator counts its transactions, in memory alone: beginning one leaves no record. So that a restarted
 /// coordinator does not use a number again, each of its incarnations that begins a transaction has an epoch, durable
 /// before any message names it. Identities of one coordinator are ordered by the time at which they were begun.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TxnId {
     /// The coordinating node.
     pub coordinator: NodeId,
@@ -32,7 +33,7 @@ impl fmt::Debug for TxnId {
 }
 
 /// A request's id, chosen by the caller. A retry uses the same id.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RequestId(pub u64);
 
 impl fmt::Display for RequestId {

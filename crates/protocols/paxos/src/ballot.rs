@@ -1,11 +1,12 @@
 //! The protocol's basic types: ballots, proposals, and an acceptor's state for one decision.
 
 use quorate_machine::NodeId;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The number of an attempt to decide. Unique, since the node that made it is part of it and makes each
 /// round durable before anybody hears of it; totally ordered, by round and then by node.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
     /// Grows with every attempt that the node knows of.
     pub round: u64,

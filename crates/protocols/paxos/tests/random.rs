@@ -2,7 +2,7 @@
 //! accepted and learned stands. The model checker's peers are of good faith; these are not.
 
 use proptest::prelude::*;
-use quorate_machine::{Effects, Event, Machine, ManualLog, NodeId, Promise};
+use quorate_machine::{Effects, Event, Host, Machine, ManualLog, ManualOutside, NodeId, Promise};
 use quorate_paxos::{
     Ballot, Command, Config, Durable, Message, Paxos, Proposal, Slot, Timer, invariants,
 };
@@ -73,36 +73,35 @@ proptest! {
             ..Config::new(NodeId(1), (1..=3).map(NodeId))
         };
         let mut disk = Durable::default();
-        let mut fx = Effects::new();
-        let mut node = Member::start(&config, &disk, &mut fx);
-        // What it told itself is its next event: a single node hears itself at once.
+        let mut outside = ManualOutside::default();
+        let mut host = Host::<Member>::start(config.id, &config, &disk, &mut outside);
         for event in events {
             let mut next = Some(event);
-            while let Some(event) = next.take() {
-                let before = node.clone();
-                node.step(&config, event, &mut fx);
-                prop_assert_eq!(invariants::step(&before, &node), Ok(()));
-                prop_assert_eq!(invariants::node(&config, &node), Ok(()));
-                prop_assert!(node.state().instances.len() <= config.keys_max);
-                for record in fx.records() {
-                    Member::apply(&mut disk, record);
+            while let Some(event) = next {
+                let before = host.machine.clone();
+                host.step(&config, event, &mut Effects::new(), &mut outside);
+                while let Some(records) = outside.write_oldest(&mut disk) {
+                    host.synced(records.len() as u64, &mut outside);
                 }
+                let node = &host.machine;
+                prop_assert_eq!(invariants::step(&before, node), Ok(()));
+                prop_assert_eq!(invariants::node(&config, node), Ok(()));
+                prop_assert!(node.state().instances.len() <= config.keys_max);
                 prop_assert_eq!(node.state(), &disk);
-                for promise in fx.promises() {
+                for promise in outside.left.drain(..) {
                     if let Promise::Send { to, message } = promise {
-                        prop_assert!(Member::backed(*to, message, &disk), "{:?}", message);
-                        if *to == config.id {
-                            let (from, message) = (config.id, message.clone());
-                            next = Some(Event::Receive { from, message });
-                        }
+                        prop_assert!(Member::backed(to, &message, &disk), "{:?}", message);
                     }
                 }
-                fx = Effects::new();
+                next = host.next_own();
+                if let Some(Event::Receive { message, .. }) = &next {
+                    prop_assert!(Member::backed(config.id, message, &disk), "{:?}", message);
+                }
             }
         }
         // A restart finds what the node believed.
-        let restarted = Member::start(&config, &disk, &mut fx);
-        prop_assert_eq!(restarted.state(), node.state());
+        let restarted = Member::start(&config, &disk, &mut Effects::new());
+        prop_assert_eq!(restarted.state(), host.machine.state());
     }
 }
 

@@ -1,11 +1,12 @@
 //! The protocol's basic types: terms, indices, entries.
 
 use crate::Members;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
 /// A period with at most one leader; terms only grow (Raft paper, section 5.1).
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
 impl Term {
@@ -29,7 +30,7 @@ impl fmt::Display for Term {
 }
 
 /// A position in the log. The first entry has index 1; 0 is the position before it.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Index(pub u64);
 
 impl Index {
@@ -84,7 +85,7 @@ impl fmt::Debug for Position {
 }
 
 /// A client session: the index of the entry that opened it, hence unique for ever.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SessionId(pub u64);
 
 impl fmt::Debug for SessionId {

@@ -3,6 +3,7 @@
 use crate::{Bytes, Malformed, proto};
 use prost::Message;
 use quorate_machine::NodeId;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU64;
@@ -10,7 +11,7 @@ use std::num::NonZeroU64;
 /// The random number of a data directory, drawn when the directory is created.
 ///
 /// A member with another incarnation than before has lost its records, and with them its promises.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Incarnation(NonZeroU64);
 
 impl Incarnation {

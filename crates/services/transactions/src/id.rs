@@ -3,6 +3,7 @@
 use crate::proto;
 use quorate::NodeId;
 use quorate_commit::{RequestId, TxnId};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
@@ -53,6 +54,20 @@ impl TransactionId {
     /// The request id in the commit protocol: the random part.
     pub fn request(&self) -> RequestId {
         RequestId(self.nonce)
+    }
+}
+
+/// Serializes as its text.
+impl Serialize for TransactionId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for TransactionId {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        text.parse().map_err(serde::de::Error::custom)
     }
 }
 

@@ -1,22 +1,16 @@
 //! The model's applications: their requests to causal broadcast, and the outputs that they receive.
 
 use quorate_broadcast::Delivered;
+use quorate_broadcast::invariants::{Misdelivery, delivery};
 
-/// What is told that must not be.
+/// A violation in the outputs to an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Wrong {
-    /// A message before one of its causes.
-    CauseMissing,
-    /// A message of a sender before an earlier one, in the order in which they were broadcast.
-    OutOfOrder,
-    /// A message at two positions.
-    Twice,
+    Delivery(Misdelivery),
     /// A message that its sender never broadcast.
     Created,
     /// Two messages with one number.
     NumberReused,
-    /// Another message at a position than the first time, or a position left out.
-    OrderChanged,
 }
 
 /// A set of messages, by payload.
@@ -38,11 +32,19 @@ impl Payloads {
         self
     }
 
+    /// The payloads that are not in `other`.
+    fn without(self, other: Self) -> impl Iterator<Item = u8> {
+        let mut words: [u64; 4] = std::array::from_fn(|at| self.0[at] & !other.0[at]);
+        std::iter::from_fn(move || {
+            let (at, word) = (0..).zip(&mut words).find(|(_, word)| **word != 0)?;
+            let bit = word.trailing_zeros() as u8;
+            *word &= *word - 1;
+            Some(at * 64 + bit)
+        })
+    }
+
     fn is_subset(&self, of: &Payloads) -> bool {
-        self.0
-            .iter()
-            .zip(of.0)
-            .all(|(one, other)| one & !other == 0)
+        self.without(*of).next().is_none()
     }
 
     /// How many messages there are.
@@ -195,26 +197,14 @@ impl Applications {
             before = *first.get_or_insert(message.position - 1);
             excused = *existed;
         }
-        let told = &self.each[slot].told;
+        let causes = self.each[sender].causes[usize::from(nth)].without(excused);
+        // Payloads of one sender grow.
+        let later = payload..payload - nth + self.asked(sender);
+        let told = &mut self.each[slot].told;
         let at = (message.position - 1 - before) as usize;
-        match told.get(at) {
-            Some(earlier) if *earlier == payload => self.redelivered = true,
-            Some(_) => self.is_wrong(Wrong::OrderChanged),
-            None if at > told.len() => self.is_wrong(Wrong::OrderChanged),
-            None if told.contains(&payload) => self.is_wrong(Wrong::Twice),
-            None => {
-                let causes = self.each[sender].causes[usize::from(nth)];
-                // Payloads of one sender grow.
-                let last = payload - nth + self.asked(sender);
-                let is_late = told.iter().any(|told| (payload..last).contains(told));
-                if !causes.is_subset(&excused.with(told)) {
-                    self.is_wrong(Wrong::CauseMissing);
-                }
-                if is_late {
-                    self.is_wrong(Wrong::OutOfOrder);
-                }
-                self.each[slot].told.push(payload);
-            }
+        self.redelivered |= told.get(at) == Some(&payload);
+        for violation in delivery(told, at, payload, causes, |other| later.contains(other)) {
+            self.is_wrong(Wrong::Delivery(violation));
         }
     }
 

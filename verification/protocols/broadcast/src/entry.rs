@@ -31,4 +31,8 @@ pub static ENTRY: Entry = Entry {
             },
         },
     ],
+    #[cfg(feature = "refinement")]
+    refinement: Some(&crate::refinement::COMPARED),
+    #[cfg(not(feature = "refinement"))]
+    refinement: None,
 };

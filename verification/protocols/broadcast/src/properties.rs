@@ -2,6 +2,7 @@
 
 use super::clients::{Payloads, Wrong};
 use super::{BroadcastModel, Limits, disks};
+use quorate_broadcast::invariants::Misdelivery;
 use quorate_broadcast::{Broadcast, Clock, Ledger, invariants};
 use quorate_machine::NodeId;
 use quorate_model::{Node, Property, Protocol, State, ensure};
@@ -28,16 +29,22 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
     vec![
         never(
             "a message is delivered after its causes",
-            Wrong::CauseMissing,
+            Wrong::Delivery(Misdelivery::CauseMissing),
         ),
         never(
             "messages of a sender are delivered in order",
-            Wrong::OutOfOrder,
+            Wrong::Delivery(Misdelivery::OutOfOrder),
         ),
-        never("no message is delivered twice", Wrong::Twice),
+        never(
+            "no message is delivered twice",
+            Wrong::Delivery(Misdelivery::Twice),
+        ),
         never("only broadcast messages are delivered", Wrong::Created),
         never("a message number is used once", Wrong::NumberReused),
-        never("redelivery keeps the order", Wrong::OrderChanged),
+        never(
+            "redelivery keeps the order",
+            Wrong::Delivery(Misdelivery::OrderChanged),
+        ),
         Property::always_because(
             "a received message is on its sender's disk",
             |state: &Found, _| {

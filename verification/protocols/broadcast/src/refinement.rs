@@ -22,6 +22,7 @@ use std::sync::Arc;
 /// The comparison with `specs/broadcast`.
 pub static COMPARED: Compared = Compared {
     folder: "broadcast",
+    ci: &["MCBroadcastRefine", "MCBroadcastRefineRelay"],
     compare: |text, graph| graph.with(&BroadcastSubject::new(Bounds::parse(text)?)),
 };
 

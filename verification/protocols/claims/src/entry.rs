@@ -22,4 +22,5 @@ pub static ENTRY: Entry = Entry {
         canary: false,
         run: |plan| run(plan, simulation::drawn),
     }],
+    refinement: None,
 };

@@ -30,6 +30,7 @@ use std::sync::Arc;
 /// The comparison with `specs/commit`.
 pub static COMPARED: Compared = Compared {
     folder: "commit",
+    ci: &["MCCommitCrash"],
     compare: |text, graph| graph.with(&CommitSubject::new(text)?),
 };
 

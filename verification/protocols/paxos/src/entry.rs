@@ -34,4 +34,8 @@ pub static ENTRY: Entry = Entry {
             run: |plan| run(plan, |random| simulation::drawn(random).recovered(forgets)),
         },
     ],
+    #[cfg(feature = "refinement")]
+    refinement: Some(&crate::refinement::COMPARED),
+    #[cfg(not(feature = "refinement"))]
+    refinement: None,
 };

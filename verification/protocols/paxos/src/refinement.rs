@@ -29,6 +29,7 @@ use std::sync::Arc;
 /// The comparison with `specs/paxos`.
 pub static COMPARED: Compared = Compared {
     folder: "paxos",
+    ci: &["MCPaxosRefine"],
     compare: |text, graph| graph.with(&PaxosSubject::new(text)?),
 };
 

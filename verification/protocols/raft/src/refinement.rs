@@ -38,6 +38,13 @@ use std::sync::Arc;
 /// The comparison with `specs/raft`.
 pub static COMPARED: Compared = Compared {
     folder: "raft",
+    ci: &[
+        "MCRaftRefineLost",
+        "MCRaftRefineSnapshot",
+        "MCRaftRefineHandOver",
+        "MCRaftRefineReplace",
+        "MCRaftRefineLease",
+    ],
     compare: |text, graph| graph.with(&RaftSubject::new(Bounds::parse(text)?)),
 };
 

@@ -18,4 +18,5 @@ pub static ENTRY: Entry = Entry {
         canary: false,
         run: |plan| run(plan, simulation::drawn),
     }],
+    refinement: None,
 };

@@ -20,16 +20,17 @@ pub static ENTRY: Entry = Entry {
             run: |plan| run(plan, registers::drawn),
         },
         Simulated {
-            name: "views of a feed",
+            name: "views-feed",
             about: "nodes that broadcast while members change",
             canary: false,
             run: |plan| run(plan, feed::drawn),
         },
         Simulated {
-            name: "views of transactions",
+            name: "views-transactions",
             about: "nodes that commit transactions while members change",
             canary: false,
             run: |plan| run(plan, transactions::drawn),
         },
     ],
+    refinement: None,
 };

@@ -3,18 +3,17 @@
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 
 use quorate_refinement::{Report, Source, Tlc, run};
-use quorate_suite::COMPARED;
+use quorate_suite::PROTOCOLS;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 const HELP: &str = "\
-Usage: quorate-refinement [--graph FILE] [CONFIGURATION]...
+Usage: quorate-refinement [--graph FILE] [CONFIGURATION | PROTOCOL]...
 
 Compares the graph of a protocol in Rust with the one that TLC finds for its specification, within the bounds
-of each configuration: specs/PROTOCOL/CONFIGURATION.cfg of Raft (MCRaftRefine*, the first if none is named),
-Paxos (MCPaxosRefine*), two-phase commit (MCCommitRefine*, MCCommitCrash) or causal broadcast
-(MCBroadcastRefine*). Run it from the root of the repository.
+of each configuration: specs/PROTOCOL/CONFIGURATION.cfg, such as MCRaftRefine (the default). The name of a
+protocol stands for its configurations in CI. Run it from the root of the repository.
 
   --graph FILE   the graph of the one configuration that is named, which TLC wrote before with
                  `-dump dot,actionlabels FILE`, instead of running TLC
@@ -49,10 +48,12 @@ fn main() -> ExitCode {
         arguments.push("MCRaftRefine".to_owned());
     }
     let mut same = true;
-    for configuration in &arguments {
+    let compared = PROTOCOLS.iter().filter_map(|protocol| protocol.refinement);
+    let compared: Vec<_> = compared.collect();
+    for configuration in arguments.iter().flat_map(|name| configurations(name)) {
         let begin = Instant::now();
         match run(
-            COMPARED,
+            &compared,
             "specs".as_ref(),
             configuration,
             &source,
@@ -70,6 +71,13 @@ fn main() -> ExitCode {
         }
     }
     ExitCode::from(u8::from(!same))
+}
+
+/// The configurations that a name on the command line stands for.
+fn configurations(name: &str) -> Vec<&str> {
+    let protocol = PROTOCOLS.iter().find(|protocol| protocol.name == name);
+    let compared = protocol.and_then(|protocol| protocol.refinement);
+    compared.map_or(vec![name], |compared| compared.ci.to_vec())
 }
 
 fn verdict(report: &Report) -> &'static str {

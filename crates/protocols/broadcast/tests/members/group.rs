@@ -318,19 +318,11 @@ impl Group {
     fn delivered(&mut self, member: usize, position: u64, name: Name, payload: u64) {
         let seen = &mut self.members[member].application.seen;
         let at = position as usize - 1;
-        if let Some(earlier) = seen.get(at) {
-            return assert_eq!(*earlier, name, "delivered again, in the same order");
-        }
-        assert_eq!(at, seen.len(), "positions have no gaps");
-        assert!(!seen.contains(&name), "{name:?} twice");
-        let causes = &self.causes[&payload];
-        assert!(
-            causes.iter().all(|cause| seen.contains(cause)),
-            "causes come first"
-        );
-        let earlier = (1..name.1).all(|number| seen.contains(&(name.0, number)));
-        assert!(earlier, "in the order of the sender");
-        seen.push(name);
+        let earlier = (1..name.1).map(|number| (name.0, number));
+        let causes = self.causes[&payload].iter().copied().chain(earlier);
+        let is_later = |other: &Name| other.0 == name.0 && other.1 > name.1;
+        let violations = invariants::delivery(seen, at, name, causes, is_later);
+        assert_eq!(violations, [], "{name:?} at {position}");
     }
 
     pub(crate) fn crash_or_start(&mut self, member: usize) {

@@ -103,7 +103,12 @@ async fn traceql_beyond_the_part_that_is_understood_is_refused() {
         "/tempo/api/search?{}",
         encoded.append_pair("q", &deep).finish()
     );
-    assert!(get(&uri).await.text().contains("more than 32 parentheses"));
+    assert!(
+        get(&uri)
+            .await
+            .text()
+            .contains("more than 32 levels of nested parentheses")
+    );
 }
 
 #[tokio::test]
