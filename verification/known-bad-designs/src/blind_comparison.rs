@@ -119,7 +119,7 @@ fn blind(one: &Version, other: &Version) -> Causality {
 /// Two replicas and three updates; with `sighted`, the comparison has four answers.
 pub fn scenario(sighted: bool) -> Scenario<Replica> {
     let (name, compare): (_, fn(&Version, &Version) -> Causality) = match sighted {
-        true => ("clocks that are compared in four ways", Version::compare),
+        true => ("clocks that detect concurrency", Version::compare),
         false => ("concurrent clocks that count as equal", blind),
     };
     let place = move |me: NodeId, nodes: &[NodeId]| Place {
@@ -137,14 +137,11 @@ pub fn scenario(sighted: bool) -> Scenario<Replica> {
         .always(NOTHING_LOST, |state| {
             state.machines().all(Replica::lost_nothing)
         })
-        .sometimes(
-            "two updates are made without knowing of each other",
-            |state| {
-                let machines: Vec<&Replica> = state.machines().collect();
-                machines.iter().all(|replica| !replica.kept.is_empty())
-                    && machines[0].kept != machines[1].kept
-            },
-        )
+        .sometimes("two updates are concurrent", |state| {
+            let machines: Vec<&Replica> = state.machines().collect();
+            machines.iter().all(|replica| !replica.kept.is_empty())
+                && machines[0].kept != machines[1].kept
+        })
 }
 
 /// The design with the wrong comparison.

@@ -116,7 +116,7 @@ fn resetting(last: HybridTime, reading_ms: u64, sent: HybridTime) -> HybridTime 
 /// Two processes, on whose clocks three readings appear in any order.
 pub fn scenario(counts_on: bool) -> Scenario<Process> {
     let name = match counts_on {
-        true => "a hybrid clock that counts on",
+        true => "a hybrid clock that keeps its counter",
         false => "a hybrid clock that resets its counter",
     };
     let rule = move |me: NodeId, nodes: &[NodeId]| Rule {

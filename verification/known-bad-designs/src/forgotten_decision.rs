@@ -248,9 +248,9 @@ fn at(state: &State<Scenario<Node>>, stage: Stage) -> bool {
 /// reports a commit round as failed.
 pub fn scenario(durable: bool, patient: bool) -> Scenario<Node> {
     let name = match (durable, patient) {
-        (true, true) => "a decision that is written down, and told as it is",
+        (true, true) => "a durable decision that is reported correctly",
         (false, _) => "a decision in memory",
-        (true, false) => "a commit round taken for a failure",
+        (true, false) => "a commit timeout reported as a failure",
     };
     let manner = move |id, _: &[NodeId]| Manner {
         id,

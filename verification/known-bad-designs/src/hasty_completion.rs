@@ -105,23 +105,27 @@ impl Machine for Hasty {
 
 /// A root and its child, from two services.
 pub fn design() -> Explained<KnownBadDesign<Scenario<Hasty>>> {
-    let protocol = Scenario::new("complete once every named parent is there", 1, |_, _| ())
-        .bounds(Bounds {
-            crashes: 0,
-            ..Bounds::default()
-        })
-        .client([Span {
-            id: 1,
-            parent: None,
-        }])
-        .client([Span {
-            id: 2,
-            parent: Some(1),
-        }])
-        .always(ALL_ACCEPTED, |state| {
-            let mut answers = state.clients().outputs();
-            !answers.any(|answer| matches!(answer, Answer::Refused(_)))
-        });
+    let protocol = Scenario::new(
+        "a trace completed once all named parents have arrived",
+        1,
+        |_, _| (),
+    )
+    .bounds(Bounds {
+        crashes: 0,
+        ..Bounds::default()
+    })
+    .client([Span {
+        id: 1,
+        parent: None,
+    }])
+    .client([Span {
+        id: 2,
+        parent: Some(1),
+    }])
+    .always(ALL_ACCEPTED, |state| {
+        let mut answers = state.clients().outputs();
+        !answers.any(|answer| matches!(answer, Answer::Refused(_)))
+    });
     Explained {
         configuration: KnownBadDesign {
             protocol,

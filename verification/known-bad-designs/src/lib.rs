@@ -42,7 +42,7 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
 /// The entry through which engines and commands find the known-bad designs.
 pub static ENTRY: Entry = Entry {
     name: "known-bad-designs",
-    promise: "designs that are known to be wrong: each must be refuted, by the property it is kept for",
+    promise: "designs that are known to be wrong: each must violate its named property",
     tour: "an expiring lock without a token",
     configurations: |_| all(),
     liveness: |_| Vec::new(),

@@ -188,8 +188,8 @@ impl Node {
 pub fn scenario(without: Rule) -> Scenario<Node> {
     let name = match without {
         Rule::AllKept => "Paxos with all its rules",
-        Rule::PromisesTellBallots => "Paxos whose promises tell no ballots",
-        Rule::BallotsAreOwned => "Paxos with ballots that nobody owns",
+        Rule::PromisesTellBallots => "Paxos whose promises omit the accepted ballot",
+        Rule::BallotsAreOwned => "Paxos with ballots that are not unique",
         Rule::AcceptingPromises => "Paxos that accepts without promising",
     };
     let member = move |id, nodes: &[NodeId]| Member {

@@ -181,7 +181,7 @@ impl fmt::Display for Effect {
             Effect::Persisted(record) => write!(f, "persists: {record}"),
             Effect::Armed(timer) => write!(f, "arms: {timer}"),
             Effect::Sent { to, message } => write!(f, "sends to {to}: {message}"),
-            Effect::Told(output) => write!(f, "tells: {output}"),
+            Effect::Told(output) => write!(f, "outputs: {output}"),
             Effect::Durable(record) => write!(f, "durable: {record}"),
             Effect::Failed(reason) => write!(f, "FAILS: {reason}"),
         }
@@ -218,8 +218,8 @@ impl TraceStep {
             What::Crash { lost } => format!("{node} crashes, losing {}", lost.join(", ")),
             What::Recover => format!("{node} recovers"),
             What::LoseDisk => format!("{node} stops, and its disk is lost"),
-            What::Readmit { by } => format!("{by} hears nothing more of {node}'s earlier life"),
-            What::Restore { from } => format!("{node} learns what {from} has on its disk"),
+            What::Readmit { by } => format!("{by} drops messages of {node}'s previous incarnation"),
+            What::Restore { from } => format!("{node} restores from the disk of {from}"),
         }
     }
 
@@ -404,7 +404,7 @@ impl Cycle {
         };
         match &self.but_for {
             _ if self.after >= steps => "And then nothing happens any more.".to_owned(),
-            Some(but_for) => format!("Back to {home}, but for {but_for}."),
+            Some(but_for) => format!("Back to {home}, except for {but_for}."),
             None => format!("Back to {home}."),
         }
     }

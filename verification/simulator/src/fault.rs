@@ -190,9 +190,9 @@ impl fmt::Display for Fault {
         let node = |at: &usize| at + 1;
         match self {
             Fault::Loss(percent) => write!(f, "{percent} % of all messages are lost"),
-            Fault::Duplication(percent) => write!(f, "{percent} % of all messages come twice"),
+            Fault::Duplication(percent) => write!(f, "{percent} % of all messages are duplicated"),
             Fault::Delay(by) => write!(f, "messages are delayed by {by:?} and more"),
-            Fault::Replay => f.write_str("old messages come again at the end"),
+            Fault::Replay => f.write_str("old messages are replayed when this fault ends"),
             Fault::Partition(side) => {
                 let of = |wanted| {
                     let nodes = (1..).zip(side).filter(move |(_, on)| **on == wanted);
@@ -201,13 +201,13 @@ impl fmt::Display for Fault {
                 };
                 write!(f, "partition: {} | {}", of(true), of(false))
             }
-            Fault::OneWay(at, true) => write!(f, "n{} hears nobody", node(at)),
-            Fault::OneWay(at, false) => write!(f, "nobody hears n{}", node(at)),
+            Fault::OneWay(at, true) => write!(f, "n{} receives no messages", node(at)),
+            Fault::OneWay(at, false) => write!(f, "all messages from n{} are lost", node(at)),
             Fault::Ring(order) => {
                 let names = order.iter().map(|at| format!("n{}", node(at)));
                 write!(
                     f,
-                    "only neighbours hear: {}",
+                    "only neighbours are connected: {}",
                     names.collect::<Vec<_>>().join(" ")
                 )
             }
@@ -223,7 +223,7 @@ impl fmt::Display for Fault {
             Fault::SyncError(at) => write!(f, "the next sync of n{} fails", node(at)),
             Fault::SlowDisk(at, by) => write!(f, "syncs of n{} take {by:?}", node(at)),
             Fault::StalledDisk(at) => write!(f, "syncs of n{} do not end", node(at)),
-            Fault::Pause(at) => write!(f, "n{} stands still", node(at)),
+            Fault::Pause(at) => write!(f, "n{} is paused", node(at)),
             Fault::Drift(at, rate) => write!(f, "the ticks of n{} take {rate} ‰", node(at)),
             Fault::Jump(at, by) => write!(f, "the clock of n{} jumps by {by} µs", node(at)),
             Fault::LostDisk(at) => write!(f, "the disk of n{} is lost", node(at)),

@@ -260,7 +260,7 @@ impl<S: Subject> World<S> {
         let (id, other) = (self.nodes[node].id, self.nodes[from].id);
         if !learns {
             self.journal.note(self.now, || {
-                format!("{other} hears nothing more of {id}'s earlier life")
+                format!("{other} drops messages of {id}'s previous incarnation")
             });
             return;
         }
@@ -271,7 +271,7 @@ impl<S: Subject> World<S> {
         );
         let records = S::Machine::restore(config, disk, peer).unwrap_or_default();
         self.journal.note(self.now, || {
-            format!("{id} learns from {other}: {records:?}")
+            format!("{id} restores from {other}: {records:?}")
         });
         let disk = &mut self.nodes[node].disk.durable;
         records
@@ -394,8 +394,8 @@ impl<S: Subject> World<S> {
         self.steps += 1;
         let id = state.id;
         self.journal.note(self.now, || match &event {
-            Event::Command(command) => format!("{id} is asked {command:?}"),
-            Event::Receive { from, message } => format!("{id} hears from {from}: {message:?}"),
+            Event::Command(command) => format!("{id} receives the command {command:?}"),
+            Event::Receive { from, message } => format!("{id} receives from {from}: {message:?}"),
             Event::Timeout(timer) => format!("{id}: timer {timer:?}"),
         });
         self.journal.event(self.now, id, || match &event {
@@ -444,7 +444,7 @@ impl<S: Subject> World<S> {
         turn.sent_in.resize(turn.sent.len(), number);
         for output in std::mem::take(&mut turn.told) {
             self.journal
-                .note(self.now, || format!("{id} tells {output:?}"));
+                .note(self.now, || format!("{id} outputs {output:?}"));
             self.journal
                 .effect(id, || Consequence::Output(format!("{output:?}")));
             self.subject.told(node, self.now, &output)?;
@@ -758,7 +758,10 @@ impl<S: Subject> World<S> {
             }
             Err(missing) if since > self.subject.patience() => {
                 let reason = format!("{since:?} after the last fault: {missing}");
-                Err(Violation::new("a healed core makes progress", reason))
+                Err(Violation::new(
+                    "progress resumes after the last fault",
+                    reason,
+                ))
             }
             Err(_) => {
                 self.queue.push(self.now + PROBE, What::Probe);

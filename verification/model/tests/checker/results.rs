@@ -85,7 +85,7 @@ fn a_counterexample_reads_as_a_list_of_steps() {
         "n1 disk has synced",
         "durable: 1",
         "sends to n2: Replicate { value: 1 }",
-        "tells: 1",
+        "outputs: 1",
         "n2 timer fires: ()",
     ] {
         assert!(text.contains(line), "no {line:?} in\n{text}");

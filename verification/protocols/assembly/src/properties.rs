@@ -59,24 +59,30 @@ pub(super) fn safety() -> Vec<Property<AssemblyModel>> {
                     .try_for_each(|disk| ensure(invariants::judged_rightly(disk), || stored(disk)))
             },
         ),
-        Property::always_because("a late span amends", |state: &Found, model| {
-            let rests = running(state).filter(|up| at_rest(up));
-            rests.map_or(Ok(()), |up| {
-                every_accepted(state, model, |span| {
-                    let times = invariants::occurrences(span, &up.durable);
-                    ensure(times == 1, || {
-                        format!("{span:?} is {times} times in the store, not once")
+        Property::always_because(
+            "a late span amends its stored trace",
+            |state: &Found, model| {
+                let rests = running(state).filter(|up| at_rest(up));
+                rests.map_or(Ok(()), |up| {
+                    every_accepted(state, model, |span| {
+                        let times = invariants::occurrences(span, &up.durable);
+                        ensure(times == 1, || {
+                            format!("{span:?} is {times} times in the store, not once")
+                        })
                     })
                 })
-            })
-        }),
-        Property::always_because("at rest the log is empty", |state: &Found, _| {
-            let rests = running(state).filter(|up| at_rest(up));
-            rests.map_or(Ok(()), |up| {
-                let log = &up.durable.log;
-                ensure(log.is_empty(), || format!("the log has {log:?}"))
-            })
-        }),
+            },
+        ),
+        Property::always_because(
+            "the log is empty when the node is idle",
+            |state: &Found, _| {
+                let rests = running(state).filter(|up| at_rest(up));
+                rests.map_or(Ok(()), |up| {
+                    let log = &up.durable.log;
+                    ensure(log.is_empty(), || format!("the log has {log:?}"))
+                })
+            },
+        ),
     ]
 }
 
@@ -124,7 +130,7 @@ fn sealed(state: &Found, what: impl Fn(&Fragment) -> bool) -> bool {
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<AssemblyModel>> {
     let mut all = vec![
         Property::sometimes(
-            "a trace times out, and what it misses is named",
+            "a trace times out and lists its missing spans",
             |s: &Found, _| {
                 sealed(s, |f| {
                     f.completeness.verdict == Verdict::Incomplete
@@ -155,7 +161,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<AssemblyModel>> {
         ));
     } else {
         all.push(Property::sometimes(
-            "a trace misses nothing but a root",
+            "a trace lacks only a root",
             |s: &Found, _| {
                 sealed(s, |f| {
                     f.completeness.verdict == Verdict::Incomplete
@@ -171,7 +177,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<AssemblyModel>> {
     }
     if limits.duplicates > 0 {
         all.push(Property::sometimes(
-            "a duplicate of a stored span collapses",
+            "a duplicate of a stored span is discarded",
             |s: &Found, model: &AssemblyModel| {
                 let twice = model.spans.iter().zip(&s.clients().accepted);
                 let mut twice = twice.filter(|(_, times)| **times > 1);

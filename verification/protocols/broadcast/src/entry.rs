@@ -9,7 +9,7 @@ use quorate_simulator::{Simulated, run};
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "broadcast",
-    promise: "every member delivers every message, each after its causes, whoever crashes",
+    promise: "every member delivers every message, each after its causes, despite crashes",
     tour: "a question and its answer",
     configurations: |scope| boxed(crate::scope(scope)),
     liveness: |scope| lively(liveness::scope(scope)),
@@ -22,7 +22,7 @@ pub static ENTRY: Entry = Entry {
         },
         Simulated {
             name: "broadcast-amnesia",
-            about: "mutant: a member of a causal broadcast comes back with an empty disk",
+            about: "mutant: a member of a causal broadcast restarts with an empty disk",
             canary: true,
             run: |plan| {
                 run(plan, |random| {

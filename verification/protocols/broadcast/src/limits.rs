@@ -75,15 +75,9 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
             ("messages in a batch", limits.batch as u64),
             ("messages in a window", limits.window as u64),
             ("applications that consume", limits.consumers.len() as u64),
-            (
-                "broadcasts that answer nothing forbidden",
-                limits.replies.into(),
-            ),
-            (
-                "members that repair, when their disks are idle",
-                limits.repairers.len() as u64,
-            ),
-            ("promises waiting a member", limits.waiting as u64),
+            ("broadcasts only as replies", limits.replies.into()),
+            ("members that repair", limits.repairers.len() as u64),
+            ("waiting promises per member", limits.waiting as u64),
         ],
     }
 }

@@ -111,7 +111,7 @@ fn quick() -> Vec<Named> {
                 .without("batches that arrive", DELIVERED, arrive("Update"), none),
         ),
         (
-            "what is sent again and again is lost again and again",
+            "every retransmission may be lost",
             two(1),
             promise()
                 .lossy(Pattern::deliveries())
@@ -128,7 +128,7 @@ fn ci() -> Vec<Named> {
         .at(NodeId(3));
     let timers = Pattern::timers_of("Repair");
     vec![(
-        "the sender crashes and never comes back, a third has nothing from it",
+        "the sender crashes permanently, and one member misses its messages",
         base(),
         promise()
             .lossy(to_third)

@@ -8,8 +8,8 @@ use quorate_simulator::{Simulated, run};
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "claims",
-    promise: "whatever pauses, expires or is lost: no write of an earlier holder is accepted after one of a later holder",
-    tour: "a lock that protects",
+    promise: "no write of an earlier holder is accepted after one of a later holder, despite pauses, expiry and message loss",
+    tour: "a lock with fencing tokens",
     configurations: |scope| {
         let mut all = boxed(crate::scope(scope));
         all.extend(boxed(vec![leases::scenario()]));

@@ -161,7 +161,7 @@ pub fn scenario() -> Scenario<Timeline> {
             ..Bounds::default()
         })
         .always(
-            "a lease does not expire while its client counts on it",
+            "a lease does not expire while its client relies on it",
             |state| {
                 state
                     .machines()

@@ -77,7 +77,7 @@ pub(crate) fn of(system: &System, model: Model) -> Model {
 fn lock(system: &System, model: Model) -> Model {
     let own = system.clone();
     let mut model = model
-        .always("live holders do not exceed the limit of any of them", move |state| {
+        .always("live holders do not exceed any holder's limit", move |state| {
             let holders = || live(state, &own).filter(|(client, _)| is_holding(client));
             holders().all(|(_, task)| matches!(task, Task::Lock(limit) if holders().count() <= limit as usize))
         })
@@ -172,7 +172,7 @@ fn barrier(system: &System, parties: usize, model: Model) -> Model {
                 outcome == Outcome::Broken || answered(state, round) + waiting.count() >= parties
             })
         })
-        .always("a round has no more parties than it is for", move |state| {
+        .always("a round has no more parties than its size", move |state| {
             entered(state).all(|(round, _)| answered(state, round) <= parties)
         });
     if parties <= system.tasks.len() {

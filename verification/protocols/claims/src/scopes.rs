@@ -14,8 +14,8 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
         ..system
     };
     let quick = [
-        ("a lock that protects", fenced(2, RESOURCE)),
-        ("a lock in the log of what it protects", fenced(2, SERVICE)),
+        ("a lock with fencing tokens", fenced(2, RESOURCE)),
+        ("a lock and its resource in one log", fenced(2, SERVICE)),
         (
             "a lock, and a waiter gives up",
             impatient(lock(&[ALONE; 3])),
@@ -39,7 +39,7 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
     ];
     let ci = [
         (
-            "a lock that protects, and a crash",
+            "a lock with fencing tokens, and a crash",
             crash(expiring(fenced(2, RESOURCE))),
         ),
         ("a barrier, and a crash", crash(impatient(barrier(2, 2)))),
@@ -81,11 +81,7 @@ pub fn lively(scope: Scope) -> Vec<Scenario<Node>> {
             ("an election whose leader dies", election(), 0),
             ("a lock and a duplicate", lock(&[ALONE; 2]), 1),
             ("a double barrier and a duplicate", double(2), 1),
-            (
-                "a double barrier and a party that is left over",
-                double(3),
-                0,
-            ),
+            ("a double barrier and an extra party", double(3), 0),
         ]);
     }
     let bounded = |(name, system, duplications)| {

@@ -34,7 +34,7 @@ pub fn drawn(random: &mut Random) -> Described<Scenario<Node>> {
         crashes: true,
         ..system
     };
-    let scenario = scenario("a drawn system", &system)
+    let scenario = scenario("a random system", &system)
         .client_fn(|_, node| (node > RESOURCE).then_some(()))
         .forget(Vec::clear);
     Described::new(scenario).patience(Time::seconds(180))

@@ -102,8 +102,8 @@ impl Surroundings {
         });
         let resources = self.resources().map(|(node, txn, resource)| {
             let latest = match (resource.told, resource.voted) {
-                (Some(Decision::Commit), _) => "told to commit",
-                (Some(Decision::Abort), _) => "told to abort",
+                (Some(Decision::Commit), _) => "asked to commit",
+                (Some(Decision::Abort), _) => "asked to abort",
                 (None, Some(Vote::Yes)) => "voted yes",
                 (None, Some(Vote::No)) => "voted no",
                 (None, None) => "asked for its vote",

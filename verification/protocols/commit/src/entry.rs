@@ -8,7 +8,7 @@ use quorate_simulator::{Simulated, run};
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "commit",
-    promise: "a transaction takes effect at every participant or at none, whatever crashes",
+    promise: "a transaction takes effect at every participant or at none, despite crashes",
     tour: "two participants and a crash",
     configurations: |scope| boxed(crate::scope(scope)),
     liveness: |scope| lively(liveness::scope(scope)),
@@ -21,7 +21,7 @@ pub static ENTRY: Entry = Entry {
         },
         Simulated {
             name: "commit-amnesia",
-            about: "mutant: a coordinator forgets at a restart what it has committed",
+            about: "mutant: a coordinator loses its commit decisions at a restart",
             canary: true,
             run: |plan| {
                 run(plan, |random| {

@@ -61,35 +61,29 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
     let mut own = vec![
         ("transactions", limits.transactions.len() as u64),
         ("votes against", limits.refusals.into()),
-        ("questions of callers", limits.questions.into()),
+        ("outcome queries", limits.questions.into()),
         ("ended transactions remembered", limits.remembered as u64),
-        ("words repeated while the disk is busy", 0),
-        ("promises that wait for a disk", limits.promises as u64),
+        ("retransmissions during a sync", 0),
+        ("waiting promises per node", limits.promises as u64),
     ];
     if limits.mode == Mode::NonBlocking {
         own.push(("rounds of consensus", limits.rounds));
-        own.push((
-            "words of consensus repeated while others are on their way",
-            0,
-        ));
+        own.push(("consensus retransmissions with messages in flight", 0));
     }
     if limits.begun != Begun::Not {
-        own.push(("votes that are durable at first", voters(limits)));
+        own.push(("initially durable votes", voters(limits)));
     }
     if limits.lost_disks > 0 {
         own.push(("lost disks", limits.lost_disks.into()));
     }
     if !limits.away.is_empty() {
-        own.push((
-            "nodes that are down, and never come back",
-            limits.away.len() as u64,
-        ));
+        own.push(("permanently crashed nodes", limits.away.len() as u64));
     }
     if !limits.steady.is_empty() {
         own.push(("nodes that never crash", limits.steady.len() as u64));
     }
     if !limits.impatience {
-        own.push(("times that patience is lost without a crash", 0));
+        own.push(("timeouts without a crash", 0));
     }
     Bounds {
         crashes: limits.crashes,

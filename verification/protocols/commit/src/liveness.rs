@@ -15,7 +15,7 @@ type Found = State<CommitModel>;
 /// AC5, for all participants.
 pub const DECIDES: &str = "AC5: every participant that has voted decides";
 /// AC5, for the participants that are up.
-pub const DECIDES_ALONE: &str = "every participant that is up decides, whoever else is down";
+pub const DECIDES_ALONE: &str = "every running participant decides, even if other nodes stay down";
 /// A committed transaction eventually ends everywhere, so logs can be released.
 pub const ENDS: &str = "a committed transaction takes effect everywhere, and is forgotten";
 
@@ -138,7 +138,7 @@ fn abandoned(name: String, limits: Limits, bad: u8) -> (CommitModel, Liveness<Co
         .fair(Pattern::requests(), Fairness::Weak)
         .fair(Pattern::recoveries().at(NodeId(1)), Fairness::None)
         .timely(
-            "timers fire when nothing else is on its way",
+            "timers fire only when nothing is in flight",
             bad,
             |moment| moment.is_quiet(),
         )
@@ -157,7 +157,7 @@ fn blocking() -> CommitModel {
         steady: vec![2, 3],
         ..base()
     };
-    let name = "a coordinator that never comes back, blocking".to_owned();
+    let name = "a coordinator that never restarts, blocking".to_owned();
     let (model, liveness) = abandoned(name, limits, 0);
     model.lively(liveness.must_fail(1_000_000))
 }
@@ -171,7 +171,7 @@ fn non_blocking(what: &str, begun: Begun) -> CommitModel {
         away: vec![1],
         ..base()
     };
-    let name = format!("a coordinator that {what}, and never comes back");
+    let name = format!("a coordinator that {what}, and never restarts");
     let (model, liveness) = abandoned(name, limits, 2);
     let consensus = Pattern::deliveries_of("Consensus");
     let liveness = liveness

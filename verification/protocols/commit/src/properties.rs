@@ -15,7 +15,7 @@ const AC2: &str = "AC2: no decision is changed";
 /// Nothing commits without every vote.
 const AC3: &str = "AC3: commit only if all have voted yes";
 /// Without a failure and a vote against, nothing aborts.
-const AC4: &str = "AC4: all vote yes and nothing fails, then nothing aborts";
+const AC4: &str = "AC4: no abort if all vote yes and nothing fails";
 /// What plain two-phase commit cannot get out of by itself.
 const BLOCKED: &str =
     "blocked: the coordinator is down, and all the others that are up are uncertain";
@@ -49,7 +49,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
             })
         }),
         Property::always_because(
-            "a yes vote is durable until all is done",
+            "a yes vote is durable until its transaction ends",
             |state: &Found, model| {
                 every_committed(state, model, |node, txn| {
                     let mut own = model.nodes.iter().zip(state.nodes());
@@ -220,7 +220,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
             },
         ));
         all.push(Property::sometimes(
-            "a vote arrives that comes too late",
+            "a yes vote is in flight after the abort",
             |s: &Found, _| {
                 s.network().any(|envelope| {
                     let late = |txn: TxnId| {
@@ -234,7 +234,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<CommitModel>> {
     }
     if limits.refusals > 0 {
         all.push(Property::sometimes(
-            "a vote against aborts what others have voted for",
+            "a no vote aborts a transaction that has yes votes",
             |s: &Found, _| {
                 let mut resources = s.clients().resources();
                 let refused = |txn| {
@@ -302,7 +302,7 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
     if limits.transactions.iter().any(may_crash) {
         all.extend([
             Property::sometimes(
-                "a crash hits a vote that is not durable",
+                "a crash can lose a vote that is not durable",
                 |s: &Found, m: &CommitModel| {
                     s.spent().crashes < m.limits.crashes
                         && running(s).any(|(up, _)| {
@@ -312,7 +312,7 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
                 },
             ),
             Property::sometimes(
-                "a crash takes a decision that a resource has heard",
+                "a crash loses a decision that a resource has received",
                 |s: &Found, m: &CommitModel| {
                     let mut nodes = m.nodes.iter().zip(s.nodes());
                     nodes.any(|(id, node)| {
@@ -323,7 +323,7 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
                     })
                 },
             ),
-            Property::sometimes("a participant crashes uncertain", |s: &Found, _| {
+            Property::sometimes("an uncertain participant crashes", |s: &Found, _| {
                 let mut down = s.nodes().filter(|node| node.up().is_none());
                 down.any(|node| {
                     let mut votes = node.durable().votes.values();
@@ -362,7 +362,7 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
     }
     if limits.mode == Mode::NonBlocking {
         all.push(Property::sometimes(
-            "participants abort what their coordinator wanted to commit",
+            "participants abort although the coordinator proposed to commit",
             |s: &Found, _| {
                 let proposed = s.nodes().flat_map(|node| &node.durable().committed);
                 let mut proposed = proposed.map(|(txn, _)| *txn);
@@ -370,7 +370,7 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
             },
         ));
         all.push(Property::sometimes(
-            "participants learn that it is committed from each other",
+            "participants learn of the commit from each other",
             |s: &Found, m: &CommitModel| {
                 let down = m.nodes.iter().zip(s.nodes());
                 let mut down = down.filter(|(_, node)| node.up().is_none());
@@ -399,7 +399,7 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
             },
         ));
         all.push(Property::sometimes(
-            "a caller is told that the outcome is unknown",
+            "an outcome is reported as unknown",
             |s: &Found, _| {
                 s.clients()
                     .callers()

@@ -108,7 +108,7 @@ fn quick() -> Vec<(&'static str, Limits)> {
             },
         ),
         (
-            "a caller that asks, and a crash",
+            "an outcome query and a crash",
             Limits {
                 questions: 1,
                 remembered: 0,
@@ -132,7 +132,7 @@ fn ci() -> Vec<(&'static str, Limits)> {
             },
         ),
         (
-            "two participants, a crash, and more on its way",
+            "two participants, a crash, and three messages in flight",
             Limits {
                 crashes: 1,
                 in_flight: 3,
@@ -140,7 +140,7 @@ fn ci() -> Vec<(&'static str, Limits)> {
             },
         ),
         (
-            "a caller that asks, nothing remembered, and two crashes",
+            "outcome queries, no outcomes retained, and two crashes",
             Limits {
                 questions: 2,
                 remembered: 0,
@@ -209,7 +209,7 @@ fn deep() -> Vec<(&'static str, Limits)> {
         ),
         ("decided by consensus, and a crash", agreed()),
         (
-            "decided by consensus, and more on its way",
+            "decided by consensus, and three messages in flight",
             Limits {
                 in_flight: 3,
                 ..agreed()

@@ -16,7 +16,7 @@ fn forgets(mut durable: Durable<Key, u8>) -> Durable<Key, u8> {
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "paxos",
-    promise: "a decision is made once, whoever proposes and whatever crashes",
+    promise: "a decision is made once, despite competing proposers and crashes",
     tour: "two proposers",
     configurations: |scope| boxed(crate::scope(scope)),
     liveness: |scope| lively(liveness::scope(scope)),
@@ -29,7 +29,7 @@ pub static ENTRY: Entry = Entry {
         },
         Simulated {
             name: "paxos-amnesia",
-            about: "mutant: a node forgets at a restart what it has promised and accepted",
+            about: "mutant: a node loses its promises and accepted values at a restart",
             canary: true,
             run: |plan| run(plan, |random| simulation::drawn(random).recovered(forgets)),
         },

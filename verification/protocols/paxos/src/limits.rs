@@ -71,11 +71,11 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
             ("rounds", limits.rounds),
             ("clients", limits.scripts.len() as u64),
             ("operations", operations as u64),
-            ("retries elsewhere", limits.retries.into()),
+            ("retries at another node", limits.retries.into()),
             ("releases", limits.releases.into()),
             ("lost disks", limits.lost_disks.into()),
-            ("proposers ask again", limits.repeats.into()),
-            ("answers kept although too late", limits.late_answers.into()),
+            ("retransmissions", limits.repeats.into()),
+            ("late answers delivered", limits.late_answers.into()),
         ],
     }
 }

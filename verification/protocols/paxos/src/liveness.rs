@@ -118,7 +118,7 @@ fn quick() -> Vec<Named> {
             "one proposer, and two lost messages",
             Limits { losses: 2, ..ONE },
             Missing::Nothing(vec![
-                ("proposers that ask again", Pattern::timers()),
+                ("proposers that retransmit", Pattern::timers()),
                 ("disks that sync", Pattern::syncs()),
                 ("promises that arrive", Pattern::deliveries_of("Promised")),
                 (
@@ -137,7 +137,7 @@ fn quick() -> Vec<Named> {
             Missing::Nothing(Vec::new()),
         ),
         (
-            "two proposers in time, and a lost message",
+            "two proposers, no premature timeout, and a lost message",
             Limits {
                 nodes: 2,
                 losses: 1,
@@ -146,7 +146,7 @@ fn quick() -> Vec<Named> {
             Missing::Nothing(vec![("proposers that try again", Pattern::timers())]),
         ),
         (
-            "no timing",
+            "no timing assumption",
             Limits {
                 nodes: 2,
                 untimely: None,
@@ -160,12 +160,12 @@ fn quick() -> Vec<Named> {
 fn ci() -> Vec<Named> {
     vec![
         (
-            "two proposers of three in time",
+            "two proposers of three, no premature timeout",
             TWO,
             Missing::Nothing(Vec::new()),
         ),
         (
-            "a proposer and a reader in time, but for once",
+            "a proposer, a reader and one premature timeout",
             Limits {
                 nodes: 2,
                 reads: true,
@@ -175,12 +175,12 @@ fn ci() -> Vec<Named> {
             Missing::Nothing(Vec::new()),
         ),
         (
-            "one proposer, and another node that does not come back",
+            "one proposer, and another node that never restarts",
             Limits { crashes: 1, ..ONE },
             Missing::Recovery,
         ),
         (
-            "no majority comes back",
+            "a majority stays down",
             Limits { crashes: 2, ..ONE },
             Missing::Majority,
         ),
@@ -189,7 +189,7 @@ fn ci() -> Vec<Named> {
 
 fn deep() -> Vec<Named> {
     vec![(
-        "two proposers of three in time, but for once",
+        "two proposers of three, and one premature timeout",
         Limits {
             untimely: Some(1),
             ..TWO
@@ -216,7 +216,7 @@ impl PaxosLiveness {
                     ("readers", limits.reads.into()),
                     ("losses", limits.losses.into()),
                     (
-                        "timers out of time",
+                        "premature timeouts",
                         limits.untimely.unwrap_or(u8::MAX).into(),
                     ),
                 ],
@@ -351,7 +351,7 @@ impl Protocol for PaxosLiveness {
             |state: &State<Self>, model: &Self| model.all_answered(state),
         );
         if let Some(untimely) = self.limits.untimely {
-            let described = "proposers wait until all has arrived";
+            let described = "proposers time out only when nothing is in flight";
             liveness = liveness.timely(described, untimely, |moment| moment.is_quiet());
         }
         let recoveries = Pattern::recoveries();
@@ -361,7 +361,7 @@ impl Protocol for PaxosLiveness {
             }),
             Missing::Recovery => liveness.fair(recoveries, Fairness::None),
             Missing::Timing => liveness
-                .modulo("the numbers of rounds", |_, state| rounds::essence(state))
+                .modulo("round numbers", |_, state| rounds::essence(state))
                 .must_fail(ENOUGH),
             Missing::Majority => liveness.fair(recoveries, Fairness::None).must_fail(ENOUGH),
         }

@@ -138,7 +138,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<PaxosModel>> {
     }
     if !limits.scripts.iter().all(|script| proposes(&script)) {
         all.push(Property::sometimes(
-            "a read completes what it finds",
+            "a read proposes an accepted value that it finds",
             |s: &Found, m| completes(s, m),
         ));
     }
@@ -160,9 +160,10 @@ fn duels(limits: &Limits) -> Vec<Property<PaxosModel>> {
         Property::sometimes("a proposer backs off", |s: &Found, _| {
             phases(s).any(|phase| matches!(phase, Phase::SetBack { .. }))
         }),
-        Property::sometimes("a proposer takes up another's value", |s: &Found, m| {
-            takes_up(s, m)
-        }),
+        Property::sometimes(
+            "a proposer adopts another proposer's value",
+            |s: &Found, m| takes_up(s, m),
+        ),
         Property::sometimes("every client has all its answers", |s: &Found, m| {
             let clients = s.clients().clients.iter().zip(&m.limits.scripts);
             clients

@@ -98,7 +98,7 @@ fn ci() -> Configurations {
             },
         ),
         (
-            "a read that joins another, beside a proposal",
+            "two reads at one node, and a proposal",
             Limits {
                 scripts: vec![
                     vec![Op::Propose(1, 1)],
@@ -125,7 +125,7 @@ fn ci() -> Configurations {
             },
         ),
         (
-            "a proposer that asks again",
+            "a proposer that retransmits",
             Limits {
                 scripts: proposers(1),
                 repeats: true,

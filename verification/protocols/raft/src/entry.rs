@@ -8,7 +8,7 @@ use quorate_simulator::{Simulated, run};
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "raft",
-    promise: "one log on all nodes; clients see one object, whatever crashes",
+    promise: "one log on all nodes; clients see one linearizable object, despite crashes",
     tour: "two nodes",
     configurations: |scope| boxed(crate::scope(scope)),
     liveness: |scope| lively(liveness::scope(scope)),
@@ -25,7 +25,7 @@ pub static ENTRY: Entry = Entry {
         },
         Simulated {
             name: "raft-amnesia",
-            about: "mutant: a node forgets at a restart for whom it has voted",
+            about: "mutant: a node loses its vote at a restart",
             canary: true,
             run: |plan| {
                 run(plan, |random| {
@@ -35,7 +35,7 @@ pub static ENTRY: Entry = Entry {
         },
         Simulated {
             name: "raft-lying-disks",
-            about: "mutant: disks say that they have what they do not have yet",
+            about: "mutant: disks acknowledge a sync before the data is durable",
             canary: true,
             run: |plan| {
                 run(plan, |random| {

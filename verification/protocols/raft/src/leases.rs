@@ -54,7 +54,7 @@ pub(super) fn may_ask<S: StateMachine>(raft: &Raft<S>, times: u64) -> bool {
 pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     let mut all = vec![
         Property::sometimes(
-            "a read is answered without a round",
+            "a read is answered without a heartbeat round",
             |state: &State<RaftModel>, model: &RaftModel| {
                 let is_first = state.machines().all(|raft| raft.term() <= Term(1));
                 let asked_nobody = |leader: &Leader<Digits>| leader.round() == 0;

@@ -437,7 +437,7 @@ impl Protocol for RaftModel {
             return Err("a snapshot covers entries that no node has committed");
         }
         if after.is_leader() && !after.members().has_vote(node) {
-            return Err("a leader has a vote");
+            return Err("a leader is a voting member");
         }
         clients
             .past

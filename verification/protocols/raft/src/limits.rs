@@ -120,21 +120,21 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
             ),
             ("retries", limits.retries.into()),
             ("lost disks", limits.lost_disks.into()),
-            ("promises waiting a node", limits.waiting as u64),
+            ("waiting promises per node", limits.waiting as u64),
             ("candidates", limits.candidates.into()),
             ("entries in an append", limits.batch as u64),
             ("pre-vote", limits.pre_vote.into()),
             ("check-quorum", limits.check_quorum.into()),
             ("heartbeats", limits.heartbeats.into()),
-            ("answers kept although too late", limits.late_answers.into()),
+            ("late answers delivered", limits.late_answers.into()),
         ],
     };
     if limits.hand_overs > 0 {
         let times = limits.hand_overs.into();
-        bounds.own.push(("times that leaders hand over", times));
+        bounds.own.push(("leader hand-overs", times));
     }
     if limits.leases > 0 {
-        let asks = "times that a leader asks for promises";
+        let asks = "lease requests";
         bounds.own.push((asks, limits.leases));
     }
     if !limits.changes.is_empty() {
@@ -143,7 +143,7 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
         bounds.own.push(("nodes that join", limits.joins.into()));
         bounds
             .own
-            .push(("new members are given up", limits.gives_up.into()));
+            .push(("adding members may be abandoned", limits.gives_up.into()));
     }
     if limits.snapshots > 0 {
         bounds.own.push(("snapshots", limits.snapshots.into()));

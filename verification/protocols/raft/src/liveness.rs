@@ -362,9 +362,7 @@ impl Protocol for RaftLiveness {
             .fair(Pattern::timers_of("Election"), Fairness::Strong)
             .fair(Pattern::requests(), Fairness::Strong)
             .losses(self.limits.losses)
-            .modulo("the numbers of terms", |model, state| {
-                terms::essence(model, state)
-            })
+            .modulo("term numbers", |model, state| terms::essence(model, state))
             .eventually(ELECTED, |state, _| state.machines().any(Raft::is_leader))
             .eventually_always(STAYS, is_led);
         if !self.limits.change.is_empty() {
@@ -403,7 +401,8 @@ impl Protocol for RaftLiveness {
             );
         }
         if self.missing != Missing::Timing {
-            let described = "timers fire when all has arrived, and elections when nobody leads";
+            let described =
+                "timers fire only when nothing is in flight, election timers only without a leader";
             liveness = liveness.timely(described, self.limits.untimely, RaftLiveness::due);
         }
         match &self.missing {

@@ -102,7 +102,7 @@ pub(super) fn safety() -> Vec<Property<RaftModel>> {
             })
         }),
         Property::always_because(
-            "a start needs nothing from before a snapshot",
+            "recovery needs no record from before a snapshot",
             |state: &Found, model| {
                 running(state, model).try_for_each(|(id, up)| {
                     ensure(needs_nothing_before(up), || {
@@ -243,7 +243,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
             |s: &Found, _| s.machines().any(|leader| leaves_behind(leader, s)),
         ));
         all.push(Property::sometimes(
-            "a later term commits",
+            "an entry of a later term is committed",
             |s: &Found, _| {
                 let last = s.clients().past.committed().last().map(|last| &last.entry);
                 last.is_some_and(|entry| entry.term > Term(1))
@@ -284,7 +284,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     }
     if limits.hand_overs > 0 {
         all.push(Property::sometimes(
-            "a leader hands over to one that would not have stood",
+            "a leader hands over to a node that starts no election itself",
             |s: &Found, model: &RaftModel| {
                 let others = s.nodes().skip(model.limits.candidates as usize);
                 others
@@ -315,7 +315,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
         ));
         if limits.terms > 1 {
             all.push(Property::sometimes(
-                "a successor ends a change",
+                "a later leader completes a membership change",
                 |s: &Found, model: &RaftModel| {
                     s.machines().any(|raft| {
                         let (at, _) = raft.members_at();
@@ -328,7 +328,7 @@ pub(super) fn reachable(limits: &Limits) -> Vec<Property<RaftModel>> {
     }
     if limits.gives_up {
         all.push(Property::sometimes(
-            "a change is given up",
+            "a membership change is abandoned",
             |s: &Found, _| {
                 s.machines().any(|raft| {
                     let (at, _) = raft.members_at();

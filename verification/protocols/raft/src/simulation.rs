@@ -421,9 +421,9 @@ impl Subject for RaftGroup {
             ("reads answered", sum(|client| client.reads)),
             ("requests repeated", sum(|client| client.repeats)),
             ("sessions expired", sum(|client| client.expired)),
-            ("nodes that were to hand over", self.hand_overs),
-            ("changes of the members", self.changes),
-            ("changes that were committed", changed.count() as u64),
+            ("hand-overs requested", self.hand_overs),
+            ("membership changes requested", self.changes),
+            ("membership changes committed", changed.count() as u64),
         ]
     }
 

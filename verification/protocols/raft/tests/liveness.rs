@@ -31,7 +31,7 @@ fn raft_elects_a_leader_if_every_node_may_be_first() {
 
 #[test]
 fn raft_without_timing_may_go_on_electing_for_ever() {
-    let report = checked("no timing");
+    let report = checked("no timing assumption");
     assert!(report.passed(), "{report:?}");
     let finding = report.property(ELECTED).expect("it was asked for");
     assert_eq!(finding.verdict, Verdict::Refuted);

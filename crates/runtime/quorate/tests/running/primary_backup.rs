@@ -21,7 +21,7 @@ fn a_majority_of_copies_loses_an_acknowledged_write() {
     let last = trace.steps.last().map(|step| step.effects_text());
     assert_eq!(
         last.as_deref(),
-        Some("tells: Written(Held { view: 0, write: 1, value: 5 })")
+        Some("outputs: Written(Held { view: 0, write: 1, value: 5 })")
     );
 }
 

@@ -59,7 +59,7 @@ fn quick() -> Vec<Named> {
             ]),
         ),
         (
-            "elections as run, and a lost message",
+            "elections with production settings, and a lost message",
             Limits {
                 losses: 1,
                 ..as_run()
@@ -73,7 +73,7 @@ fn quick() -> Vec<Named> {
                 ..Limits::default()
             },
             without(vec![(
-                "every election timer coming first now and then",
+                "strong fairness of election timers",
                 ELECTED,
                 election(),
                 Fairness::Weak,
@@ -110,7 +110,7 @@ fn quick() -> Vec<Named> {
             ]),
         ),
         (
-            "a command, as run",
+            "a command with production settings",
             Limits {
                 commands: 1,
                 ..as_run()
@@ -134,7 +134,7 @@ fn quick() -> Vec<Named> {
             without(vec![]),
         ),
         (
-            "a hand-over, as run",
+            "a hand-over with production settings",
             Limits {
                 nodes: 2,
                 commands: 1,
@@ -166,7 +166,7 @@ fn quick() -> Vec<Named> {
             },
             without(vec![
                 (
-                    "followers that hear the leader hand over",
+                    "hand-over messages that arrive",
                     CHANGED,
                     Pattern::deliveries_of("HandOver"),
                     Fairness::None,
@@ -179,7 +179,7 @@ fn quick() -> Vec<Named> {
                 ),
             ]),
         ),
-        ("no timing", unbounded(), Missing::Timing),
+        ("no timing assumption", unbounded(), Missing::Timing),
         (
             "votes are lost without limit",
             Limits::default(),
@@ -194,7 +194,7 @@ fn quick() -> Vec<Named> {
             Missing::Crashes,
         ),
         (
-            "no majority comes back",
+            "a majority stays down",
             Limits {
                 crashes: 2,
                 ..as_run()
@@ -239,7 +239,7 @@ fn ci() -> Vec<Named> {
                 ..as_run()
             },
             without(vec![(
-                "promises that end",
+                "lease promises that expire",
                 APPLIED,
                 Pattern::timers_of("Promise"),
                 Fairness::None,
@@ -291,7 +291,7 @@ fn ci() -> Vec<Named> {
             without(vec![]),
         ),
         (
-            "elections, a lost message and a timer out of time",
+            "elections, a lost message and a premature timeout",
             Limits {
                 losses: 1,
                 untimely: 1,
@@ -300,7 +300,7 @@ fn ci() -> Vec<Named> {
             without(vec![]),
         ),
         (
-            "a command as run, and a lost message",
+            "a command with production settings, and a lost message",
             Limits {
                 commands: 1,
                 losses: 1,
@@ -323,7 +323,7 @@ fn ci() -> Vec<Named> {
             )]),
         ),
         (
-            "elections as run, and a crash",
+            "elections with production settings, and a crash",
             Limits {
                 crashes: 1,
                 ..as_run()
@@ -355,7 +355,7 @@ fn deep() -> Vec<Named> {
             without(vec![]),
         ),
         (
-            "a command as run, and a crash",
+            "a command with production settings, and a crash",
             Limits {
                 commands: 1,
                 crashes: 1,
@@ -364,7 +364,7 @@ fn deep() -> Vec<Named> {
             without(vec![]),
         ),
         (
-            "elections as run, and a timer out of time",
+            "elections with production settings, and a premature timeout",
             Limits {
                 untimely: 1,
                 ..as_run()
@@ -372,7 +372,7 @@ fn deep() -> Vec<Named> {
             without(vec![]),
         ),
         (
-            "two timers out of time",
+            "two premature timeouts",
             Limits {
                 untimely: 2,
                 ..Limits::default()
