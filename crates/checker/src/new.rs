@@ -198,7 +198,7 @@ fn checkout() -> Option<String> {
     checkout.to_str().map(str::to_owned)
 }
 
-/// What to change for other machines, if Quorate is a directory on this one.
+/// Advice on building on other machines, if `source` is a local directory; empty for a URL.
 fn place(source: &str) -> String {
     if is_url(source) {
         return String::new();

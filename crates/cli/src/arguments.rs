@@ -65,7 +65,7 @@ fn options_first(command: &Command, mut words: impl Iterator<Item = OsString>) -
     options
 }
 
-/// What a word is to a command.
+/// The kind of a command-line argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Text,

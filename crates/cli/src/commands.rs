@@ -27,7 +27,7 @@ use clap::Subcommand;
 use crate::outcome::Failure;
 use quorate_checker::Outcome;
 
-/// What `quorate` can do.
+/// The subcommands of `quorate`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]

@@ -84,7 +84,7 @@
 //!         if let Event::Receive { .. } = event {
 //!             self.pings = self.pings.saturating_add(1);
 //!             fx.persist(());
-//!             fx.output(self.pings); // told only once the ping is on disk
+//!             fx.output(self.pings); // output only once the ping is on disk
 //!         }
 //!     }
 //!     fn backed(_to: NodeId, _message: &(), _sender: &u8) -> bool {

@@ -14,7 +14,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The same as `Display`, so that counterexamples read well.
+/// Prints like `Display`, so that counterexamples read well.
 impl fmt::Debug for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

@@ -83,7 +83,7 @@ pub fn conform<M: RaftLike>(
     }
     let unspecified = replayed.is_cut.then(|| Options {
         tools: Err(
-            "the log of a member was compacted or rewritten, which Raft.tla does not model".into(),
+            "trace validation (TraceRaft.tla) does not cover a compacted or rewritten log".into(),
         ),
         ..options.clone()
     });

@@ -54,7 +54,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
         let all_disks = order.disorders.is_empty() && cluster.lives.iter().all(Option::is_some);
         let tools = match cluster.config().lease_ticks {
             0 => options.tools.as_ref().map_err(Clone::clone),
-            _ => Err("Raft.tla does not model leases".to_owned()),
+            _ => Err("trace validation (TraceRaft.tla) does not cover leases".to_owned()),
         };
         let validation = match tools {
             Ok(tools) if all_disks => Some(Validation::new(tools, parameters(cluster.config()))?),

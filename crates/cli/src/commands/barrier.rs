@@ -43,7 +43,6 @@ Examples:
   quorate barrier round --parties 3 -- ./one-round.sh";
 
 impl BarrierArgs {
-    /// Waits.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let within = self.within.map(wait_of).transpose()?;
         let json = self.client.json;

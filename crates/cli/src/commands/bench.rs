@@ -45,7 +45,7 @@ const MOST_KEYS: u64 = 1_000_000_000_000;
 /// Clients that write all keys before gets are measured.
 const FILLING_CLIENTS: u16 = 256;
 
-/// What can be measured.
+/// The benchmarks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bench {
     /// Put random keys in a closed loop and report rate, latency and CPU.
@@ -125,7 +125,7 @@ pub(crate) struct PaxosArgs {
     load: LoadArgs,
 }
 
-/// What load is put on which members.
+/// The load, and the members that receive it.
 #[derive(Debug, Args)]
 struct LoadArgs {
     /// Client addresses of the members, as host:port or https://host:port. The leader among them gets the load; where

@@ -37,8 +37,9 @@ Every member delivers every message, and whatever its sender had seen before com
 answer before its question. Messages that have nothing to do with each other may come in another order at
 another member. No majority is needed: a member that is cut off goes on, and catches up later.
 
-The membership of a group is fixed. A member that stays down stops the others from publishing once
-65536 of their messages wait for it; they say so. The latest 16384 messages (4 MiB) are kept for late readers.
+The group follows `quorate member add` and `quorate member remove`. A member that stays down stops the others
+from publishing once 65536 of their messages wait for it; they say so. The latest 16384 messages (4 MiB) are
+kept for late readers.
 
 Messages are published at the first endpoint that answers, and read at whichever does.
 
@@ -81,7 +82,7 @@ enum Request {
     Status,
 }
 
-/// What is shown.
+/// Display options.
 #[derive(Clone, Copy, Debug, Args)]
 struct Look {
     /// Show the vector time of each message: per member, the messages that happened before it, itself included.

@@ -126,7 +126,7 @@ pub(super) fn parse_seconds(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// What a service needs to answer.
+/// The members that a service needs in order to answer.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Needs {
     /// A leader that a majority follows.
@@ -178,7 +178,7 @@ pub(super) async fn explanation(error: &ClientError, members: &Reached, needs: N
     }
 }
 
-/// What a client runs on.
+/// The single-threaded runtime of a client.
 pub(super) fn runtime() -> Result<Runtime, Failure> {
     Runtime::with_threads(1)
 }

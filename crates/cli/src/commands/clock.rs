@@ -12,7 +12,7 @@ use crate::outcome::Failure;
 use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
-/// What can be asked of this machine's clock.
+/// The subcommands of `quorate clock`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Clock {
     /// Ask time servers how far this machine's clock is off.
@@ -20,7 +20,6 @@ pub(crate) enum Clock {
 }
 
 impl Clock {
-    /// Does it.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let Clock::Offset(offset) = self;
         offset.run()

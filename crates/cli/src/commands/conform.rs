@@ -69,8 +69,8 @@ Asks four questions of a run, each of all its steps:
   invariants     do the protocol's properties hold of the whole history, in that order?
   specification  is each step one of specs/raft/Raft.tla? TLC decides; messages may have been lost.
 
-The logs must begin with each member's first start. Exit status 0 means that all four were asked of all
-steps, or the first three with --no-spec, and that nothing was found; 1 that something was, or was not asked.
+The logs must begin with each member's first start. Exit status 0 means that all four were checked for all
+steps, or the first three with --no-spec, and that nothing was found; 1 that something was found, or not checked.
 
 The specification check needs TLC: a Java runtime, and tla2tools.jar from the releases of
 github.com/tlaplus/tlaplus, or as specs/check of a checkout fetches it.
@@ -157,7 +157,7 @@ impl ConformArgs {
     }
 }
 
-/// What a member has recorded of the key-value store.
+/// A member's event logs of the key-value store.
 fn life(recording: Recording) -> Result<MemberLogs<Raft<Map>>, Failure> {
     let id = recording.member.node.id;
     let logs = recording.logs(KV).to_vec();

@@ -39,7 +39,7 @@ pub(crate) struct DemoArgs {
     keep: bool,
 }
 
-/// The stories that can be told.
+/// The available demos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Protocol {
     /// A key-value store on Raft: its leader is killed, and nothing is lost.
@@ -55,7 +55,7 @@ enum Protocol {
 }
 
 impl Protocol {
-    /// What to try with members that are left running.
+    /// Commands to try on the members that are left running.
     fn talk(self) -> &'static str {
         match self {
             Protocol::Kv => kv::TALK,
@@ -146,7 +146,7 @@ async fn tell(protocol: Protocol, keep: bool) -> Result<Outcome, Failure> {
     Ok(outcome)
 }
 
-/// What ran was what is model-checked; whether it was.
+/// Replays the members' event logs; returns whether the run matches the model-checked machine.
 fn replays(story: &Story, members: &Members, group: GroupId) -> Result<bool, Failure> {
     let mut steps = 0;
     for id in members.ids() {

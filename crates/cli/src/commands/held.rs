@@ -153,7 +153,7 @@ impl Signals {
         })
     }
 
-    /// What a program that runs for this process has to be told; nothing if it hears of the signal itself.
+    /// Waits for a signal; returns the one to forward to the child process, or `None` if the child receives it too.
     async fn next(&mut self) -> Option<Signal> {
         tokio::select! {
             _ = self.interrupt.recv() => None,
@@ -200,7 +200,7 @@ pub(super) async fn close(session: Session, ttl: Duration) {
     }
 }
 
-/// What is waited for; `None` if a signal comes first.
+/// Awaits `waited`; `None` if a signal comes first.
 pub(super) async fn unless_interrupted<T>(
     waited: impl Future<Output = T>,
 ) -> Result<Option<T>, Failure> {

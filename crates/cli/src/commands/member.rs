@@ -16,7 +16,7 @@ use crate::outcome::Failure;
 use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
-/// What can be done about a member.
+/// The subcommands of `quorate member`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Member {
     /// Add nodes that were started with --join as members.
@@ -51,7 +51,6 @@ Example:
   quorate member restore --config node2.toml && quorate node --config node2.toml";
 
 impl Member {
-    /// Does it.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let RestoreArgs { config } = match self {
             Member::Add(add) => return add.run(),

@@ -72,7 +72,7 @@ Examples:
   quorate node --example-config > node1.toml
   quorate node --config node1.toml";
 
-/// What to do about a data directory that lacks some of what was in it.
+/// Advice for an incomplete data directory.
 const INCOMPLETE: &str = "Move the directory away and recover its data from the other members: quorate member \
      restore. Do not use an older copy of it: that lacks later votes and writes, and can lose data";
 
@@ -170,7 +170,7 @@ async fn serve(config: NodeConfig, without: Vec<NodeId>, joins: bool) -> Result<
             // Nothing is wrong, and nobody should start it again.
             FoundingError::Removed { .. } => {
                 eprintln!("quorate: {error}. {}", founding::remedy(&error));
-                // Clients that know only members that have left are told of one that is there.
+                // Clients that know only members that have left learn of one that is there.
                 let _ = timeout(FAREWELL, signals.next()).await;
             }
             error => return Err(Failure::fault(format!("{error}. {}", founding::remedy(&error)))),

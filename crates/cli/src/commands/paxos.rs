@@ -96,7 +96,7 @@ impl Request {
     }
 }
 
-/// What came of a proposal. That the register holds it is good news, that it holds another one is an answer.
+/// Prints the result of a proposal: whether the register holds the proposed value or another one.
 fn proposed(json: bool, value: Bytes, held: Held) -> Result<Outcome, Failure> {
     let (accepted, held) = match held {
         Held::Proposed => (true, value),

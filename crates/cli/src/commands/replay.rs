@@ -74,7 +74,7 @@ impl ReplayArgs {
     }
 }
 
-/// What a member has recorded.
+/// A member's configuration and event logs.
 pub(super) struct Recording {
     pub(super) member: NodeConfig,
     /// The event logs of its groups, in the order of its starts.
@@ -185,7 +185,7 @@ impl Recording {
     }
 }
 
-/// What the replay of one group of a member found.
+/// The result of replaying one group of a member.
 pub(super) struct Verdict {
     member: NodeId,
     pub(super) group: GroupId,

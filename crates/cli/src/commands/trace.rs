@@ -31,7 +31,7 @@ use crate::outcome::Failure;
 use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
-/// What can be done with traces.
+/// The subcommands of `quorate trace`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Trace {
     /// Show a trace as a tree, with what is wrong with it.
@@ -51,7 +51,6 @@ pub(crate) enum Trace {
 }
 
 impl Trace {
-    /// Does it.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let runtime = Runtime::with_threads(1)?;
         runtime.block_on(async {

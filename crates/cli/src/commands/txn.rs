@@ -234,7 +234,7 @@ impl Request {
 }
 
 impl Account {
-    /// What its member is to do to add an amount.
+    /// The share of a transaction that adds `amount` to this account.
     fn add(self, amount: i64) -> Share {
         Share {
             member: self.member,

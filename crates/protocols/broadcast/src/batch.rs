@@ -96,7 +96,6 @@ pub struct Delivered<'a, P> {
     pub sender: NodeId,
     /// The sequence number among the sender's messages.
     pub sequence: u64,
-    /// The content.
     pub payload: &'a P,
 }
 

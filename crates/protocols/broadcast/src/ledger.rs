@@ -38,7 +38,7 @@ struct Stream<P> {
     bytes: usize,
     /// The causes of the last delivered batch.
     causes: Clock,
-    /// What the first pending batch waits for: so many messages of this member.
+    /// The dependency of the first pending batch: a member, and the number of its messages needed.
     waits: Option<(NodeId, u64)>,
 }
 
@@ -64,7 +64,7 @@ pub struct Ledger<P> {
     floor: Clock,
     /// The position of the last delivered message.
     position: u64,
-    /// What is delivered and not consumed.
+    /// Deliveries that are not consumed yet.
     unconsumed: VecDeque<Arc<Delivery<P>>>,
     /// Of former members, the first message that no member has: it and those after it will not come.
     lost: Clock,
@@ -140,7 +140,7 @@ impl<P: Payload> Ledger<P> {
         self.unconsumed.iter()
     }
 
-    /// What was delivered after this position.
+    /// The unconsumed deliveries after `position`.
     pub(crate) fn delivered_after(
         &self,
         position: u64,
@@ -271,7 +271,7 @@ impl<P: Payload> Ledger<P> {
         self.deliver_ready();
     }
 
-    /// What is waited for: of each of these members so many messages.
+    /// The missing dependencies: members, each with the number of its messages needed.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.streams.iter().filter_map(|stream| stream.waits)
     }
@@ -394,7 +394,7 @@ impl<P: Payload> Ledger<P> {
         })
     }
 
-    /// What must hold of a ledger at any time.
+    /// Checks the ledger's invariants.
     pub(crate) fn consistent(&self) -> Result<(), &'static str> {
         let at_most = |less: &Clock, more: &Clock| less.iter().all(|(m, n)| n <= more.get(m));
         if !at_most(&self.delivered, &self.holds) {

@@ -59,12 +59,12 @@ use quorate_machine::{Effects, Event, Machine, NodeId};
 /// One member of a broadcast group. See the [crate's introduction](crate).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Broadcast<P> {
-    /// What this member has, durable or not yet.
+    /// This member's messages, durable or not yet.
     ledger: Ledger<P>,
-    /// What each member is known to have on its disk, in the order of [`Config::members`]; the own row is
-    /// not used.
+    /// The matrix clock: the messages that each member is known to have on its disk, in the order of
+    /// [`Config::members`]. This member's own entry is not used.
     rows: Vec<Clock>,
-    /// What will be broadcast at the end of the turn.
+    /// Messages to broadcast at the end of the turn.
     outbox: spread::Outbox<P>,
     /// Whether a batch was received since the last update to all peers.
     untold: bool,

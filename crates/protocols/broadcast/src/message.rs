@@ -56,7 +56,6 @@ pub enum Output<P> {
     Refused {
         /// The caller's id.
         id: u64,
-        /// The reason.
         refusal: Refusal,
     },
     /// Messages are delivered, in causal order, each at its position; own ones as well. At least once:

@@ -123,9 +123,8 @@ impl<P: Payload> Broadcast<P> {
         }
     }
 
-    /// What somebody who holds this lacks: a batch of each sender, then another, up to what one message
-    /// may carry. One sender after the other would not do: the first may be one whose messages the asker
-    /// has no room for, until it has those of another.
+    /// The batches missing at a peer that has received `holds`, round-robin by sender, up to the size of one message.
+    /// Sender by sender could stall: the peer may have no room for the first sender's messages until it has another's.
     fn supply(&self, config: &Config, holds: &Clock) -> Vec<Arc<Batch<P>>> {
         let senders = self.ledger.received().iter();
         let mut streams: Vec<_> = senders

@@ -5,7 +5,7 @@ use quorate_machine::{Effects, NodeId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// What gathers for the next batches: each command with its payloads.
+/// Commands with their payloads, collected for the next batches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Outbox<P> {
     commands: VecDeque<(u64, Vec<P>)>,
@@ -99,7 +99,7 @@ impl<P: Payload> Broadcast<P> {
         })
     }
 
-    /// Who keeps the window from moving on.
+    /// The member that keeps the window from advancing.
     fn slowest(&self, config: &Config) -> NodeId {
         let mine = self.ledger.stable().get(config.id);
         let lacks = |(_, row): &(&NodeId, &crate::Clock)| row.get(config.id) <= mine;

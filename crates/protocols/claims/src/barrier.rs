@@ -24,12 +24,7 @@ pub enum Place {
         missing: u32,
     },
     /// The round has ended, with the same outcome for all parties.
-    Ended {
-        /// The round.
-        round: u64,
-        /// The outcome.
-        outcome: Outcome,
-    },
+    Ended { round: u64, outcome: Outcome },
     /// The round expects a different number of parties.
     PartiesMismatch {
         /// The number of parties that the round expects.

@@ -21,8 +21,7 @@ pub struct Keeper {
 struct Kept {
     ttl_ms: u64,
     until_ms: u64,
-    /// Whether the log is being told that it has ended. A sign that comes now comes too late: nobody knows whether the entry
-    /// will be there.
+    /// Whether the lease's end is being written to the log. A renewal is too late now: the entry may yet be committed.
     ending: bool,
 }
 

@@ -72,15 +72,11 @@ pub enum Command {
         ttl_ms: u64,
     },
     /// Ends a lease, as its client asks.
-    Close {
-        /// The lease.
-        lease: LeaseId,
-    },
+    Close { lease: LeaseId },
     /// A new leader begins to track lease deadlines: from now on only this leader may expire leases.
     Reign,
     /// Ends a lease that was not renewed in time.
     Expire {
-        /// The lease.
         lease: LeaseId,
         /// The entry with which the leader's reign began. An expiry of an earlier leader, which comes late, is void:
         /// its successor has given every lease its full time to live again.
@@ -88,7 +84,6 @@ pub enum Command {
     },
     /// Requests a lock, a leadership or a permit.
     Claim {
-        /// The claim.
         id: ClaimId,
         /// The name of the lock, election or semaphore.
         name: Bytes,
@@ -100,10 +95,7 @@ pub enum Command {
         waits: bool,
     },
     /// Releases a claim, granted or not.
-    Release {
-        /// The claim.
-        id: ClaimId,
-    },
+    Release { id: ClaimId },
     /// Replaces a holder's value.
     Proclaim {
         /// The claim, which must be granted.
@@ -115,7 +107,6 @@ pub enum Command {
     Arrive {
         /// The lease of the party that comes.
         lease: LeaseId,
-        /// The barrier.
         name: Bytes,
         /// The number of parties that have to come.
         parties: u32,
@@ -126,18 +117,14 @@ pub enum Command {
     Leave {
         /// The lease of the party that leaves.
         lease: LeaseId,
-        /// The barrier.
         name: Bytes,
-        /// The round.
         round: u64,
     },
     /// Gives up waiting for a round to open, which breaks it. Nothing happens if it has ended.
     GiveUp {
         /// The lease of the party that gives up.
         lease: LeaseId,
-        /// The barrier.
         name: Bytes,
-        /// The round.
         round: u64,
     },
 }

@@ -11,9 +11,7 @@ use bytes::Bytes;
 pub enum Part {
     /// The index of the entry with which the current leader began to track lease deadlines.
     Reign(u64),
-    /// A lease.
     Lease {
-        /// The lease.
         id: LeaseId,
         /// The time to live, in milliseconds.
         ttl_ms: u64,
@@ -24,7 +22,6 @@ pub enum Part {
         /// The keys that end with it.
         keys: Vec<Bytes>,
     },
-    /// A claim.
     Claim {
         /// The name of the lock, election or semaphore.
         name: Bytes,
@@ -35,7 +32,6 @@ pub enum Part {
     },
     /// A round of a barrier.
     Round {
-        /// The barrier.
         name: Bytes,
         /// The round's id: the index of the entry with which the first party arrived.
         id: u64,

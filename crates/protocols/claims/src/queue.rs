@@ -38,7 +38,6 @@ pub(crate) struct Asked {
 /// A holder of a name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Holder {
-    /// The claim.
     pub id: ClaimId,
     /// The index of the entry that granted it.
     pub token: u64,

@@ -15,7 +15,7 @@ fn clock(processes: u32) -> VectorClock<u32> {
     VectorClock::from_entries(entries).expect("in order, and none is zero")
 }
 
-/// The same, and what a process in the middle did since.
+/// [`clock`] after one more event of the middle process.
 fn later(processes: u32) -> VectorClock<u32> {
     let mut later = clock(processes);
     later.increment(processes / 2);

@@ -61,7 +61,7 @@ impl<P: Copy + Ord> DottedVersion<P> {
     }
 }
 
-/// What one replica wrote, as far as is known.
+/// The known writes of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Entry<P, V> {
     replica: P,
@@ -232,7 +232,7 @@ impl<P: Copy + Ord, V> Siblings<P, V> {
     }
 }
 
-/// What two know of the same replica's writes: the newer count, less what either knows to be overwritten.
+/// Merges two entries of one replica: the higher count, without the values that either knows to be overwritten.
 fn join<P: Copy, V>(mine: Entry<P, V>, theirs: Entry<P, V>) -> Entry<P, V> {
     let overwritten = mine.overwritten().max(theirs.overwritten());
     let mut newer = match mine.count >= theirs.count {

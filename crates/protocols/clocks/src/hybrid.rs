@@ -162,7 +162,7 @@ impl HybridClock {
     }
 }
 
-/// What follows a timestamp, if that is within the limit; else how far it is ahead.
+/// The successor of `time`, if it is within the limit; otherwise how far it is ahead.
 fn after(time: HybridTime, physical_ms: u64, limit_ms: u64) -> Result<HybridTime, u64> {
     let Some(next) = time.successor() else {
         return Err(PHYSICAL_MAX_MS - physical_ms + 1);

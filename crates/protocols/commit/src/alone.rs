@@ -3,7 +3,7 @@
 //! A non-blocking transaction is still decided by consensus. A blocking one was decided on the coordinator's disk, and
 //! only the participants that were notified know the decision. So the participants ask each other. One that has decided
 //! reports the decision, and one that has not voted yes gives up its vote. If all that are members have voted yes,
-//! nobody can know any more: then they **commit**, since the coordinator may have told its caller that it had. It may
+//! nobody can know any more: then they **commit**, since the coordinator may have reported a commit already. It may
 //! also have aborted in its last moment, for want of a vote that came too late, or because a participant refused that
 //! has left as well.
 //!
@@ -148,7 +148,7 @@ mod tests {
         (config, node)
     }
 
-    /// The single message that a node sends because of an event; and whether its resource is told to commit.
+    /// The single message that a node sends because of an event; and whether its resource is asked to commit.
     fn step(
         (config, node): &mut (Config, Commit<()>),
         event: Event<Commit<()>>,

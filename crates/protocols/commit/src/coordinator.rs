@@ -15,11 +15,11 @@ use std::ops::Bound;
 pub struct Coordinator {
     /// The last epoch that was written.
     epoch: u64,
-    /// Transactions begun in this life. The epoch is this life's as soon as there is one.
+    /// Transactions begun in this incarnation. The epoch is this incarnation's as soon as there is one.
     begun: u64,
     /// Questions wait for no disk any more.
     ///
-    /// The first ones of a life wait for its epoch, and being promises they leave in their order. So once all
+    /// An incarnation's first ones wait for its epoch, and being promises they leave in their order. So once all
     /// have said yes to the latest, the epoch is durable and none is left behind that a later one could overtake.
     prompt: bool,
     open: BTreeMap<TxnId, Open>,
@@ -134,13 +134,13 @@ impl Coordinator {
         self.forgotten
     }
 
-    /// Whether a transaction of this coordinator was begun, in this life or an earlier one.
+    /// Whether a transaction of this coordinator was begun, in this incarnation or an earlier one.
     fn was_begun(&self, txn: TxnId) -> bool {
         txn.epoch < self.epoch
             || (txn.epoch == self.epoch && (self.begun == 0 || txn.number <= self.begun))
     }
 
-    /// What can be said of a transaction now.
+    /// The outcome of a transaction, as far as it is known now.
     fn outcome(&self, config: &Config, txn: TxnId) -> Outcome {
         if txn.coordinator != config.id || !self.was_begun(txn) {
             return Outcome::Unknown;

@@ -13,7 +13,6 @@ pub enum Record {
     /// As a coordinator: committed. This is the moment at which a transaction commits, unless consensus
     /// decides it; then it is about to be proposed.
     Committed {
-        /// The transaction.
         txn: TxnId,
         /// The commit mode: blocking or non-blocking.
         mode: Mode,
@@ -24,7 +23,6 @@ pub enum Record {
     },
     /// As a coordinator: every participant has committed.
     Ended {
-        /// The transaction.
         txn: TxnId,
         /// The ended transaction that is forgotten to make room, possibly this one.
         forgets: Option<TxnId>,
@@ -33,7 +31,6 @@ pub enum Record {
     Abandoned(TxnId),
     /// As a participant: voted yes.
     Voted {
-        /// The transaction.
         txn: TxnId,
         /// The commit mode: blocking or non-blocking.
         mode: Mode,
@@ -43,12 +40,7 @@ pub enum Record {
     /// As a participant: no new yes vote on this transaction, or on earlier ones of its coordinator.
     Refused(TxnId),
     /// As a participant: the decision is known.
-    Decided {
-        /// The transaction.
-        txn: TxnId,
-        /// The decision.
-        decision: Decision,
-    },
+    Decided { txn: TxnId, decision: Decision },
     /// As a participant: done, and nobody will ask.
     Forgotten(TxnId),
     /// As a member: a record of the embedded consensus.

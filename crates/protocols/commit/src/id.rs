@@ -25,7 +25,7 @@ impl fmt::Display for TxnId {
     }
 }
 
-/// The same as `Display`, so that counterexamples read well.
+/// Prints like `Display`, so that counterexamples read well.
 impl fmt::Debug for TxnId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -42,7 +42,7 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// The same as `Display`.
+/// Prints like `Display`.
 impl fmt::Debug for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

@@ -2,7 +2,7 @@
 //!
 //! Every node can coordinate transactions and take part in them; one [`Commit`] is both. What a transaction *does*
 //! is not the protocol's business. Each node has a **resource**, a database or whatever else, which is asked to
-//! prepare its share of the work and is then told to commit or to abort it.
+//! prepare its share of the work and is then instructed to commit or to abort it.
 //!
 //! ```text
 //!  caller        coordinator              participants               their resources
@@ -34,7 +34,7 @@
 //!   acknowledged it.
 //! - **Participants retry.** A participant that is uncertain repeats its vote and asks the other participants; one that
 //!   has decided answers, and one that has not voted yes gives up its right to, for good, and then answers "aborted". A
-//!   participant that has committed repeats its acknowledgement until it is told to forget. The coordinator repeats
+//!   participant that has committed repeats its acknowledgement until it receives `Forget`. The coordinator repeats
 //!   nothing.
 //!
 //! # How little has to be remembered

@@ -9,7 +9,6 @@ use quorate_paxos as paxos;
 pub enum Message<W> {
     /// The coordinator asks for a vote, once: a transaction whose prepare request is lost is aborted.
     Prepare {
-        /// The transaction.
         txn: TxnId,
         /// The commit mode: blocking or non-blocking.
         mode: Mode,
@@ -19,41 +18,17 @@ pub enum Message<W> {
         work: W,
     },
     /// A participant's vote. A participant repeats an unanswered yes vote to ask the coordinator for its decision.
-    Voted {
-        /// The transaction.
-        txn: TxnId,
-        /// The vote.
-        vote: Vote,
-    },
+    Voted { txn: TxnId, vote: Vote },
     /// The coordinator's decision.
-    Decided {
-        /// The transaction.
-        txn: TxnId,
-        /// The decision.
-        decision: Decision,
-    },
+    Decided { txn: TxnId, decision: Decision },
     /// A participant has committed, and its resource too.
-    Acknowledged {
-        /// The transaction.
-        txn: TxnId,
-    },
+    Acknowledged { txn: TxnId },
     /// Every participant has committed: nobody will ask any more.
-    Forget {
-        /// The transaction.
-        txn: TxnId,
-    },
+    Forget { txn: TxnId },
     /// A participant that is uncertain asks another one.
-    Inquire {
-        /// The transaction.
-        txn: TxnId,
-    },
+    Inquire { txn: TxnId },
     /// The answer to an inquiry, from a participant that knows the decision or forces an abort by refusing to vote yes.
-    Answered {
-        /// The transaction.
-        txn: TxnId,
-        /// The decision.
-        decision: Decision,
-    },
+    Answered { txn: TxnId, decision: Decision },
     /// No earlier transaction of the coordinator is open: a participant that is uncertain of one may treat it as
     /// aborted.
     Release {
@@ -100,22 +75,17 @@ pub enum Command<W> {
     Ask {
         /// The caller's request id.
         request: RequestId,
-        /// The transaction.
         txn: TxnId,
     },
     /// The resource has prepared its share, durably, or refuses it. After a restart a resource repeats this for every
     /// prepared transaction whose decision it does not know.
     Prepared {
-        /// The transaction.
         txn: TxnId,
         /// The resource's vote.
         vote: Vote,
     },
     /// The resource has carried out the commit or abort, durably.
-    Done {
-        /// The transaction.
-        txn: TxnId,
-    },
+    Done { txn: TxnId },
 }
 
 /// An output to a caller or to this node's resource.
@@ -125,47 +95,35 @@ pub enum Output<W> {
     Begun {
         /// The caller's request id.
         request: RequestId,
-        /// The transaction.
         txn: TxnId,
     },
     /// To the caller: the transaction was not begun, and has no effect.
     Rejected {
         /// The caller's request id.
         request: RequestId,
-        /// The reason.
         rejection: Rejection,
     },
     /// To the caller: the outcome of its transaction.
     Finished {
         /// The caller's request id.
         request: RequestId,
-        /// The transaction.
         txn: TxnId,
-        /// The outcome.
         outcome: Outcome,
     },
     /// To the resource: prepare this, and answer with [`Command::Prepared`].
     Prepare {
-        /// The transaction.
         txn: TxnId,
         /// The share of this node.
         work: W,
     },
     /// To the resource: commit, and answer with [`Command::Done`]. Repeated until then; after a restart too.
-    Commit {
-        /// The transaction.
-        txn: TxnId,
-    },
+    Commit { txn: TxnId },
     /// To the resource: undo, if there is anything, and answer with [`Command::Done`]. After a yes vote it is repeated
     /// like [`Output::Commit`]; otherwise whenever the resource reports the transaction as prepared. For an unknown
     /// transaction there is nothing to undo.
-    Abort {
-        /// The transaction.
-        txn: TxnId,
-    },
+    Abort { txn: TxnId },
 }
 
-/// The timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Timer {
     /// The coordinator has waited long enough: for the votes of a transaction, or for consensus on it.
@@ -176,7 +134,6 @@ pub enum Timer {
     Consensus {
         /// The coordinator of the transactions.
         coordinator: NodeId,
-        /// The Paxos timer.
         timer: paxos::Timer,
     },
 }

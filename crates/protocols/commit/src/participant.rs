@@ -38,7 +38,6 @@ pub enum Phase {
     Uncertain,
     /// The decision is known.
     Decided {
-        /// The decision.
         decision: Decision,
         /// Whether the resource has carried it out, as far as this incarnation of the node knows.
         done: bool,
@@ -218,7 +217,7 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// The resource has done what it was told.
+    /// The resource has carried out the decision.
     pub(crate) fn on_done(&mut self, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.joined.get_mut(&txn) else {
             return;

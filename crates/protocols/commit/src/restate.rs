@@ -7,7 +7,7 @@ use crate::{Commit, Mode, Phase, Record, Stage, TxnId, Work};
 use quorate_machine::NodeId;
 use std::ops::Bound;
 
-/// What is restated, in this order.
+/// The parts of the state, in the order in which they are restated.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     /// How far everything has come: a few numbers.

@@ -47,9 +47,7 @@ impl fmt::Display for Ballot {
 /// A value under a ballot. Under one ballot only one value is ever proposed.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Proposal<V> {
-    /// The ballot.
     pub ballot: Ballot,
-    /// The value.
     pub value: V,
 }
 

@@ -3,7 +3,7 @@
 //! A *decision* has a key and, once it is made, one value for ever. Nodes may propose different values for it at the
 //! same time, crash and recover, and receive messages late, twice or never: at most one value is decided, it is one
 //! that was proposed, and whoever learns it learns the same. Progress needs a majority of the members up and connected.
-//! This is the Synod protocol of Lamport, "The Part-Time Parliament" (1998), as told in "Paxos Made Simple" (2001).
+//! This is the Synod protocol of Lamport, "The Part-Time Parliament" (1998), as stated in "Paxos Made Simple" (2001).
 //! Every node has all roles; how it goes, from top to bottom:
 //!
 //! **Ballots** (`ballot.rs`). An attempt to decide is numbered by a [`Ballot`], a round and the node that
@@ -79,7 +79,7 @@ use std::collections::BTreeMap;
 /// One node of a group that decides. See the [crate's introduction](crate).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Paxos<K: Ord, V> {
-    /// What the disk will have once it is synced.
+    /// The durable state, including records that are not synced yet.
     state: Durable<K, V>,
     attempts: BTreeMap<K, Attempt<V>>,
     slots: Slots<K>,

@@ -49,7 +49,6 @@ pub enum Output<K, V> {
     Refused {
         /// The caller's request id.
         request: u64,
-        /// The reason.
         refusal: Refusal,
     },
     /// This node has learned a decision. Output at most once per key and incarnation, whichever node proposed it.
@@ -106,7 +105,6 @@ pub enum Message<K, V> {
     Accepted {
         /// The key of the decision.
         key: K,
-        /// The ballot.
         ballot: Ballot,
     },
     /// The ballot comes too late: a higher one has been promised.
@@ -183,14 +181,12 @@ pub enum Record<K, V> {
     Promised {
         /// The key of the decision.
         key: K,
-        /// The ballot.
         ballot: Ballot,
     },
     /// A proposal was accepted; nothing below its ballot will be.
     Accepted {
         /// The key of the decision.
         key: K,
-        /// The proposal.
         proposal: Proposal<V>,
     },
     /// A decision was learned. Nothing waits for this to be durable: the decision is, on a majority.

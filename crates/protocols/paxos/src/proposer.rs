@@ -26,7 +26,6 @@ pub struct Attempt<V> {
 pub enum Phase<V> {
     /// Phase 1 of a ballot.
     Preparing {
-        /// The ballot.
         ballot: Ballot,
         /// The acceptors that have promised, ascending.
         promised: Vec<NodeId>,
@@ -425,7 +424,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         }
     }
 
-    /// Ends an attempt; who still waits for it is to be told.
+    /// Ends an attempt; returns the requests that still wait for an answer.
     pub(crate) fn close(&mut self, key: &K, fx: &mut Effects<Self>) -> Vec<Waiting> {
         let Some(attempt) = self.attempts.remove(key) else {
             return Vec::new();

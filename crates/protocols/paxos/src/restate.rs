@@ -29,7 +29,7 @@ impl<K: Value + Ord, V: Value> Durable<K, V> {
 }
 
 impl<V: Value> Instance<V> {
-    /// What makes a decision that is not known yet, or known less of, this one.
+    /// The records that rebuild this instance from an empty or older state.
     fn records<K: Value>(&self, key: &K) -> Vec<Record<K, V>> {
         let key = || key.clone();
         let acceptor = match self {

@@ -38,7 +38,6 @@ impl<K> Slots<K> {
         Some(slot)
     }
 
-    /// Gives a slot back.
     pub(crate) fn give_back(&mut self, slot: Slot) {
         if self.keys.remove(&slot).is_some() {
             self.free.insert(slot);

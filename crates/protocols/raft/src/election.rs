@@ -112,7 +112,7 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// What a deposed leader has not begun will not happen: say so.
+    /// Stops a deposed leader's timers and refuses the requests that it has not begun.
     fn resign(deposed: Leader<S>, leader: Option<NodeId>, fx: &mut Effects<Self>) {
         let timers = [
             Timer::Heartbeat,

@@ -29,7 +29,6 @@ pub enum Flow {
 /// The replication progress of one member, as the leader knows it. The leader also tracks itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Progress {
-    /// The member.
     pub member: NodeId,
     /// The member's log equals the leader's up to here, durably.
     pub matched: Index,
@@ -80,7 +79,7 @@ pub(crate) struct PendingRead<Q> {
 pub struct Leader<S: StateMachine> {
     /// One per member, ascending.
     pub(crate) progress: Vec<Progress>,
-    /// What will be appended at the end of the turn.
+    /// Proposals to append at the end of the turn.
     pub(crate) proposals: Vec<Payload<S::Command>>,
     /// Their bytes: together they become one record.
     pub(crate) proposed_bytes: usize,

@@ -94,7 +94,6 @@ pub enum Role<S: StateMachine> {
     PreCandidate(Vec<NodeId>),
     /// Stands for election; holds the nodes that voted for it.
     Candidate(Vec<NodeId>),
-    /// Leads.
     Leader(Leader<S>),
 }
 
@@ -109,16 +108,16 @@ pub struct Raft<S: StateMachine> {
     role: Role<S>,
     /// The leader that this node has heard in this term, lately.
     leader: Option<NodeId>,
-    /// Who takes part, by the log.
+    /// The membership, according to the log.
     members: Configurations,
     replicated: Replicated<S>,
-    /// What the log follows.
+    /// The snapshot that precedes the log.
     snapshot: Option<Arc<Snapshot>>,
     /// A snapshot that is being written.
     incoming: Option<Box<Incoming>>,
     /// Blocks of the log that a snapshot has replaced: one is dropped in each step.
     forgotten: Vec<Box<[Entry<S::Command>]>>,
-    /// What keeps this node from voting.
+    /// The promise that keeps this node from voting.
     promise: Option<Promise>,
 }
 
@@ -143,7 +142,6 @@ impl<S: StateMachine> Raft<S> {
         self.commit
     }
 
-    /// The role.
     pub fn role(&self) -> &Role<S> {
         &self.role
     }

@@ -16,11 +16,11 @@ const BLOCK: usize = if cfg!(test) { 4 } else { 4096 };
 /// entries stops a node for as long as an election takes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Log<C> {
-    /// What precedes the first entry: nothing, or the end of a snapshot.
+    /// The position before the first entry: zero, or the end of a snapshot.
     base: Position,
     /// Blocks of [`BLOCK`] entries each, cut at multiples of it. The first one lacks what the snapshot has.
     full: Vec<Box<[Entry<C>]>>,
-    /// What follows them: fewer than a block.
+    /// The entries after the full blocks: fewer than a block.
     tail: Vec<Entry<C>>,
 }
 

@@ -210,7 +210,7 @@ impl Configurations {
         self.pending.last().unwrap_or(&self.committed)
     }
 
-    /// What follows `after` in the log is replaced by `entries`; whether there is a configuration among them.
+    /// Replaces the log after `after` by `entries`; returns whether they include a configuration.
     pub(crate) fn splice<'a, C: 'a>(
         &mut self,
         after: Index,

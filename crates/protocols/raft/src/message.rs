@@ -132,7 +132,6 @@ pub enum Output<S: StateMachine> {
         sequence: u64,
         /// The command itself, for watchers.
         command: S::Command,
-        /// The result.
         outcome: Outcome<S::Response>,
     },
     /// A linearizable read's answer.
@@ -143,12 +142,7 @@ pub enum Output<S: StateMachine> {
         response: S::Response,
     },
     /// A request was refused.
-    Refused {
-        /// The request.
-        request: Request,
-        /// The reason.
-        refusal: Refusal,
-    },
+    Refused { request: Request, refusal: Refusal },
     /// The node's role, term or known leader changed. A node that stops leading says so here: what
     /// was submitted to it and is not answered yet may or may not be applied later.
     Became {
@@ -164,7 +158,6 @@ pub enum Output<S: StateMachine> {
     Copied {
         /// The last entry that the state reflects.
         at: Position,
-        /// The state.
         state: StateCopy<S>,
     },
     /// A part of the node's own snapshot is durable; with the last one the log begins after it.
@@ -187,7 +180,6 @@ pub enum Output<S: StateMachine> {
     Members {
         /// The index of the configuration's entry.
         index: Index,
-        /// The configuration.
         members: Arc<Members>,
         /// Whether the entry is known to be committed. If not, another leader may still take it back.
         is_committed: bool,
@@ -208,7 +200,6 @@ pub enum RoleName {
     PreCandidate,
     /// Stands for election.
     Candidate,
-    /// Leads.
     Leader,
 }
 
@@ -249,7 +240,6 @@ pub enum Message<C> {
         term: Term,
         /// The position that precedes the entries in the leader's log.
         prev: Position,
-        /// The entries.
         entries: Vec<Entry<C>>,
         /// The leader's commit index.
         commit: Index,
@@ -280,7 +270,6 @@ pub enum Message<C> {
     Install {
         /// The leader's term.
         term: Term,
-        /// The part.
         part: Box<Part>,
     },
     /// The sender needs the part `next` of a snapshot. Those before it were on its disk when it said so.
@@ -444,7 +433,6 @@ impl<C: fmt::Debug> fmt::Debug for Message<C> {
 pub enum Record<C> {
     /// The node entered `term`, and voted or not. Must be durable before anybody hears of either.
     Vote {
-        /// The term.
         term: Term,
         /// The node that it voted for, if any.
         vote: Option<NodeId>,
@@ -481,7 +469,6 @@ pub struct Durable<C> {
     pub term: Term,
     /// The node's vote in that term.
     pub vote: Option<NodeId>,
-    /// The log.
     pub log: Log<C>,
     /// The snapshot that precedes the log, if the log is compacted.
     pub saved: Saved,

@@ -387,13 +387,13 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Applies what was committed, in the order of the log; of much only the first part, and the rest when it is told again.
+    /// Applies committed entries in log order, a bounded number per call; later calls apply the rest.
     fn commit_to(&mut self, commit: Index, fx: &mut Effects<Self>) {
         let commit = commit.min(self.commit.plus(APPLIED_MAX));
         while self.commit < commit {
             let index = self.commit.next();
             let Some(entry) = self.log.get(index) else {
-                return; // the log ends here: the rest is told again
+                return; // the log ends here: a later call applies the rest
             };
             match &entry.payload {
                 Payload::Noop => {}

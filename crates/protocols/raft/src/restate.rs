@@ -8,7 +8,7 @@ use crate::{Config, Payload, Raft, Record, StateMachine};
 /// A log and a snapshot of more bytes are not written at once.
 const BYTES_MAX: usize = 16 << 20;
 
-/// What an entry takes besides its command, roughly.
+/// Approximate size of an entry without its command.
 const ENTRY_BYTES: usize = 64;
 
 /// More entries are too many, whatever is in them.

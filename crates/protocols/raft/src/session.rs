@@ -66,7 +66,7 @@ pub enum Outcome<R> {
     Expired,
 }
 
-/// What a session remembers.
+/// A session's last response, and the index of its last use.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Session<R> {
     /// The last command and its answer; `None` until the first.

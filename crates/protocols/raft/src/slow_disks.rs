@@ -21,7 +21,7 @@ const MUCH_SLOWER: u32 = 4;
 /// Others that took longer were away, whatever their disks are like.
 const OTHERS_HEARTBEATS_MAX: u32 = 100;
 
-/// What only decides how long timers run. States that differ in it alone are equal.
+/// A value that only affects the duration of timers. States that differ in it alone are equal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Timing<T>(pub(crate) T);
 

@@ -65,7 +65,6 @@ impl fmt::Debug for Part {
 }
 
 impl Snapshot {
-    /// The part of this number.
     pub fn part(&self, number: u64) -> Option<Part> {
         let data = self.parts.get(usize::try_from(number).ok()?)?.clone();
         Some(Part {
@@ -99,7 +98,7 @@ impl<S: StateMachine> Hash for StateCopy<S> {
 pub(crate) struct Incoming {
     /// The term of the leader that sends it; none if it is this node's own.
     leader: Option<Term>,
-    /// What is there so far.
+    /// The part of the snapshot received so far.
     snapshot: Snapshot,
 }
 

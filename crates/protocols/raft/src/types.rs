@@ -131,7 +131,6 @@ pub enum Payload<C> {
 pub struct Entry<C> {
     /// The term of the leader that created it.
     pub term: Term,
-    /// The content.
     pub payload: Payload<C>,
 }
 

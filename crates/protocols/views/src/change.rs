@@ -98,7 +98,7 @@ impl<M: Machine> Views<M> {
         self.announce(config, fx);
     }
 
-    /// What this node's own records come to.
+    /// The durable state that this node's own records produce.
     fn recorded(&self) -> M::Durable {
         let mut durable = M::Durable::default();
         let Some(part) = &self.part else {

@@ -14,7 +14,6 @@ pub struct Piece<M: Machine> {
     pub of: View,
     /// The record that is before these.
     pub after: Option<M::Record>,
-    /// The records.
     pub records: Vec<M::Record>,
     /// Whether these are the last ones.
     pub is_last: bool,
@@ -57,7 +56,7 @@ impl<M: Machine> fmt::Debug for Piece<M> {
 pub struct Source<M: Machine> {
     /// The view that they are from.
     pub of: View,
-    /// What they come to.
+    /// The durable state that the records produce.
     pub(crate) durable: M::Durable,
     last: Option<M::Record>,
     /// Whether all are there.
@@ -100,7 +99,7 @@ impl<M: Machine> Views<M> {
         }
     }
 
-    /// A peer is to enter `next`. From this moment on nothing is added to what it is told of an earlier view.
+    /// A peer is to enter `next`. From now on, the records that it is sent of an earlier view do not grow.
     pub(crate) fn on_fetch(
         &mut self,
         config: &Config<M>,

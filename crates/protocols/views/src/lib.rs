@@ -110,7 +110,7 @@ pub struct Views<M: Machine> {
     next: Option<View>,
     /// The protocol's machine, if the node is a member of `view`.
     part: Option<Part<M>>,
-    /// What others have told for `next`.
+    /// The records that peers have sent for `next`.
     sources: BTreeMap<NodeId, Source<M>>,
     /// The members that have entered `view`, until they are a majority.
     entered: Option<BTreeSet<NodeId>>,

@@ -154,7 +154,6 @@ pub enum Output<M: Machine> {
     Part(M::Output),
     /// The node has entered this view. Requests that wait are to be made again.
     Entered {
-        /// The view.
         view: View,
         /// The records that the node has taken over from others.
         learned: Vec<M::Record>,

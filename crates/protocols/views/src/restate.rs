@@ -41,8 +41,8 @@ impl<M: Machine> Views<M> {
     }
 }
 
-/// See [`Machine::restore`]. A node returns to the latest view that any other one has entered, and has stopped in it if another one has
-/// heard of a further view: then its lost disk may have been told to somebody.
+/// See [`Machine::restore`]. A node returns to the latest view that any other one has entered, and has stopped in it if
+/// another one has heard of a further view: then the records of its lost disk may have been sent to a peer.
 pub(crate) fn restored<M: Machine>(
     config: &Config<M>,
     durable: &Durable<M>,

@@ -87,7 +87,7 @@ impl Failed {
     }
 }
 
-/// What to tell of an operation that may be done again.
+/// The error to report for an operation that may be retried.
 impl From<Failed> for ClientError {
     fn from(failed: Failed) -> Self {
         let last = || {

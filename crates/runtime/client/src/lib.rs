@@ -42,7 +42,7 @@ const LEADER: &str = "quorate-leader";
 /// address to try next, or empty if none is known.
 pub fn elsewhere(reason: impl Into<String>, leader: &str) -> Status {
     let mut status = Status::unavailable(reason);
-    // An address that is not ASCII cannot be told; the client then asks the others.
+    // An address that is not ASCII cannot be sent; the client then asks the others.
     let hint = AsciiMetadataValue::try_from(leader)
         .unwrap_or_else(|_| AsciiMetadataValue::from_static(""));
     status.metadata_mut().insert(LEADER, hint);

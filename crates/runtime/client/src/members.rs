@@ -35,7 +35,7 @@ struct Known<S> {
     /// `None` for plain text.
     tls: Option<Tls>,
     stub: fn(Channel) -> S,
-    /// Who is asked next: the leader as long as it is one.
+    /// The member to ask next: the leader, as long as it leads.
     next: usize,
 }
 
@@ -323,7 +323,7 @@ impl Journey {
     }
 }
 
-/// What an answer means for the operation.
+/// The meaning of an answer for the operation.
 #[derive(Debug, PartialEq, Eq)]
 struct Verdict {
     /// No other member would say otherwise.
@@ -332,7 +332,7 @@ struct Verdict {
     unknown: bool,
     /// The answer came from no member that has the service, or from one that this client cannot speak to.
     stranger: bool,
-    /// Who leads.
+    /// The leader's address.
     leader: Option<String>,
 }
 
@@ -390,7 +390,7 @@ fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static)
     causes(error).last().unwrap_or(error)
 }
 
-/// What answers at an address, if it is no member that has the service.
+/// Describes the server at an address, if it is not a member with the service.
 fn stranger(status: &Status) -> Option<&'static str> {
     // What h2 makes of an answer that is not HTTP/2, such as the first bytes of HTTP/1.1. No member sends a frame that
     // long.

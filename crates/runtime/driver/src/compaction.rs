@@ -23,7 +23,7 @@ pub(crate) const PART_BYTES: u64 = if cfg!(test) { 1 } else { 1 << 20 };
 /// Records that can only be restated together have at most so many bytes: less than the log takes in a batch.
 pub(crate) const FIRST_BYTES_MAX: usize = 56 << 20;
 
-/// What is restated leaves so many times as much free on the disk, or waits for space.
+/// Restating waits until it would leave this many times its own size free on the disk.
 const FREE_PER_RESTATED: u64 = 3;
 
 /// When to restate, and how far it is.
@@ -34,7 +34,7 @@ pub(crate) struct Compaction<R> {
     pub(crate) restated: Option<Restated<R>>,
 }
 
-/// What of a machine's records has been restated.
+/// Progress of restating a machine's records.
 pub(crate) struct Restated<R> {
     /// The batch with which it begins.
     pub(crate) first: Option<u64>,
@@ -92,7 +92,7 @@ impl<R> Compaction<R> {
         held_back_bytes >= self.due_bytes
     }
 
-    /// It cannot be done now: the group holds back twice as much before it is tried again.
+    /// Postpones compaction until the group holds back twice as many bytes.
     pub(crate) fn put_off(&mut self) {
         self.due_bytes = self.due_bytes.saturating_mul(2);
     }

@@ -31,13 +31,14 @@ const BATCH_BYTES: u64 = 4 << 20;
 /// time, without a record.
 const PROMISES_MAX: usize = 64 << 10;
 
-/// After so long a turn ends, though the machine has more to do with itself: peers and clients wait for what it has told them.
+/// A turn ends after this time even if the machine has more local work: peers and clients wait for its messages and
+/// outputs.
 pub(crate) const LONG_TURN: Duration = Duration::from_millis(10);
 
-/// What a record costs in memory besides its bytes, roughly.
+/// Approximate memory of a record besides its bytes.
 const RECORD_OVERHEAD_BYTES: u64 = 64;
 
-/// What a driver has done, for its statistics.
+/// A driver's statistics.
 #[derive(Default)]
 pub(crate) struct Counters {
     pub(crate) turns: AtomicU64,
@@ -57,7 +58,7 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     inbox: Inbox<M>,
     signals: Arc<Signals>,
     counters: Arc<Counters>,
-    /// What the log has been given and the gate knows to be durable.
+    /// The records handed to the log, and those that the gate knows to be durable.
     syncs: Syncs,
     /// Records given to the log since the start.
     appended: u64,
@@ -77,7 +78,7 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     turn: Collected<M>,
 }
 
-/// What a turn has collected: it leaves the node at its end. And the timers, which fire in later ones.
+/// The effects collected in a turn, which leave the node at its end, and the timers, which fire in later turns.
 struct Collected<M: DrivenMachine> {
     /// The time of the current turn.
     now: Instant,

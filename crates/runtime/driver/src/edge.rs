@@ -121,7 +121,6 @@ impl Log for RecordLog {
 
 /// The transport for messages to other nodes.
 pub trait Network: Clone + Send + 'static {
-    /// This node.
     fn me(&self) -> NodeId;
     /// Sends without waiting; may lose the message.
     fn send(&self, to: NodeId, group: GroupId, payload: Bytes);
@@ -192,7 +191,7 @@ impl<M: Machine> Waiting<M> {
     }
 }
 
-/// What waits to be stepped: the driver's end.
+/// The driver's end of the queue of events.
 pub(crate) struct Inbox<M: Machine> {
     pub(crate) events: Receiver<Waiting<M>>,
     /// The bytes of messages that may wait.
@@ -219,7 +218,7 @@ impl<M: Machine> Inbox<M> {
         self.took(&into[before..]);
     }
 
-    /// Takes no more; who waits for room is told.
+    /// Accepts no more events, and wakes senders that wait for room.
     pub(crate) fn close(&mut self) {
         self.events.close();
     }

@@ -78,7 +78,7 @@ impl Names {
     }
 }
 
-/// Where in a text a word is: the hash of the path to it.
+/// The position of a token in a text: the hash of the path to it.
 #[derive(Default)]
 struct Place {
     here: u64,

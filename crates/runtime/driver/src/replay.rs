@@ -81,7 +81,6 @@ pub enum Divergence {
     /// The file cannot be read.
     #[error("{}: {error}", file.display())]
     Unreadable {
-        /// The file.
         file: PathBuf,
         /// The underlying I/O error.
         error: io::Error,
@@ -89,7 +88,6 @@ pub enum Divergence {
     /// A line does not conform to the format.
     #[error("{}:{line}: {reason}", file.display())]
     Invalid {
-        /// The file.
         file: PathBuf,
         /// The line, from one.
         line: usize,
@@ -102,7 +100,6 @@ pub enum Divergence {
         file.display()
     )]
     Effects {
-        /// The file.
         file: PathBuf,
         /// The index of the step within its start; zero is the start itself.
         step: u64,
@@ -119,7 +116,6 @@ pub enum Divergence {
         file.display()
     )]
     Records {
-        /// The file.
         file: PathBuf,
         /// The number of records that the start found.
         found: u64,
@@ -131,7 +127,6 @@ pub enum Divergence {
     /// A start found other records than those that were written.
     #[error("{}: the {records} durable records are not those that were written", file.display())]
     Fingerprint {
-        /// The file.
         file: PathBuf,
         /// The number of records that the start found.
         records: u64,

@@ -32,7 +32,7 @@ impl Suspension {
     }
 }
 
-/// `None` if it cannot be told now.
+/// `None` if it cannot be measured now.
 #[cfg(target_os = "linux")]
 fn total() -> Option<Duration> {
     use rustix::time::{ClockId, clock_gettime};

@@ -54,7 +54,7 @@ pub type StopReader = Box<dyn FnOnce() + Send>;
 struct State<P> {
     /// The connection that counts.
     newest: Connection,
-    /// It takes messages.
+    /// Whether that connection accepts messages.
     established: bool,
     /// There will be no other connection.
     closed: bool,
@@ -230,8 +230,7 @@ impl<P> State<P> {
     }
 }
 
-/// What is left of a connection. Its tasks are told when the lock is free: what they do then is not known
-/// here.
+/// The remains of a connection. Its tasks are notified after the lock is released, as they may run arbitrary code.
 #[must_use]
 struct Ended<P> {
     waiting: Option<Waker>,

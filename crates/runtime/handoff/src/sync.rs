@@ -40,7 +40,7 @@ impl<T> Mutex<T> {
     }
 }
 
-/// What atomic-waker does, with a lock: loom's own stand-in prints every call.
+/// A replacement for atomic-waker that uses a lock: loom's own prints every call.
 #[cfg(loom)]
 #[derive(Default)]
 pub(crate) struct AtomicWaker(Mutex<Option<std::task::Waker>>);

@@ -72,7 +72,7 @@ pub struct Syncs {
     /// Records and bytes given to the log since the start.
     appended_records: u64,
     appended_bytes: u64,
-    /// How many durable records [`Syncs::collect`] has told of.
+    /// The number of durable records that [`Syncs::collect`] has reported.
     collected: u64,
 }
 

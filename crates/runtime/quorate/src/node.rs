@@ -108,14 +108,14 @@ struct Inner {
     /// Taken by [`Node::connect`].
     listener: Mutex<Option<TcpListener>>,
     groups: Mutex<Groups>,
-    /// What the others have told this member, while it returns without its data directory.
+    /// State received from the other members, while this one is restored without its data directory.
     returning: Mutex<Option<restore::Returning>>,
     /// See [`Node::has_lost`].
     lost: Mutex<BTreeSet<GroupId>>,
     memory: Arc<Memory>,
 }
 
-/// What ends with the node.
+/// The groups and tasks that stop with the node.
 #[derive(Default)]
 struct Groups {
     /// Functions that answer waiting requests, run before groups stop.

@@ -154,7 +154,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// What a message has beside one command, and more.
+/// An upper bound on the size of a message without its one command.
 const MESSAGE_OVERHEAD_BYTES: usize = 1024;
 
 /// The length of a command: as its state machine says, or as it is, if the state machine does not know what is outside of the

@@ -24,7 +24,7 @@ const DATAGRAM_BYTES: usize = 128;
 /// once does not show how they vary.
 const DISTANCE_MIN_NS: u64 = 2_500_000;
 
-/// What a clock may gain or lose in a second while it is being compared (RFC 5905: PHI).
+/// The most that a clock may drift per second during a comparison (RFC 5905: PHI).
 const DRIFT_NS_PER_SECOND: u64 = 15_000;
 
 /// The result of a successful query.
@@ -152,7 +152,7 @@ async fn hear(
     })
 }
 
-/// What the answer to a question says that was asked at `asked_ns` and was away for so long.
+/// The sample from the response to a request that was sent at `asked_ns`, with round-trip time `away`.
 fn sample(asked_ns: i64, away: Duration, response: &Response) -> Result<Sample, InvalidExchange> {
     let away_ns = i64::try_from(away.as_nanos()).unwrap_or(i64::MAX);
     let drift_ns = (away.as_millis() as u64).saturating_mul(DRIFT_NS_PER_SECOND / 1_000);

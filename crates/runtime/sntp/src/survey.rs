@@ -37,7 +37,6 @@ pub struct ServerResult {
 /// Why a server is excluded from the estimate.
 #[derive(Debug, thiserror::Error)]
 pub enum Rejection {
-    /// The query failed.
     #[error(transparent)]
     Failed(#[from] QueryError),
     /// The server has the same address as another one, and an address has one vote.

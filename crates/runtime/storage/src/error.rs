@@ -19,7 +19,6 @@ pub enum OpenError {
     /// Another process has the directory open. One process per data directory: two would answer for one node.
     #[error("the data directory {} is in use by {}", dir.display(), holder(*.pid))]
     InUse {
-        /// The directory.
         dir: PathBuf,
         /// The id that the holding process wrote to the lock file, if it could be read.
         pid: Option<u32>,
@@ -27,7 +26,6 @@ pub enum OpenError {
     /// The directory belongs to another member or cluster, or its identity cannot be read.
     #[error("the data directory {} {problem}", dir.display())]
     Identity {
-        /// The directory.
         dir: PathBuf,
         /// The problem, phrased to follow the directory's name in the message.
         problem: String,
@@ -86,7 +84,6 @@ pub enum ReadError {
     /// A batch is missing or is not what was written.
     #[error("the records of group {group} are damaged at batch {batch}: {problem}")]
     Damaged {
-        /// The group.
         group: GroupId,
         /// The number of the batch within the group, from 1.
         batch: u64,
@@ -96,7 +93,6 @@ pub enum ReadError {
     /// The receiver of the records refused one of them.
     #[error("a record of batch {batch} of group {group} was refused: {source}")]
     Refused {
-        /// The group.
         group: GroupId,
         /// The number of the batch within the group, from 1.
         batch: u64,
@@ -114,7 +110,6 @@ pub enum AppendError {
     RecordTooLarge {
         /// The record's length.
         bytes: usize,
-        /// The limit.
         limit: usize,
     },
     /// The batch is larger than [`MAX_BATCH_BYTES`](crate::MAX_BATCH_BYTES).
@@ -122,7 +117,6 @@ pub enum AppendError {
     BatchTooLarge {
         /// The batch's length as written.
         bytes: usize,
-        /// The limit.
         limit: usize,
     },
     /// The highest group id is reserved for the log itself.

@@ -52,7 +52,7 @@ impl MessageExt for Frames {
     }
 }
 
-/// What the handles and the writer share. The engine goes before the directory's lock.
+/// State shared by the handles and the writer. The engine is dropped before the directory's lock.
 pub(crate) struct Shared {
     pub(crate) engine: Engine,
     pub(crate) files: LogFiles,
@@ -504,7 +504,7 @@ fn check_recovery(engine: &Engine, scan: &Scan, directory: &Directory) -> Result
     Ok(recovered)
 }
 
-/// What the groups of a log that was opened need.
+/// The retention state of the groups in a log that was just opened.
 fn retention(scan: Scan, recovered: bool, segment_bytes: u64) -> Retention {
     let mut groups = scan.marks;
     let last = if recovered {

@@ -52,7 +52,7 @@ impl Progress {
     }
 }
 
-/// What the log's own group says about the others.
+/// The progress of the other groups, as recorded in the log's own group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Marks {
     /// No round before this one is needed.

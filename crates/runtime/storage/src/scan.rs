@@ -11,7 +11,7 @@
 //! The engine's own recovery cuts the newest file at the first thing that it cannot read, whatever
 //! follows: of 380 single bits flipped in the middle of a log, 37 made it drop every later batch
 //! without an error. Therefore, before it runs, the files are searched for intact frames, damaged
-//! places skipped, and recovery is told how far it must leave each file alone.
+//! places skipped, and recovery learns how far it must leave each file alone.
 //!
 //! Rounds whose batches were all released are deleted with their files, oldest first. The log's own
 //! group says from which round on everything is needed ([`retention`](crate::retention)): files that
@@ -36,7 +36,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What the files hold.
+/// The result of scanning the log's files.
 #[derive(Debug, Default)]
 pub(crate) struct Scan {
     /// The highest round of which a frame was found; 0 for an empty log.
@@ -53,13 +53,13 @@ pub(crate) struct Scan {
     pub(crate) segments: Vec<Segment>,
     /// No round before this one is needed.
     pub(crate) floor: u64,
-    /// What the groups have released, and how far they had come then.
+    /// Each group's released records, and its progress at that time.
     pub(crate) marks: HashMap<u64, Progress>,
 }
 
 impl Scan {
-    /// What may never have been synced: files, and from where on. It is the last round, and a file that was begun
-    /// after it.
+    /// Files that may never have been synced, each with the offset from which: the last round, and a file begun after
+    /// it.
     pub(crate) fn unsynced(&self) -> Vec<(PathBuf, u64)> {
         let mut unsynced = Vec::new();
         for path in self.files.iter().rev() {

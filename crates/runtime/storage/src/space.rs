@@ -34,7 +34,7 @@ const ATTEMPTS: u32 = 10;
 /// The time between two warnings that the disk is full.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// What is kept free is at most this part of the disk.
+/// The reserve is at most the disk's size divided by this.
 const LARGEST_PART: u64 = 8;
 
 /// The reserve's part of what is kept free.

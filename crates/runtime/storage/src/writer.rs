@@ -80,7 +80,7 @@ impl Queue {
         waiting.bytes += job.bytes;
         waiting.jobs.push_back(job);
         // Later ones find the writer awake already, or busy: it looks again before it sleeps. One that waits
-        // for others to come is told when there is enough for a round.
+        // for others to come is woken when there is enough for a round.
         let is_enough = before < ROUND_BYTES && waiting.bytes >= ROUND_BYTES;
         let was_urgent = waiting.urgent;
         waiting.urgent |= urgent || is_enough;
@@ -90,7 +90,7 @@ impl Queue {
         Ok(batch)
     }
 
-    /// What waits for others to come is to wait no longer.
+    /// Makes queued jobs urgent, so that they do not wait for a larger batch.
     pub(crate) fn hurry(&self) {
         let mut waiting = self.waiting.lock();
         if !waiting.jobs.is_empty() && !waiting.urgent {
@@ -108,7 +108,7 @@ impl Queue {
         }
     }
 
-    /// What the groups need.
+    /// Calls `ask` with the groups' retention state, under the lock.
     pub(crate) fn retention<T>(&self, ask: impl FnOnce(&mut Retention) -> T) -> T {
         ask(&mut self.waiting.lock().retention)
     }

@@ -16,16 +16,10 @@ use tokio_rustls::rustls::{AlertDescription, CertificateError, Error, InvalidMes
 pub enum TlsError {
     /// A file cannot be read.
     #[error("{}: {reason}", file.display())]
-    Unreadable {
-        /// The file.
-        file: PathBuf,
-        /// The reason.
-        reason: String,
-    },
+    Unreadable { file: PathBuf, reason: String },
     /// A file does not contain a usable certificate or key.
     #[error("{}: {reason}", file.display())]
     Unusable {
-        /// The file.
         file: PathBuf,
         /// The problem with its content.
         reason: String,

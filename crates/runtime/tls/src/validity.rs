@@ -15,7 +15,6 @@ const SOON_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The validity of the certificates in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// The file.
     pub file: PathBuf,
     /// The start of the validity period.
     pub not_before: SystemTime,

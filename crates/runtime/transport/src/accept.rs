@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The least time between two warnings.
 pub(crate) const WARN_EVERY: Duration = Duration::from_secs(5);
 
-/// Who connects to a port.
+/// The kind of callers that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Callers {
     /// Clients may not use the reserved file descriptors.

@@ -31,7 +31,6 @@ pub enum FoundingError {
         member.0, known(*peer, *recorded)
     )]
     NoMemory {
-        /// The member.
         member: NodeId,
         /// The incarnation of the member's new data directory.
         incarnation: Incarnation,
@@ -46,7 +45,6 @@ pub enum FoundingError {
         replaced(*recorded)
     )]
     Replaced {
-        /// The member.
         member: NodeId,
         /// The incarnation of the old directory.
         incarnation: Incarnation,
@@ -58,27 +56,19 @@ pub enum FoundingError {
         "the data directory of member {} is an older copy: member {} knows a later start of it", member.0, peer.0
     )]
     Outdated {
-        /// The member.
         member: NodeId,
         /// The member that knows the later start.
         peer: NodeId,
     },
     /// The cluster exists, and the member has not been added to it.
     #[error("the cluster exists already, and member {} has not been added to it", member.0)]
-    NotAdded {
-        /// The member.
-        member: NodeId,
-    },
+    NotAdded { member: NodeId },
     /// The member was removed from the cluster.
     #[error("member {} was removed from the cluster", member.0)]
-    Removed {
-        /// The member.
-        member: NodeId,
-    },
+    Removed { member: NodeId },
     /// The data directory cannot be written.
     #[error("cannot write the identity of member {}: {reason}", member.0)]
     NotDurable {
-        /// The member.
         member: NodeId,
         /// The operating system's error.
         reason: String,
@@ -102,7 +92,6 @@ fn replaced(recorded: Option<Incarnation>) -> String {
 /// A member that others wait for before the cluster is founded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Missing {
-    /// The member.
     pub member: NodeId,
     /// The reason why the member is still missing.
     pub reason: String,
@@ -148,7 +137,7 @@ pub(crate) struct View<'a> {
     pub(crate) met: &'a BTreeMap<NodeId, Met>,
 }
 
-/// What a member does next.
+/// A member's next action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Write this stage to the disk, then go on with it.
@@ -184,7 +173,7 @@ impl View<'_> {
         }
     }
 
-    /// What one peer's word alone decides.
+    /// The action, if any, that one peer's identity alone decides.
     fn hear(&self, peer: NodeId, theirs: &Identity) -> Option<Next> {
         let (member, incarnation) = (self.own.member, self.own.incarnation);
         let no_memory = |recorded| FoundingError::NoMemory {

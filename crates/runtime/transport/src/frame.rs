@@ -49,7 +49,7 @@ impl From<Frame> for proto::Frame {
     }
 }
 
-/// Who speaks to whom.
+/// The handshake, which identifies both ends of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) cluster: String,

@@ -275,7 +275,6 @@ pub enum Stage {
     Existing,
     /// The member has accepted a roster and will never accept another one.
     Bound {
-        /// The roster.
         roster: Roster,
         /// Whether the data directory is one of release 0.1.
         existing: bool,
@@ -309,7 +308,6 @@ impl Stage {
 pub struct Identity {
     /// The cluster's name.
     pub cluster: String,
-    /// The member.
     pub member: NodeId,
     /// The incarnation of the data directory.
     pub incarnation: Incarnation,

@@ -73,7 +73,7 @@ pub(crate) const DELAYED: GroupId = GroupId(u64::MAX);
 /// Notices of a peer after a longer pause are about another delay, which is logged.
 const DELAY_PAUSE: Duration = Duration::from_secs(5);
 
-/// What happened between this node and one peer since the start.
+/// Statistics of the link to one peer since the start.
 #[derive(Default)]
 pub(crate) struct Counters {
     pub(crate) sent: AtomicU64,

@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 
 /// How long a peer may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often a member that was removed is told so, a second apart, until it has heard it.
+/// The most times that a removed member is notified, a second apart, until one attempt succeeds.
 const FAREWELLS: u32 = 30;
 
 /// Meets `peer` until the cluster is founded and the peer knows it, and again whenever something has changed. A member that

@@ -100,7 +100,7 @@ pub(crate) struct Members {
     joins: AtomicBool,
     links: Arc<Links>,
     met: Mutex<BTreeMap<NodeId, Met>>,
-    /// What the replicated log says of the members. It counts at once, and is written with the identity later.
+    /// The seats according to the replicated log. They take effect at once, and are written with the identity later.
     decided: Mutex<BTreeMap<NodeId, Seat>>,
     applicants: Mutex<BTreeMap<NodeId, (Applicant, Instant)>>,
     /// Something was learned since the last [`Members::advance`].
@@ -139,7 +139,7 @@ impl Members {
         members
     }
 
-    /// What this member is, with all that it knows of the others.
+    /// This member's identity, with all that it knows of the others.
     pub(crate) fn identity(&self) -> Identity {
         let mut identity = self.identity.borrow().clone();
         if let Stage::Founded(roster) = identity.stage {
@@ -148,7 +148,7 @@ impl Members {
         identity
     }
 
-    /// Who has which part in the cluster; `None` before it is founded.
+    /// The cluster's roster; `None` before the cluster is founded.
     pub(crate) fn roster(&self) -> Option<Roster> {
         match self.identity().stage {
             Stage::Founded(roster) => Some(roster),
@@ -326,7 +326,7 @@ impl Members {
                 Next::Wait(missing) => return self.stand(Standing::Waiting(missing)),
                 Next::Apply(missing) => return self.stand(Standing::Joining(missing)),
                 Next::Done => {
-                    // Once it has taken part, it is told to leave for good.
+                    // Once it has taken part, it is asked to leave for good.
                     self.joins.store(false, Ordering::Relaxed);
                     return self.stand(Standing::Founded);
                 }

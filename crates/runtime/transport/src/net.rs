@@ -14,11 +14,11 @@ use tonic::transport::{Channel, Endpoint, Error, Server};
 /// Bytes that may be under way on one stream. HTTP/2's default of 64 KiB would stop a stream every
 /// few batches to wait for the receiver's permission.
 const STREAM_WINDOW: u32 = 8 << 20;
-/// The same for all streams of a connection together.
+/// The flow-control window for all streams of a connection together.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// A batch should be one DATA frame; HTTP/2's default is 16 KiB.
 const HTTP2_FRAME: u32 = 1 << 20;
-/// A peer that vanished without a word (power loss, a black hole) is noticed after these two: TCP
+/// A peer that vanished silently (power loss, a black hole) is noticed after this interval plus the ping's timeout: TCP
 /// alone would take a quarter of an hour.
 const PING_EVERY: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);

@@ -53,7 +53,7 @@ impl Acceptor {
         Ok(theirs)
     }
 
-    /// The same, if it is a member.
+    /// The caller's identity, if the caller is a member.
     fn member(&self, request: Request<proto::Introduction>) -> Result<Identity, Status> {
         let theirs = self.caller(request)?.identity;
         self.0.check_known(theirs.member).map_err(refused)?;

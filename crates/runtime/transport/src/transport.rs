@@ -45,7 +45,7 @@ pub(crate) struct Shared {
     links: Arc<Links>,
     /// `None` for a node without an identity.
     pub(crate) members: Option<Arc<Members>>,
-    /// What a returning member is told.
+    /// The source of the state sent to a member being restored.
     pub(crate) memory: OnceLock<Box<dyn RestoreSource>>,
     /// Replaced as a whole when a group comes or goes, so that a reader locks once a frame.
     groups: RwLock<Arc<Groups>>,
@@ -107,7 +107,6 @@ impl Transport {
         }))
     }
 
-    /// This node.
     pub fn me(&self) -> NodeId {
         self.0.config.me
     }
@@ -353,7 +352,7 @@ impl Shared {
         }
     }
 
-    /// What this node says first to `peer`.
+    /// This node's handshake for `peer`.
     pub(crate) fn hello(&self, peer: NodeId) -> Hello {
         let identity = self.members.as_ref().map(|members| members.identity());
         Hello {

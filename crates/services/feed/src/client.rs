@@ -54,7 +54,7 @@ struct Inner {
     homes: Vec<Home>,
     /// Which of them is asked first.
     home: AtomicUsize,
-    /// What was read and published.
+    /// The vector clock of the messages read and published.
     seen: Mutex<Clock>,
     client: u64,
     next: AtomicU64,

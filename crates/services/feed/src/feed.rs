@@ -449,7 +449,7 @@ impl Feed {
     }
 }
 
-/// What has become of a request to publish.
+/// The state of a request to publish.
 enum Asked {
     /// The request is a duplicate of a completed one.
     Before(Published),
@@ -471,7 +471,7 @@ impl quorate::MembersListener for Feed {
     }
 }
 
-/// Tells the machine what is not kept any more. What does not get through is told by the next, which is more.
+/// Reports to the machine the position up to which messages are no longer kept. A later report covers a lost one.
 async fn consume_as_told(handle: Handle<Member>, mut consumable: watch::Receiver<u64>) {
     while consumable.changed().await.is_ok() {
         let position = *consumable.borrow_and_update();

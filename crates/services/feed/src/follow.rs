@@ -104,7 +104,7 @@ impl News {
             .after(self.position, MESSAGES_AT_ONCE, BYTES_AT_ONCE))
     }
 
-    /// What of a delivery was not seen yet.
+    /// The messages of a delivery that were not seen yet.
     fn unseen(&mut self, delivery: Arc<Delivery<Post>>) -> Option<MessageBatch> {
         let batch = &delivery.batch;
         let (sender, last) = (batch.sender, batch.last()?);
@@ -139,7 +139,6 @@ pub struct Message {
     pub clock: Clock,
     /// The author's name.
     pub author: String,
-    /// The content.
     pub body: Bytes,
 }
 
@@ -179,7 +178,6 @@ impl MessageBatch {
             .unwrap_or_default()
     }
 
-    /// The messages.
     pub fn messages(&self) -> impl ExactSizeIterator<Item = Message> {
         let (first, position) = (self.first, self.position());
         self.posts().iter().enumerate().map(move |(at, post)| {

@@ -23,7 +23,7 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    /// What a member had kept when it stopped: it consumes what it does not keep, so its ledger has it.
+    /// Recovers the messages kept before a restart from the ledger: a member consumes only those that it does not keep.
     pub(crate) fn recovered(
         ledger: &Ledger<Post>,
         most_messages: usize,
@@ -80,7 +80,7 @@ impl Kept {
         }
     }
 
-    /// What has greater positions than `position`: batches until there are `most` messages or `most_bytes`.
+    /// The batches after `position`, until there are `most` messages or `most_bytes`.
     pub(crate) fn after(
         &self,
         position: u64,
@@ -186,7 +186,7 @@ impl Requests {
         }
     }
 
-    /// What became of a request that was made, if at all, when there were at least `since` messages.
+    /// The outcome of a request that was made, if at all, when there were at least `since` messages.
     pub(crate) fn fate(&self, origin: Origin, since: u64) -> Fate {
         match self.first.get(&origin) {
             Some(first) => Fate::Published(*first),

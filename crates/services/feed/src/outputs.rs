@@ -20,7 +20,7 @@ type Answer = Option<Result<u64, PublishError>>;
 /// Where the answer to a request will be.
 pub(crate) type Waiting = oneshot::Receiver<Answer>;
 
-/// What requests, readers and the driver's task share.
+/// State shared by requests, readers and the driver's task.
 pub(crate) struct Shared {
     pub(crate) state: Mutex<State>,
     pub(crate) pending: Pending<Origin, Answer>,
@@ -38,7 +38,7 @@ pub(crate) struct State {
     hands_over_until: Option<Instant>,
     pub(crate) kept: Kept,
     pub(crate) requests: Requests,
-    /// What the machine was asked, by the id that it answers with.
+    /// Requests submitted to the machine, by the id that it answers with.
     pub(crate) asked: HashMap<u64, Origin>,
     pub(crate) next_id: u64,
 }
@@ -160,7 +160,7 @@ impl Outputs {
         }
     }
 
-    /// A new member has what it was told of others.
+    /// Initializes a new member from the records that it received from others.
     fn begin(&self, learned: &[quorate_broadcast::Record<Post>]) {
         let mut ledger = Ledger::default();
         for record in learned {
@@ -197,7 +197,7 @@ impl Outputs {
                 self.answer(id, Err(error));
             }
             Output::Delivered(delivery) => self.deliver(delivery),
-            // Refused callers ask again without being told.
+            // Refused callers ask again without being notified.
             Output::Stable { .. } => {}
             Output::Lost { sender, first } => tracing::warn!(
                 "messages of member {} from number {first} on are lost: only members that have left had them",

@@ -115,7 +115,6 @@ impl Post {
             .unwrap_or_default()
     }
 
-    /// The content.
     pub fn body(&self) -> Bytes {
         self.0.slice(self.author_at().end..)
     }

@@ -16,7 +16,7 @@ pub(crate) fn proto_of(clock: &Clock) -> proto::Clock {
 pub(crate) fn clock_of(clock: proto::Clock) -> Result<Clock, String> {
     let proto::Clock { members, counts } = clock;
     if members.len() != counts.len() {
-        return Err("a clock's lists differ in length".to_owned());
+        return Err("a vector clock has different numbers of members and counts".to_owned());
     }
     let entries = members.into_iter().map(NodeId).zip(counts);
     Clock::from_entries(entries).map_err(|invalid| invalid.to_string())

@@ -117,7 +117,6 @@ pub fn key_after(key: &[u8]) -> Bytes {
 /// A change reported by a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The key.
     pub key: Bytes,
     /// The new value; `None` if the key was deleted.
     pub value: Option<Bytes>,
@@ -581,7 +580,7 @@ pub struct Watch {
     /// Where to go on: after the last revision that was seen.
     request: proto::WatchRequest,
     changes: Option<Streaming<proto::WatchResponse>>,
-    /// Changes that were told of a revision that has more.
+    /// Changes already returned of a revision that has more.
     told: usize,
     /// Changes that a new member repeats, and that are left out.
     skip: usize,

@@ -18,9 +18,7 @@ pub const VALUE_BYTES_MAX: usize = 1 << 20;
 /// A value and the write that set it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Item {
-    /// The key.
     pub key: Bytes,
-    /// The value.
     pub value: Bytes,
     /// The index in the log of the write that set it: grows with every write.
     pub revision: u64,

@@ -28,7 +28,7 @@ const BATCH: usize = 64;
 /// How often it is looked whether the member knows a leader.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// What a watcher asks for is no longer kept.
+/// The revisions that a watcher asks for are no longer kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "compacted: changes after revision {after} were asked for, and those up to {compacted} are no longer kept; read the \

@@ -457,7 +457,7 @@ fn written(answer: Answer) -> Result<proto::WriteResponse, Status> {
     }
 }
 
-/// What a watcher is interested in.
+/// A watcher's key range and options.
 struct Watched {
     start: Bytes,
     /// Empty: all keys from `start` on.
@@ -517,7 +517,7 @@ fn farewell(ended: Ended) -> Status {
     }
 }
 
-/// What a command changed, for watchers.
+/// The watch events for a command's changes.
 pub(crate) fn events(change: &Change<Map>) -> Vec<proto::WatchResponse> {
     let event = |revision, key: &Bytes, value: Option<&Bytes>| proto::WatchResponse {
         key: key.clone(),

@@ -40,19 +40,14 @@ impl Expected {
 pub enum Command {
     /// Sets a key.
     Put {
-        /// The key.
         key: Bytes,
         /// The new value.
         value: Bytes,
     },
     /// Removes a key.
-    Delete {
-        /// The key.
-        key: Bytes,
-    },
+    Delete { key: Bytes },
     /// Sets a key if it is in the expected state.
     CompareAndSwap {
-        /// The key.
         key: Bytes,
         /// The expected state of the key.
         expected: Expected,
@@ -89,10 +84,7 @@ pub struct Guard {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Query {
     /// One key.
-    Get {
-        /// The key.
-        key: Bytes,
-    },
+    Get { key: Bytes },
     /// The keys from `start` to before `end`, in order.
     Range {
         /// The first key.

@@ -90,7 +90,7 @@ pub(crate) fn save_response(response: &Response, out: &mut BytesMut) {
     }
 }
 
-/// What a key holds, if it exists.
+/// Encodes a key's item, if it exists.
 fn save_current(current: Option<&Item>, out: &mut BytesMut) {
     out.put_u8(current.is_some().into());
     if let Some(item) = current {

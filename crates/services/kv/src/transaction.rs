@@ -26,7 +26,6 @@ pub struct Transaction {
 /// A condition on one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Compare {
-    /// The key.
     pub key: Bytes,
     /// The expected state of the key.
     pub expected: Expected,
@@ -39,21 +38,14 @@ pub struct Compare {
 pub enum Step {
     /// Sets a key.
     Put {
-        /// The key.
         key: Bytes,
         /// The new value.
         value: Bytes,
     },
     /// Removes a key.
-    Delete {
-        /// The key.
-        key: Bytes,
-    },
+    Delete { key: Bytes },
     /// Reads a key.
-    Get {
-        /// The key.
-        key: Bytes,
-    },
+    Get { key: Bytes },
 }
 
 /// The result of a step.

@@ -12,7 +12,7 @@ use tokio::sync::futures::Notified;
 pub(crate) struct Waiters(Arc<Mutex<BTreeMap<Notice, Arc<Notify>>>>);
 
 impl Waiters {
-    /// A place among those who are told of `notice`.
+    /// Registers a waiter for `notice`.
     pub(crate) fn wait_for(&self, notice: Notice) -> Waiter {
         let bell = self.0.lock().entry(notice.clone()).or_default().clone();
         Waiter {

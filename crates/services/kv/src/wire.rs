@@ -167,7 +167,7 @@ fn comparison(compare: proto::Compare) -> Result<Compare, Invalid> {
     })
 }
 
-/// Steps that change each key once at most: watchers are told of every change.
+/// Steps that change each key once at most: watchers are notified of every change.
 fn steps(steps: Vec<proto::Step>) -> Result<Vec<Step>, Invalid> {
     use proto::step::Kind;
     let steps = steps.into_iter().map(|step| {
@@ -457,7 +457,7 @@ fn detach_claim(mut command: quorate_claims::Command) -> quorate_claims::Command
     command
 }
 
-/// The same bytes in one buffer of just their size.
+/// Copies `parts` into one buffer of exactly their size.
 fn together<const N: usize>(parts: [Bytes; N]) -> [Bytes; N] {
     let length = parts.iter().map(Bytes::len).sum();
     let mut buffer = BytesMut::with_capacity(length);

@@ -133,7 +133,7 @@ struct Inner {
     next: AtomicU64,
 }
 
-/// What the requests and the driver's task share.
+/// State shared by the requests and the driver's task.
 struct Shared {
     waiting: Pending<u64, Verdict>,
     /// Registers of which it is known what they hold.
@@ -142,7 +142,7 @@ struct Shared {
     settled: watch::Sender<u64>,
 }
 
-/// What becomes of a request: what the register holds, if anything.
+/// The outcome of a request: the register's value, if it has one.
 type Verdict = Result<Option<Value>, RegisterError>;
 
 impl Registers {

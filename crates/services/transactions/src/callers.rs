@@ -75,7 +75,7 @@ pub enum RunError {
 
 type Verdict = Result<Outcome, RunError>;
 
-/// What is known of callers and their transactions.
+/// The table of callers and their transactions.
 #[derive(Default)]
 pub(crate) struct Callers(Mutex<Table>);
 
@@ -97,7 +97,7 @@ enum Known {
     Ended(Outcome),
 }
 
-/// What to do about a request.
+/// The decision on how to handle a request.
 pub(crate) enum Admission {
     /// A new request, to be passed to the machine; the receiver gets the outcome.
     New(oneshot::Receiver<Verdict>),
@@ -112,7 +112,7 @@ impl Callers {
     pub(crate) fn recover(&self, durable: &Durable) {
         let table = &mut *self.0.lock();
         table.horizon = durable.forgotten.map_or(Mark::default(), Mark::from);
-        // Before everything that this life begins, and after everything that earlier ones have.
+        // Before everything that this incarnation begins, and after everything that earlier ones have.
         table.last = Mark {
             epoch: durable.epoch.saturating_add(1),
             number: 0,
@@ -187,7 +187,7 @@ impl Callers {
         Ok(Admission::New(receiver))
     }
 
-    /// What is known of the transaction `id`.
+    /// The status of the transaction `id`.
     pub(crate) fn standing(&self, id: TransactionId) -> Standing {
         let table = self.0.lock();
         match table.known.get(&id.request()) {
@@ -246,7 +246,7 @@ impl Callers {
         }
     }
 
-    /// Nobody will be told anything any more.
+    /// Stops for good; waiting callers get an unknown outcome.
     pub(crate) fn stop(&self) {
         let mut table = self.0.lock();
         table.stopped = true;

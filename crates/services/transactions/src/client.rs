@@ -37,7 +37,7 @@ pub struct Client(Arc<Inner>);
 struct Inner {
     options: ClientOptions,
     endpoints: Vec<Endpoint>,
-    /// Who answers where, as far as it is known.
+    /// The endpoint of each member, as far as it is known.
     members: Mutex<BTreeMap<NodeId, usize>>,
 }
 
@@ -139,7 +139,7 @@ impl Client {
         });
         let answer = match answer.await {
             Ok(answer) => answer,
-            // Too old to be told: this attempt did not happen, but an earlier one may have.
+            // Too old to be known: this attempt did not happen, but an earlier one may have.
             Err(failed) if failed.code == Some(Code::FailedPrecondition) => {
                 let tried = failed.tried;
                 return Err(ClientError::Unknown { tried });
@@ -417,8 +417,8 @@ fn standing(outcome: proto::Outcome, reason: String) -> Standing {
     }
 }
 
-/// What is worth more of two answers, each with whether the coordinator gave it: a commit whoever tells it, then what
-/// the coordinator says, then what anybody knows.
+/// The better of two answers, each with whether the coordinator gave it: a commit from any member, then the
+/// coordinator's answer, then any other member's.
 fn better(one: Option<(Standing, bool)>, other: (Standing, bool)) -> Option<(Standing, bool)> {
     let worth = |(standing, is_coordinator): &(Standing, bool)| match standing {
         Standing::Ended(Outcome::Committed) => (3, *is_coordinator),

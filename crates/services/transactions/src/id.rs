@@ -40,7 +40,7 @@ impl From<TxnId> for Mark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TransactionId {
     pub(crate) coordinator: NodeId,
-    /// What the coordinator had begun when the id was made.
+    /// The coordinator's progress when the id was made.
     pub(crate) since: Mark,
     pub(crate) nonce: u64,
 }

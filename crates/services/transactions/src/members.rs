@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 /// How long a member that is to be removed begins no transaction. Longer than a change of members takes as a rule.
 const HAND_OVER: Duration = Duration::from_secs(10);
 
-/// The members.
 pub(crate) struct Members {
     me: NodeId,
     state: Mutex<State>,

@@ -22,14 +22,14 @@ pub type Member = Views<Machine>;
 /// Questions that may wait for a participant. One that finds no room is answered with no.
 const QUESTIONS_MAX: usize = 16 << 10;
 
-/// Transactions whose decision may wait for a participant: more than a member takes part in at a time, and than
-/// questions wait. An abort of what was never voted on is told once, so none may be lost for want of room.
+/// Transactions whose decision may wait for a participant: more than a member takes part in at a time, and than prepare
+/// requests wait. An abort without a vote is output only once, so none may be lost for lack of room.
 const DECISIONS_MAX: usize = 128 << 10;
 
 /// Why a question is answered with no that finds no room.
 const OVERLOADED: &str = "too many transactions wait for its store";
 
-/// How many instructions a participant is given before it is told that it may see to its disk.
+/// The number of instructions that a participant is given before it is notified that it may write to its disk.
 const INSTRUCTIONS_AT_ONCE: usize = 256;
 
 /// A fatal error of a participant.
@@ -189,7 +189,7 @@ impl Done {
     }
 }
 
-/// What the machine tells its resource.
+/// An instruction from the machine to its resource.
 pub(crate) enum Instruction {
     Prepare { txn: TxnId, work: Bytes },
     Commit(TxnId),

@@ -43,7 +43,7 @@ impl TransactionsService {
         quorate_client::check_founded(self.transactions.node().check_founded())
     }
 
-    /// What this member knows of a transaction, as its coordinator or because it takes part.
+    /// The status of a transaction at this member, as its coordinator or as a participant.
     fn standing(&self, id: TransactionId) -> Standing {
         let standing = self.transactions.standing(id);
         if standing != Standing::NotKnown {

@@ -296,7 +296,7 @@ impl Store {
         (some.collect(), state.prepared.len())
     }
 
-    /// What the store knows of a transaction: nothing, that it is open, or its outcome here.
+    /// The status of a transaction in the store: unknown, open, or its outcome here.
     pub(crate) fn standing(&self, id: TransactionId) -> Option<Option<Decision>> {
         self.state().standing(id)
     }
@@ -346,7 +346,7 @@ struct Parked {
     until: Instant,
 }
 
-/// What is to become the next batch, and who waits for it.
+/// The records of the next batch, and the transactions that wait for it.
 #[derive(Default)]
 struct Collected {
     records: Vec<Bytes>,

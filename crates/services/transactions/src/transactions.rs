@@ -203,7 +203,7 @@ impl Transactions {
         match self.0.handle.try_submit(views::Command::Part(begin)) {
             Ok(()) => {}
             Err(TrySubmitError::Full) => self.0.callers.refused(id.request(), RunError::Busy),
-            // Those who wait are told when the driver's end is dropped.
+            // Waiting callers are notified when the driver's end is dropped.
             Err(TrySubmitError::Closed(_)) => {
                 self.0.callers.refused(id.request(), RunError::Unknown);
             }

@@ -69,7 +69,6 @@ impl Action {
 /// One participant's part of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// The participant.
     pub member: NodeId,
     /// The operations, in order; each sees the effects of the earlier ones.
     pub operations: Vec<Operation>,

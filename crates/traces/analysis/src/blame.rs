@@ -119,7 +119,7 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
         origin
     }
 
-    /// What a caller was waiting for when it gave up, if its callee was still busy.
+    /// The span that a caller was waiting for when it gave up, if its callee was still busy.
     fn awaited_in_vain(&mut self, at: u32) -> Option<u32> {
         if self.trace.graph.span(at).kind != SpanKind::Client {
             return None;
@@ -195,7 +195,7 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
         self.time_on_path[at as usize]
     }
 
-    /// The same as a part of the whole path.
+    /// A span's time on the critical path, as a fraction of the whole path.
     pub(crate) fn share_of_path(&self, at: u32) -> f64 {
         match self.path {
             0 => 0.0,

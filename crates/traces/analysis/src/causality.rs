@@ -40,9 +40,7 @@ use crate::vector_clock::VectorClocks;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SpanRef {
-    /// The trace id.
     pub trace_id: TraceId,
-    /// The span id.
     pub span_id: SpanId,
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Clock<'s> {
     pub(crate) instance: Option<&'s str>,
 }
 
-/// What one call says of the callee's clock against the caller's.
+/// Bounds on the offset of the callee's clock from the caller's, from one call.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     /// The smaller clock first; the bounds are for what to add to the second one's times.
@@ -39,7 +39,7 @@ struct Sample {
     high: i64,
 }
 
-/// What all calls between two clocks say.
+/// Bounds on the offset between two clocks, from all their calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bounds {
     clocks: (u32, u32),
@@ -55,17 +55,17 @@ pub(crate) struct Correction {
     pub(crate) offset: i64,
     /// How much larger or smaller the offset may be.
     pub(crate) uncertainty: u64,
-    /// Calls that it was told from; none if nothing is known.
+    /// The number of calls that the estimate is based on; 0 if nothing is known.
     pub(crate) samples: u32,
 }
 
-/// All clocks of a trace, and which spans are told by which.
+/// All clocks of a trace, and the clock of each span.
 pub(crate) struct Clocks<'s> {
     pub(crate) clocks: Vec<Clock<'s>>,
     /// Per span.
     pub(crate) of_span: Vec<u32>,
     pub(crate) corrections: Vec<Correction>,
-    /// The clock that the others are told by.
+    /// The clock against which the others are corrected.
     pub(crate) reference: u32,
 }
 
@@ -215,8 +215,8 @@ fn samples(graph: &Graph<'_, '_>, of_span: &[u32]) -> Vec<Sample> {
     samples
 }
 
-/// What a call says of the callee's clock: the least and the most to add. Nothing if times are missing, or
-/// if the caller may not have waited for the callee.
+/// The least and the most to add to the callee's clock, from one call. `None` if times are missing, or if the caller
+/// may not have waited for the callee.
 fn bounds(caller: &Span<'_>, callee: &Span<'_>) -> Option<(i64, i64)> {
     use SpanKind::{Client, Server, Unspecified};
     // A caller's own server span stands for the client span that it does not record.

@@ -15,7 +15,6 @@ use crate::{Graph, History, Patterns, times};
 /// Maximum number of faults reported per trace; the worst are kept.
 pub const FAULTS_MAX: usize = 256;
 
-/// The kind of a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FaultKind {
     /// A span's status is an error.
@@ -100,14 +99,12 @@ pub enum Evidence {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Fault {
-    /// The kind of fault.
     pub kind: FaultKind,
     /// The fault's severity.
     pub severity: Severity,
     /// Position of the span.
     #[serde(skip)]
     pub span: u32,
-    /// The span.
     pub span_id: SpanId,
     /// The span's service.
     pub service: String,
@@ -124,7 +121,7 @@ pub fn detect(graph: &Graph<'_, '_>, patterns: &Patterns, history: &History) -> 
     Suspicions::scan(graph.spans(), patterns, history).examine(graph, patterns)
 }
 
-/// What one pass over the spans finds, without knowing of their structure.
+/// Findings of one pass over the spans, made without their structure.
 #[derive(Default)]
 pub(crate) struct Suspicions {
     found: Vec<Suspicion>,
@@ -447,7 +444,7 @@ fn error_message(span: &Span<'_>, passed_on: bool) -> String {
     }
 }
 
-/// What a failed span says of the reason: its status, an exception, or a code.
+/// The reason that a failed span gives: its status, an exception, or a code.
 fn what_failed(span: &Span<'_>) -> Option<String> {
     let status = span.status_message();
     if !status.is_empty() {

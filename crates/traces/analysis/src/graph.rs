@@ -54,7 +54,6 @@ impl<'t, 's> Graph<'t, 's> {
         graph
     }
 
-    /// The spans.
     pub fn spans(&self) -> &'t [Span<'s>] {
         self.spans
     }

@@ -70,7 +70,6 @@ pub struct Missing {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Duplicate {
-    /// The span id.
     pub span_id: SpanId,
     /// Number of excluded copies.
     pub copies: usize,

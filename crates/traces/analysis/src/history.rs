@@ -67,7 +67,7 @@ impl Equivalent<Operation> for Named<'_> {
     }
 }
 
-/// What is stored of a history: operations in order, so that equal histories are equal bytes.
+/// The stored form of a history: operations in order, so that equal histories are equal bytes.
 #[derive(Serialize, Deserialize)]
 struct Saved {
     max: usize,

@@ -234,13 +234,10 @@ pub struct AttributeTest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Scalar {
-    /// A boolean.
     Bool(bool),
-    /// An integer.
     Int(i64),
     /// A floating-point number.
     Double(f64),
-    /// A string.
     Text(String),
 }
 

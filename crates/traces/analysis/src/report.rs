@@ -68,7 +68,6 @@ pub enum ProblemKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Problem {
-    /// The kind of problem.
     pub kind: ProblemKind,
     /// The problem's severity.
     pub severity: Severity,

@@ -28,7 +28,7 @@ pub const ROOT_CAUSES_MAX: usize = 10;
 pub const PATH_MAX: usize = 64;
 /// Sentences of its own faults that a cause quotes.
 const OWN_FAULTS_MAX: usize = 3;
-/// What is left of the score of an origin that was set off by another.
+/// The factor on the score of an origin that was set off by another.
 const SET_OFF: f64 = 0.5;
 
 /// A trace with its analysis results: the input of root cause analysis.
@@ -38,7 +38,6 @@ pub struct TraceFaults<'a, 't, 's> {
     pub graph: &'a Graph<'t, 's>,
     /// The corrected times.
     pub timeline: &'a Timeline,
-    /// The critical path.
     pub critical_path: &'a [Segment],
     /// The detected faults.
     pub faults: &'a [Fault],
@@ -48,7 +47,6 @@ pub struct TraceFaults<'a, 't, 's> {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RootCause {
-    /// The span.
     pub span_id: SpanId,
     /// The span's trace.
     pub trace_id: TraceId,
@@ -293,7 +291,7 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         reasons
     }
 
-    /// What set the origin off over links, if that has a fault.
+    /// The cause that set the origin off over links, if it has a fault.
     fn upstream(&mut self, origin: &Origin) -> Option<RootCause> {
         let mut at = (origin.trace, origin.span);
         let mut path: Vec<(usize, u32)> = self.blames[0]

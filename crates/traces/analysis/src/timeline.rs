@@ -23,7 +23,6 @@ pub(crate) const TOLERANCE_NS: u64 = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceSkew {
-    /// The service.
     pub service: String,
     /// The host or instance, if the service's resource names one.
     pub instance: Option<String>,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use quorate_clocks::compare_entries;
 use quorate_trace::wire::{Span, Value};
 
-/// What the attributes' keys begin with.
+/// The prefix of the attributes' keys.
 const PREFIX: &str = "vc.";
 
 /// The count of an attribute `vc.<process>`: a whole number, or a text of one.

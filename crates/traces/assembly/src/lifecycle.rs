@@ -49,7 +49,7 @@ pub type Shared<S> = Arc<Vec<OpenSpan<S>>>;
 pub struct Lifecycle<S> {
     /// Spans of the next revision. While the trace is being sealed, those that wait.
     open: Vec<OpenSpan<S>>,
-    /// What the sealer has.
+    /// The spans handed to the sealer.
     sealing: Option<Shared<S>>,
     /// All spans above, if they are many.
     index: Option<Box<Index>>,

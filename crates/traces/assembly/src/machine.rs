@@ -22,7 +22,6 @@ use crate::{Base, Millis, OpenSpan};
 /// The static configuration of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// The node's id.
     pub id: NodeId,
     /// The quiet window.
     pub quiet: Ticks,
@@ -33,9 +32,7 @@ pub struct NodeConfig {
 /// The fields of a span that assembly needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Offered {
-    /// The trace id.
     pub trace: TraceId,
-    /// The span.
     pub span: SpanKey,
     /// The parent's id; `None` for a root.
     pub parent: Option<SpanId>,
@@ -57,14 +54,12 @@ pub enum Message {
     Logged(Offered),
     /// The store has this revision.
     Stored {
-        /// The trace.
         trace: TraceId,
         /// The revision number.
         revision: u32,
     },
 }
 
-/// The timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Timer {
     /// A trace's quiet window is over.
@@ -117,7 +112,7 @@ pub enum Output {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Assembler {
     open: BTreeMap<TraceId, Open>,
-    /// What the store answers when it is asked.
+    /// The store's answer for each trace.
     stored: BTreeMap<TraceId, Base>,
 }
 

@@ -43,14 +43,14 @@ fn is_mostly_free(capacity: usize, len: usize) -> bool {
     capacity > SPARE && capacity / 8 > len
 }
 
-/// What an insertion did.
+/// The result of an insertion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Added {
     pub(crate) fresh: usize,
     pub(crate) bytes: u64,
 }
 
-/// What the sealer gets.
+/// A trace as it is handed to the sealer.
 pub(crate) struct Taken<S> {
     pub(crate) trace: TraceId,
     pub(crate) cause: Cause,

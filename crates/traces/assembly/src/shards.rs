@@ -103,7 +103,6 @@ impl Figures {
 }
 
 impl<S> Ripe<S> {
-    /// The trace.
     pub fn trace(&self) -> TraceId {
         self.0.trace
     }
@@ -120,7 +119,6 @@ impl<S> Ripe<S> {
 }
 
 impl<S> Sealing<S> {
-    /// The trace.
     pub fn trace(&self) -> TraceId {
         self.taken.trace
     }

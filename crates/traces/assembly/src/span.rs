@@ -25,7 +25,6 @@ impl Millis {
 /// A span that arrives.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Arrival<S> {
-    /// The trace id.
     pub trace: TraceId,
     /// The span's identity within its trace.
     pub span: SpanKey,

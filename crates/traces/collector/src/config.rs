@@ -149,7 +149,7 @@ pub struct Intake {
 }
 
 impl Intake {
-    /// What OTLP recommends. Clients drop for good what is refused for its size.
+    /// The limit that OTLP recommends. Clients drop for good a message that is refused for its size.
     pub(crate) const MESSAGE: ByteSize = ByteSize::mib(64);
 
     /// The part of the memory for open traces that one message may have if nothing else was configured: spans take up to eight times
@@ -158,7 +158,7 @@ impl Intake {
         ByteSize(assembly.memory.as_u64() / 8)
     }
 
-    /// The same with limits on messages that fit the memory, if they were not configured.
+    /// A copy whose limits on messages fit the memory, unless they were configured.
     pub(crate) fn fitted(&self, assembly: &Assembly) -> Intake {
         let mut fitted = self.clone();
         if fitted.decompressed == Intake::MESSAGE {
@@ -354,7 +354,6 @@ pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read {path}: {source}")]
     Read {
-        /// The file.
         path: PathBuf,
         /// The underlying I/O error.
         source: std::io::Error,
@@ -362,7 +361,6 @@ pub enum ConfigError {
     /// The file is not TOML, a key is unknown, or a value has the wrong form.
     #[error("{path}: {source}")]
     Parse {
-        /// The file.
         path: PathBuf,
         /// The parse error, with its position.
         source: Box<toml::de::Error>,

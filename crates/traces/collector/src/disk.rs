@@ -28,7 +28,7 @@ pub(crate) struct DiskSpace {
     reserve: u64,
     is_short: AtomicBool,
     left: AtomicU64,
-    /// What was removed and may still be on the disk.
+    /// Removed data that may still be on the disk.
     leaving: Mutex<Option<Leaving>>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct DiskSpace {
 #[derive(Clone, Copy, Debug)]
 struct Leaving {
     bytes: u64,
-    /// What was left before.
+    /// Free bytes before the removal.
     left: u64,
     since: Instant,
 }

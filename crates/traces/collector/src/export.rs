@@ -33,8 +33,8 @@ pub(crate) struct Exports {
     forwarder: Option<Export<Forwarder>>,
     #[cfg(feature = "parquet")]
     archive: Option<Export<Archive>>,
-    /// What the exports have, while the store did not take it yet: with how many spans, since more may come between two
-    /// attempts to seal a revision. No more than there are open traces.
+    /// Revisions that the exports have and the store has not taken yet, each with its number of spans: more may arrive
+    /// between two attempts to seal. No more entries than there are open traces.
     offered: Mutex<HashMap<Revision, usize>>,
     sealing: Arc<Sealing>,
 }
@@ -52,7 +52,7 @@ struct Export<E> {
     missed: AtomicU64,
 }
 
-/// What an export does, for readiness and metrics.
+/// The state of an export, for readiness and metrics.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) name: &'static str,
@@ -110,7 +110,7 @@ impl Exports {
         }
     }
 
-    /// What is kept and was not offered yet.
+    /// The kept fragments that were not offered yet.
     fn not_offered<'f>(&self, fragments: &'f [Fragment]) -> Vec<&'f Fragment> {
         let offered = self.offered.lock();
         let is_new = |fragment: &&Fragment| {
@@ -159,7 +159,7 @@ impl Exports {
         );
     }
 
-    /// What the forwarder does.
+    /// The forwarder's statistics.
     pub(crate) fn forward_figures(&self) -> Option<forward::Figures> {
         self.forwarder.as_ref().map(|export| export.to.figures())
     }
@@ -173,7 +173,7 @@ impl Exports {
         0
     }
 
-    /// What each export does.
+    /// The state of each export.
     pub(crate) fn states(&self) -> Vec<State> {
         let mut states = Vec::new();
         if let Some(export) = &self.forwarder {

@@ -11,8 +11,8 @@ use quorate_trace::wire::{Batch, Limits, Span, encode};
 use crate::positions::Ticket;
 use crate::requests::{Requests, Share};
 
-/// What an open span takes besides its bytes: its entry in the batch, in assembly, and its share of the
-/// headers. Rounded up.
+/// Memory of an open span besides its bytes: its entry in the batch, in assembly, and its share of the headers. Rounded
+/// up.
 const SPAN_OVERHEAD: usize = 192;
 
 /// The spans of a request, or copies of some of them, and the parts of the log that they came from.
@@ -25,7 +25,7 @@ pub(crate) struct Held {
     share: Share,
 }
 
-/// What assembly will count for the spans of a request, or a little more.
+/// The memory that assembly will count for the spans of a request, or a little more.
 pub(crate) fn memory_of(batch: &Batch) -> u64 {
     (batch.body().len() + batch.len() * SPAN_OVERHEAD) as u64
 }

@@ -60,7 +60,7 @@ pub(crate) struct Metrics {
     pub(crate) gauges: Gauges,
 }
 
-/// What is read off when somebody asks.
+/// Metrics that are sampled at each scrape.
 #[derive(Default)]
 pub(crate) struct Gauges {
     pub(crate) open_traces: Gauge,

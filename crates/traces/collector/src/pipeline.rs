@@ -48,7 +48,7 @@ const BEHIND_MS: u64 = 500;
 /// Memory that requests may fill even while the sealers are behind: a quiet window of what one sealer can store.
 const BACKLOG_BYTES: u64 = 512 << 20;
 
-/// What the process is doing.
+/// The process's stage in its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Stage {
@@ -91,7 +91,7 @@ pub(crate) struct Pipeline {
     pub(crate) serving_since: OnceLock<Millis>,
 }
 
-/// What a pipeline is made of, besides the configuration.
+/// The components of a pipeline, besides the configuration.
 pub(crate) struct Parts {
     pub(crate) log: RecordLog,
     pub(crate) store: Arc<dyn TraceStore>,

@@ -152,7 +152,7 @@ fn rules_of_forward(config: &Config) -> Vec<(bool, String)> {
     ]
 }
 
-/// What is broken, and its explanation.
+/// The configuration's rules: for each, whether it is broken, and the explanation.
 fn rules(config: &Config) -> Vec<(bool, String)> {
     let Config {
         intake,

@@ -78,7 +78,7 @@ impl Requests {
     }
 }
 
-/// What one request takes, or one copy.
+/// The memory reserved for one request, or one copy.
 #[derive(Debug)]
 pub(crate) struct Share {
     requests: Arc<Requests>,

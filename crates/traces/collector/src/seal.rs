@@ -104,8 +104,8 @@ pub(crate) fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
     result
 }
 
-/// What is stored together: the smallest traces first, so that a large one holds up no other, and no more at once than
-/// what may be in memory a few times over.
+/// Groups traces into portions that are stored together: the smallest first, so that a large one holds up no other, and
+/// each portion small enough to be in memory a few times over.
 fn portions(mut all: Vec<ToSeal>) -> Vec<Vec<ToSeal>> {
     // Small traces in the order of their arrival: neighbours in memory are read together.
     all.sort_by_cached_key(|one| (one.bytes() / SMALL_BYTES, one.sealing.began()));
@@ -212,9 +212,9 @@ fn copy_out(pipeline: &Pipeline, trace: TraceId) {
 /// A revision to be stored.
 struct ToSeal {
     sealing: Sealing<Part>,
-    /// What sampling decided on an earlier revision.
+    /// The sampling decision on an earlier revision.
     earlier: Option<Decision>,
-    /// What is known of earlier revisions, if they are too large to be read again.
+    /// The summary of earlier revisions, if they are too large to be read again.
     large: Option<Summary>,
 }
 
@@ -253,8 +253,8 @@ fn store(
     Ok(())
 }
 
-/// What is stored of a revision: the new spans, and the analysis of the whole trace. If that is large, only the new spans
-/// are analysed, and what is found is added to what was found before.
+/// The fragment to store for a revision: the new spans, and the analysis of the whole trace. In a large trace only the
+/// new spans are analysed, and the findings are added to the earlier ones.
 fn fragment(pipeline: &Pipeline, to_seal: &ToSeal) -> Result<Fragment, StoreError> {
     let sealing = &to_seal.sealing;
     let trace = sealing.trace();

@@ -36,7 +36,7 @@ use crate::{calls, disk, memory, operation, recover, retention, seal};
 /// Space of a gRPC or HTTP body within a record of the log, in bytes.
 const RECORD_OVERHEAD: u64 = 1024;
 
-/// How often the log is told what it may forget.
+/// The interval at which log records that are no longer needed are released.
 const UPKEEP: Duration = Duration::from_millis(500);
 
 /// How long requests under way may take once the collector stops.
@@ -144,7 +144,7 @@ impl Collector {
         }
         let (stop_intake, stopped) = watch::channel(false);
         let ports = [listeners.grpc, listeners.http];
-        // Until it serves, clients are told to come back. Without an answer some would give their spans up.
+        // Until it serves, clients are asked to retry. Without an answer some would give their spans up.
         let intake = serve_spans(
             ports,
             intake_options(&pipeline, cors, tls.clients),

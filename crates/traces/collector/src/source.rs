@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use crate::metrics::counted;
 use crate::pipeline::{Pipeline, millis};
 
-/// The smallest time over which a rate is told.
+/// The shortest time over which a rate is computed.
 const RATE_SECONDS_MIN: f64 = 0.5;
 
 /// Open traces that one search looks at.

@@ -87,14 +87,14 @@ struct State {
     referred: Referred,
     /// Batches that are not durable yet, in the order of the log.
     appended: VecDeque<Batch>,
-    /// What is to be sent next.
+    /// The records to send next.
     window: VecDeque<Record>,
     window_bytes: usize,
     /// The last batch that went to the window.
     loaded: u64,
     /// The last batch that is durable.
     durable: u64,
-    /// What is not settled yet of batches that went to the window.
+    /// The unsettled remainder of each batch that went to the window.
     unsettled: BTreeMap<u64, Unsettled>,
     /// All bytes that are not released, in memory or not.
     waiting_bytes: u64,

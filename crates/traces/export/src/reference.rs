@@ -14,7 +14,6 @@ const BYTES: usize = 24;
 /// A reference to the spans that one revision added to a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reference {
-    /// The trace.
     pub trace: TraceId,
     /// The revision number.
     pub revision: u32,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_trace::wire::{Batch, Limits, Span, encode};
 
-/// What was accepted once has no limits here.
+/// No limits: these spans were already accepted.
 const LIMITS: Limits = Limits {
     attributes: u32::MAX,
     nesting: 100,

@@ -24,17 +24,17 @@ use crate::request::Shared;
 use crate::upload::Upload;
 use crate::{Limits, Sink, grpc, http as otlp_http};
 
-/// What every HTTP/2 connection begins with (RFC 9113, section 3.4).
+/// The first bytes of every HTTP/2 connection (RFC 9113, section 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Bytes that may be under way on one stream: several requests of 500 spans, whatever the round trip.
 const STREAM_WINDOW: u32 = 2 << 20;
-/// The same for all streams of a connection.
+/// The flow-control window for all streams of a connection together.
 const CONNECTION_WINDOW: u32 = 8 << 20;
 /// A request should be few frames: HTTP/2's default of 16 KiB makes fifteen of one of 233 KiB. A connection
 /// holds one frame that has not arrived completely, uncounted.
 const FRAME: u32 = 256 << 10;
-/// A client that vanished without a word is noticed after these two.
+/// A client that vanished silently is noticed after this interval plus the ping's timeout.
 const PING_EVERY: Duration = Duration::from_secs(20);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Streams that were reset before they were handled; more are an attack (CVE-2023-44487), and the connection

@@ -35,7 +35,7 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
         .is_some_and(|rest| matches!(rest, [] | [b';', ..]) || rest.starts_with(b"+proto"))
 }
 
-/// What is called.
+/// The gRPC method that is called.
 enum Call {
     Export(Encoding),
     HealthCheck,

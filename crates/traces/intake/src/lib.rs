@@ -99,14 +99,11 @@ pub trait Sink: Send + Sync + 'static {
 pub enum Transport {
     /// gRPC, protobuf.
     Grpc,
-    /// HTTP, protobuf.
     HttpProtobuf,
-    /// HTTP, JSON.
     HttpJson,
 }
 
 impl Transport {
-    /// All transports.
     pub const ALL: [Transport; 3] = [
         Transport::Grpc,
         Transport::HttpProtobuf,

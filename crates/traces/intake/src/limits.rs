@@ -77,7 +77,7 @@ impl Budget {
     }
 }
 
-/// What one request has taken of the budget; given back when it is dropped.
+/// One request's share of the budget; released when dropped.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,

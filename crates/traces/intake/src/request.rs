@@ -39,7 +39,7 @@ impl Accepted {
         self.refused.total().saturating_add(unread)
     }
 
-    /// What the client should know; empty if its spans were taken as they are.
+    /// Warnings for the client; empty if its spans were accepted unchanged.
     pub(crate) fn remarks(&self) -> String {
         let mut remarks = Vec::new();
         if self.refused.total() > 0 {
@@ -53,7 +53,7 @@ impl Accepted {
     }
 }
 
-/// What all connections share.
+/// State shared by all connections.
 pub(crate) struct Shared<S> {
     pub(crate) sink: Arc<S>,
     pub(crate) options: Options,

@@ -19,7 +19,6 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// All outcomes.
     pub const ALL: [Outcome; 4] = [
         Outcome::Accepted,
         Outcome::Invalid,

@@ -15,7 +15,7 @@ use crate::source::{Limits, Source};
 /// Missing parents that a sentence names.
 const NAMED_MAX: usize = 5;
 
-/// What was found.
+/// The results of analysing a trace.
 pub(crate) struct Examined {
     pub(crate) structure: Structure,
     pub(crate) critical_path: Vec<Segment>,

@@ -22,7 +22,6 @@ const LIMIT: usize = 50;
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The service.
 pub(crate) struct Service(pub(crate) Asker);
 
 impl From<Error> for Status {

@@ -36,7 +36,7 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// What there is to say if not all of its spans were loaded, because it is large.
+    /// A warning, if the trace is so large that not all of its spans were loaded.
     pub(crate) fn partial(&self) -> Option<String> {
         let sealed = self
             .summary
@@ -74,7 +74,6 @@ impl Loaded {
     }
 }
 
-/// Loads a trace.
 pub(crate) fn load(source: &dyn Source, limits: &Limits, id: TraceId) -> Result<Loaded, Error> {
     // Open spans first: what is sealed between the two looks is then seen twice, not never.
     let mut open = source.open(id);

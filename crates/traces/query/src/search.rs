@@ -75,7 +75,7 @@ fn open(source: &dyn Source, query: &Query, of_spans: bool) -> Result<Found, Err
     let mut fitting = Vec::new();
     found.complete = source.each_open(&mut |trace, spans| {
         found.examined += 1;
-        // A trace without any time begins now, as far as can be told.
+        // A trace without any time begins now, as far as is known.
         let (start, duration) = times::extent(spans).unwrap_or_else(|| (now_ns(), 0));
         let is_wanted = |span: &Span<'_>| {
             query.fits_span(span)

@@ -77,9 +77,7 @@ pub struct Live {
     pub oldest_open_ms: u64,
     /// Open traces by phase.
     pub phases: BTreeMap<&'static str, u64>,
-    /// Spans accepted.
     pub accepted_spans: u64,
-    /// Spans refused.
     pub refused_spans: u64,
     /// Accepted spans that were duplicates.
     pub duplicate_spans: u64,

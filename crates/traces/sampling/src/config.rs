@@ -84,14 +84,12 @@ pub enum PolicyKind {
     },
     /// Samples up to a number of spans per second.
     RateLimiting {
-        /// The rate.
         spans_per_second: NonZeroU64,
         /// Maximum burst in spans; twice the rate by default.
         burst_capacity: Option<NonZeroU64>,
     },
     /// Samples up to a number of bytes per second, measured as encoded OTLP.
     BytesLimiting {
-        /// The rate.
         bytes_per_second: NonZeroU64,
         /// Maximum burst in bytes; twice the rate by default.
         burst_capacity: Option<NonZeroU64>,

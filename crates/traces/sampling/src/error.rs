@@ -14,10 +14,7 @@ pub enum ConfigError {
     },
     /// Two policies in one list have the same name.
     #[error("two sampling policies are named {name:?}")]
-    DuplicateName {
-        /// The name.
-        name: String,
-    },
+    DuplicateName { name: String },
     /// An option has an invalid value.
     #[error("sampling policy {policy:?}: {problem}")]
     Invalid {

@@ -14,7 +14,7 @@ const NESTING_MAX: usize = 8;
 /// The salt of the OpenTelemetry collector, if none is given.
 const DEFAULT_SALT: &str = "default-hash-seed";
 
-/// Neighbours need names to be told apart by.
+/// Checks that sibling policies have distinct, non-empty names.
 pub(crate) fn check_names(configs: &[PolicyConfig]) -> Result<(), ConfigError> {
     let mut names = HashSet::new();
     for config in configs {

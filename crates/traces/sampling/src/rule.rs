@@ -8,13 +8,13 @@ use regex::RegexSet;
 
 use crate::limit::{PerSecond, TokenBucket};
 
-/// What is asked about.
+/// The trace to decide on.
 pub(crate) struct Trace<'s, 'a> {
     pub(crate) now_ms: u64,
     pub(crate) spans: &'s [Span<'a>],
 }
 
-/// What a policy says.
+/// A policy's decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Sampled,
@@ -89,7 +89,7 @@ pub(crate) enum Matcher {
 }
 
 impl Rule {
-    /// What this policy says about the trace.
+    /// This policy's decision on the trace.
     pub(crate) fn outcome(&mut self, trace: &Trace<'_, '_>) -> Outcome {
         let Trace { now_ms, spans } = *trace;
         let Some(span) = spans.first() else {
@@ -124,7 +124,7 @@ impl Rule {
 }
 
 impl Rule {
-    /// What this policy says about spans that came after their trace was dropped. See
+    /// This policy's decision on spans that came after their trace was dropped. See
     /// [`Policies::decide_late`](crate::Policies::decide_late).
     pub(crate) fn outcome_of_late(&mut self, late: &Trace<'_, '_>) -> Outcome {
         match self {

@@ -136,7 +136,7 @@ fn timed(
     Ok(())
 }
 
-/// What this process has used so far, from `/proc`; 0 where there is none.
+/// CPU time of this process so far, from `/proc`; 0 without it.
 fn cpu_seconds() -> f64 {
     const TICKS_PER_SECOND: f64 = 100.0; // fixed in Linux's interface
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();

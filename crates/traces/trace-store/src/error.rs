@@ -10,10 +10,7 @@ use std::sync::Arc;
 pub enum StoreError {
     /// Another process has the store open.
     #[error("the trace store in {} is in use by another process", dir.display())]
-    InUse {
-        /// The directory.
-        dir: PathBuf,
-    },
+    InUse { dir: PathBuf },
     /// The stored data is corrupt.
     #[error("the trace store is damaged: {problem}")]
     Damaged {

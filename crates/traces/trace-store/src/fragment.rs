@@ -39,7 +39,6 @@ impl Decision {
 /// One revision of a trace: its new spans, and metadata about the whole trace.
 #[derive(Clone, Debug)]
 pub struct Fragment {
-    /// The trace.
     pub trace_id: TraceId,
     /// The revision number, from 1. A revision that is already stored is ignored.
     pub revision: u32,

@@ -46,7 +46,7 @@ fn has_text(value: Value<'_>, text: &str) -> bool {
     }
 }
 
-/// What Jaeger has as a tag and OTLP as a field of the span; empty if there is none.
+/// The value of a Jaeger tag that OTLP has as a field of the span; empty if there is none.
 fn jaeger_tag<'a>(span: &Span<'a>, key: &str) -> &'a str {
     match (key, span.status) {
         ("error", StatusCode::Error) => "true",

@@ -12,7 +12,6 @@ use crate::Decision;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Summary {
-    /// The trace.
     pub trace_id: TraceId,
     /// The latest revision, from 1; 0 while no revision is sealed.
     pub revision: u32,

@@ -142,7 +142,6 @@ identifier! {
 /// A span that a client resends, because it got no response, has the same content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpanKey {
-    /// The span id.
     pub id: SpanId,
     /// XXH3, 64 bits, of its `Span` message as received.
     pub content: u64,

@@ -77,7 +77,7 @@ impl<'a> Etcd<'a> {
     }
 }
 
-/// What a member says about who leads.
+/// A member's own report of its role in the election.
 #[derive(Debug, PartialEq, Eq)]
 enum Role {
     Leads,

@@ -83,7 +83,7 @@ Examples:
   quorate bench broadcast --endpoints 127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203
   quorate bench broadcast --endpoints 127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203 --batch 1 --publishers 64";
 
-/// What was measured.
+/// The results of a run.
 #[derive(Debug, Serialize)]
 struct Report {
     endpoints: Vec<String>,
@@ -105,7 +105,7 @@ struct Report {
     client_cpu_seconds_per_100000_deliveries: Option<f64>,
 }
 
-/// What publishers and readers share.
+/// State shared by publishers and readers.
 #[derive(Default)]
 struct Shared {
     stop: AtomicBool,
@@ -114,7 +114,7 @@ struct Shared {
     missed: AtomicU64,
 }
 
-/// What a publisher has seen of its batches.
+/// Latencies and errors of one publisher's batches.
 struct Tally {
     latencies_ns: Histogram<u32>,
     errors: u64,

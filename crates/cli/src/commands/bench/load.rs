@@ -60,11 +60,10 @@ pub(crate) trait KvTarget {
 pub(crate) struct Connected<C> {
     /// Address of the leader.
     pub(crate) leader: String,
-    /// The clients.
     pub(crate) clients: Vec<C>,
 }
 
-/// What the clients do.
+/// The requests that the clients make.
 #[derive(Clone, Debug)]
 pub(crate) struct Workload {
     /// Whether keys are read, and not written.
@@ -88,7 +87,7 @@ pub(crate) enum Limit {
     Operations(u64),
 }
 
-/// What became of the puts.
+/// Latencies and errors of the requests.
 #[derive(Debug)]
 pub(crate) struct Tally {
     /// Latencies of acknowledged puts in nanoseconds.
@@ -103,7 +102,6 @@ pub(crate) struct Tally {
 pub(crate) struct Run<C> {
     /// The clients, for the next run.
     pub(crate) clients: Vec<C>,
-    /// What became of the puts.
     pub(crate) tally: Tally,
     /// From the first put's beginning to the last one's end.
     pub(crate) elapsed: Duration,

@@ -32,7 +32,7 @@ use crate::outcome::Failure;
 use crate::runtime::Runtime;
 use quorate_checker::Outcome;
 
-/// What is spoken.
+/// The OTLP transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Protocol {

@@ -125,7 +125,7 @@ impl TxnArgs {
                 let mut tally = Tally::default();
                 let mut amount = 1;
                 while Instant::now() < until {
-                    // Not the one of the transaction before: its caller was told before its locks were given up.
+                    // Not the one of the transaction before: its caller was answered before its locks were given up.
                     let account = format!("bench/{number}/{}", amount % ACCOUNTS);
                     let shares = participants.map(|(member, sign)| Share {
                         member,
@@ -151,7 +151,7 @@ impl TxnArgs {
         Ok(all)
     }
 
-    /// Who coordinates for a client, and who takes part with what sign.
+    /// The coordinator for a client, and the two participants, each with the sign of its amount.
     fn roles(&self, members: &[NodeId], client: usize) -> (NodeId, [(NodeId, i64); 2]) {
         let member = |offset: usize| members[(client + offset) % members.len()];
         let first = usize::from(!self.coordinator_takes_part);
@@ -214,7 +214,7 @@ impl Tally {
     }
 }
 
-/// What all members have counted.
+/// Counters summed over all members.
 #[derive(Clone, Copy, Debug)]
 struct Counted {
     syncs: u64,

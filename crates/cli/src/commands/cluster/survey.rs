@@ -128,7 +128,8 @@ impl Survey {
         all.map(|applicant| applicant.id).collect()
     }
 
-    /// What the member says that has come furthest. One that was removed, or is yet to be added, has other ideas.
+    /// The status of the most up-to-date member. A member that was removed, or is not added yet, may list other
+    /// members.
     fn latest(&self) -> Option<&StatusResponse> {
         // Members of release 0.1 name no members.
         let founded = self

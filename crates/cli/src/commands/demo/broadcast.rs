@@ -16,17 +16,17 @@ use crate::commands::node::FEED;
 use crate::outcome::Failure;
 use quorate_checker::Outcome;
 
-/// What to try with the members that are left running.
+/// Commands to try on the members that are left running.
 pub(super) const TALK: &str = "\
 quorate broadcast status
 quorate broadcast follow --history --clocks --count 5
 quorate broadcast join --as dora    # and in another terminal: join --as emil";
 
-/// Who sits at which member; the second one's will be killed.
+/// The user at each member; the second member will be killed.
 const NAMES: [&str; 3] = ["anna", "berta", "carla"];
 const KILLED: u32 = 2;
 
-/// What is said at each member when everything else is said: no number, which somebody may have said before.
+/// The final message at each member. Not a number, so that it differs from all earlier messages.
 const LAST_WORD: &str = "good night";
 
 /// The pause of a chatter after each message.
@@ -216,7 +216,7 @@ async fn chat(story: &Story, members: &mut Members) -> Result<Vec<Chatter>, Fail
     Ok(chatters)
 }
 
-/// Whoever has ended early tells why.
+/// Fails with the name of the first reader that has ended early.
 fn running(chatters: &mut [Chatter]) -> Result<(), Failure> {
     match chatters
         .iter()
@@ -230,7 +230,7 @@ fn running(chatters: &mut [Chatter]) -> Result<(), Failure> {
     }
 }
 
-/// What everybody has read once all is said, and how many messages were said.
+/// Stops the senders; returns the messages that each reader received, and the number sent.
 async fn settle(
     members: &Members,
     mut chatters: Vec<Chatter>,
@@ -323,8 +323,7 @@ fn judge(story: &Story, told: &[Vec<Message>], said: u64) -> Result<bool, Failur
     Ok(true)
 }
 
-/// What the author of a message had read: of each member so many messages. For a conversation that says no number,
-/// nothing is asked.
+/// The number of messages from each member that the author of `message` had read. Empty if its body is not a number.
 fn causes(told: &[Vec<Message>], message: &Message) -> BTreeMap<NodeId, u64> {
     let seen = std::str::from_utf8(&message.body)
         .ok()

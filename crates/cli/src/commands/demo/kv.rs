@@ -13,7 +13,7 @@ use crate::commands::node::KV;
 use crate::outcome::Failure;
 use quorate_checker::Outcome;
 
-/// What to try with the members that are left running.
+/// Commands to try on the members that are left running.
 pub(super) const TALK: &str = "\
 quorate kv status
 quorate kv get greeting

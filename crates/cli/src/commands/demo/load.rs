@@ -24,7 +24,7 @@ const AFTER_PREFIX: &str = "write0";
 /// Rounds of writes get keys of their own.
 static ROUNDS: AtomicU64 = AtomicU64::new(1);
 
-/// What writers have written.
+/// The acknowledged writes, and the number of writes with an unknown outcome.
 #[derive(Debug, Default)]
 pub(super) struct Written {
     pub(super) acknowledged: BTreeMap<Bytes, Bytes>,

@@ -29,7 +29,7 @@ const POLL: Duration = Duration::from_millis(5);
 /// The last lines of a member's log that explain a failure.
 const LINES_SHOWN: usize = 5;
 
-/// Who leads.
+/// The leader and its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leader {
     pub(super) id: u32,

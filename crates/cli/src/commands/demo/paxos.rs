@@ -17,7 +17,7 @@ use crate::commands::node::REGISTERS;
 use crate::outcome::Failure;
 use quorate_checker::Outcome;
 
-/// What to try with the members that are left running.
+/// Commands to try on the members that are left running.
 pub(super) const TALK: &str = "\
 quorate paxos status
 quorate paxos read race/1
@@ -31,7 +31,7 @@ const AT_ONCE: usize = 32;
 const ANNAS: u32 = 1;
 const BERTAS: u32 = 2;
 
-/// What each register was found to hold.
+/// The value found in each register.
 type Registers = BTreeMap<usize, Bytes>;
 
 pub(super) async fn acts(story: &Story, members: &mut Members) -> Result<Outcome, Failure> {
@@ -117,7 +117,7 @@ fn told(held: Held, own: &str) -> String {
     }
 }
 
-/// What anna and berta were told of the registers that both proposed for at the same time.
+/// The answers to anna and berta for the registers that both proposed for concurrently.
 #[derive(Default)]
 struct Race {
     told: BTreeMap<usize, [Bytes; 2]>,
@@ -138,8 +138,8 @@ impl Shared {
     }
 }
 
-/// Both propose for the same registers, a member is killed, and returns. What the registers hold; nothing if anna
-/// was told something else than berta.
+/// Runs competing proposals while a member is killed and restarts. Returns the registers' values, or `None` if anna and
+/// berta got different answers.
 async fn race(
     story: &Story,
     members: &mut Members,
@@ -194,7 +194,7 @@ async fn run(anna: Client, berta: Client, shared: Arc<Shared>) -> Result<Race, F
 }
 
 impl Race {
-    /// Who has how many, if both were told the same of each.
+    /// Reports how many registers each won, if both got the same answer for every register.
     fn result(self, story: &Story) -> Result<Option<Registers>, Failure> {
         let mut held = Registers::new();
         for (register, [annas, bertas]) in self.told {
@@ -251,7 +251,7 @@ async fn everybody_says(
     Ok(true)
 }
 
-/// What the member of `client` says of `registers`.
+/// Reads `registers` at the member of `client`.
 async fn read(
     client: &Client,
     registers: Vec<usize>,

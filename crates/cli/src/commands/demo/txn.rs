@@ -21,7 +21,7 @@ use crate::commands::node::TRANSACTIONS;
 use crate::outcome::Failure;
 use quorate_checker::Outcome;
 
-/// What to try with the members that are left running.
+/// Commands to try on the members that are left running.
 pub(super) const TALK: &str = "\
 quorate txn list 1
 quorate txn deposit 1/dora 100
@@ -29,7 +29,7 @@ quorate txn transfer --from 1/dora --to 2/emil 30
 quorate txn transfer --from 1/dora --to 3/emil 1000
 quorate txn status";
 
-/// Who coordinates, and is killed.
+/// The coordinator, which is killed.
 const COORDINATOR: u32 = 3;
 
 /// Whose money it is: each of them has an account at every member.
@@ -38,7 +38,7 @@ const OWNERS: [&str; 12] = [
     "leo",
 ];
 
-/// What is in each account at first.
+/// The initial balance of each account.
 const DEPOSIT: i64 = 100;
 
 /// Transfers at the same time.
@@ -119,7 +119,7 @@ async fn deposits(story: &Story, client: &Client, members: &Members) -> Result<i
     Ok(sum)
 }
 
-/// What `owner` gains at one member is lost at another one.
+/// The shares of a transfer of `amount` between two accounts, each given as member and owner.
 fn transfer(from: (u32, &'static str), to: (u32, &'static str), amount: i64) -> Vec<Share> {
     let share = |(member, owner): (u32, &'static str), amount| Share {
         member: NodeId(member),
@@ -228,7 +228,7 @@ fn random_transfer() -> Vec<Share> {
 /// Transactions that a member has prepared and knows no outcome of.
 type Doubts = BTreeMap<String, Vec<String>>;
 
-/// What the members that answer are in doubt about, by member.
+/// The in-doubt transactions of each member that answers.
 async fn doubts(client: &Client) -> BTreeMap<u32, Doubts> {
     let answers = client.status().await.into_iter();
     let statuses = answers.filter_map(|(_, answer)| answer.ok());
@@ -245,7 +245,7 @@ async fn doubts(client: &Client) -> BTreeMap<u32, Doubts> {
     doubts.collect()
 }
 
-/// What both of the members that stay are in doubt about: an id, and what it has locked where.
+/// A transaction that is in doubt at both surviving members: its id, and the keys it has locked at each.
 fn shared(doubts: &BTreeMap<u32, Doubts>) -> Option<(TransactionId, String)> {
     let (one, other) = (doubts.get(&1)?, doubts.get(&2)?);
     let (id, keys) = one.iter().find(|(id, _)| other.contains_key(*id))?;
@@ -279,7 +279,7 @@ async fn kill_in_the_middle(
             ))?;
             return Ok(id);
         }
-        // It had just told everybody.
+        // The coordinator had just notified everybody.
         members.start(COORDINATOR)?;
     }
     Err(Failure::Cluster(format!(
@@ -431,7 +431,7 @@ async fn sum_is(
 ) -> Result<bool, Failure> {
     let (running, down): (Vec<u32>, Vec<u32>) =
         members.ids().into_iter().partition(|id| members.runs(*id));
-    // Callers are told before the stores are.
+    // Callers are notified before the stores are.
     resolved(client, &running).await?;
     let mut sum = 0;
     for id in running {

@@ -31,7 +31,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// Writes of a restore that are under way at the same time; they share syncs.
 const WRITES_AHEAD: usize = 128;
 
-/// What can be done with snapshot files.
+/// The subcommands of `quorate kv snapshot`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Snapshot {
     /// Save all keys and values, as they are at one moment, in a file. Keys with a time to live or a lease are left out.
@@ -246,7 +246,7 @@ async fn restore(
     printer.restored(file, summary, changes)
 }
 
-/// What a restore did to the store.
+/// Numbers of keys that a restore wrote and deleted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Changes {
     pub(super) written: u64,
@@ -298,7 +298,7 @@ fn incomplete(error: ClientError) -> Failure {
     ))
 }
 
-/// What makes one key of the store as it is in the file.
+/// The action that makes one key of the store match the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
     Keep,

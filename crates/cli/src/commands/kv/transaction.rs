@@ -14,7 +14,7 @@ Examples:
   quorate kv txn --if stock=1 --then 'put stock 0' --then 'put order/7 anna'
   quorate kv txn --then 'delete old' --then 'put new 1'";
 
-/// What to compare and to do.
+/// The comparisons and operations of a transaction.
 #[derive(Debug, Args)]
 pub(super) struct TransactionArgs {
     /// If a key has this value (=), or has another value or does not exist (!=).

@@ -129,7 +129,7 @@ impl ReplaceArgs {
     }
 }
 
-/// What is to become of the members.
+/// A requested membership change.
 #[derive(Default)]
 struct Change {
     add: BTreeSet<u32>,

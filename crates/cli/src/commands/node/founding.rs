@@ -33,7 +33,7 @@ pub(super) async fn refused(node: &Node) -> FoundingError {
     }
 }
 
-/// What to do about a member that cannot take part.
+/// Advice for a member that cannot take part.
 pub(super) fn remedy(error: &FoundingError) -> &'static str {
     match error {
         FoundingError::NoMemory { .. } => {

@@ -26,7 +26,7 @@ use super::services::Services;
 /// How long the store's protocol may take to say how far its log goes.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Prometheus reads the types of counters only if it is told the format.
+/// Prometheus reads the types of counters only if the content type names the format.
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// `/metrics`, `/healthz` and `/readyz`.

@@ -21,23 +21,21 @@ pub(in crate::commands) const KV: GroupId = GroupId(1);
 /// The group of the write-once registers.
 pub(in crate::commands) const REGISTERS: GroupId = GroupId(2);
 
-/// The group of the feed.
 pub(in crate::commands) const FEED: GroupId = GroupId(3);
 
-/// The group of the transactions.
 pub(in crate::commands) const TRANSACTIONS: GroupId = GroupId(4);
 
 /// The records of the store that takes part in them; no machine has this group.
 const STORE: GroupId = GroupId(5);
 
-/// What members tell each other beside the transactions' machine.
+/// The group for messages that members exchange outside the transactions' machine.
 const REASONS: GroupId = GroupId(6);
 
 /// A group that every member has a part in, as its recorded lives are read.
 pub(in crate::commands) struct Group {
     /// Its number on all members.
     pub(in crate::commands) id: GroupId,
-    /// What its machine serves.
+    /// The name of the service that the group's machine provides.
     pub(in crate::commands) name: &'static str,
     /// Runs the event logs of this member's part through its machine again.
     pub(in crate::commands) replay: Replay,
@@ -104,7 +102,7 @@ impl Services {
         })
     }
 
-    /// What clients can ask.
+    /// The gRPC services for clients.
     pub(super) fn routes(&self) -> Routes {
         let mut routes = quorate_kv::routes(self.kv.clone());
         routes = routes.add_service(RegisterService::new(self.registers.clone()).into_server());

@@ -99,7 +99,7 @@ fn verified(report: &Report, holds: bool) -> Verified<'_> {
     }
 }
 
-/// What is wrong with structure and times, a line each.
+/// Writes the problems of structure and timing, one per line.
 pub(super) fn describe_problems(out: &mut String, report: &Report) {
     if !report.problems.is_empty() {
         let _ = writeln!(out, "\nProblems");

@@ -61,7 +61,6 @@ impl Collector {
         Ok(batch.map(|batch| (batch, report)))
     }
 
-    /// The spans of a trace.
     pub(super) async fn spans(&self, id: TraceId) -> Result<Option<Batch>, Failure> {
         let path = format!("/api/quorate/traces/{id}/otlp");
         let Some(body) = self.get(&path, "application/x-protobuf").await? else {

@@ -50,7 +50,7 @@ Examples:
   python3 test.py http://127.0.0.1:5000/test";
 
 impl ContextServiceArgs {
-    /// Serves until it is told to stop.
+    /// Serves until a signal stops it.
     pub(super) async fn run(self) -> Result<Outcome, Failure> {
         let mut signals = Signals::new().map_err(Failure::local("listening to signals"))?;
         let listen = self.listen;

@@ -21,12 +21,12 @@ use serde_json::value::RawValue;
 use super::unpack::unpack;
 use crate::outcome::Failure;
 
-/// What a file may hold, for a message about one that holds something else.
+/// The accepted file formats, for the error message about any other.
 const EXPECTED: &str =
     "expected are OTLP in protobuf or JSON, or traces saved from Jaeger or Tempo";
 
-/// Reads a file; `-` is standard input. Spans that break the rules of OTLP are told of and left out. A file
-/// of which no span can be read is an error.
+/// Reads a file; `-` is standard input. Spans that break the rules of OTLP are reported and left out. A file of which
+/// no span can be read is an error.
 pub(super) fn read(path: &Path) -> Result<Batch, Failure> {
     let name = match path.to_str() {
         Some("-") => "standard input".to_owned(),

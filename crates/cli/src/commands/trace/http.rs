@@ -33,7 +33,7 @@ enum Connections {
     Secured(Client<HttpsConnector<HttpConnector>, Full<Bytes>>),
 }
 
-/// What came back.
+/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,

@@ -220,7 +220,7 @@ impl Summary {
         self.start_ns.parse().unwrap_or(0)
     }
 
-    /// Whether all of it is there, in a word or two.
+    /// A short label for the trace's completeness.
     pub(super) fn verdict(&self) -> &'static str {
         match self.completeness.verdict {
             Some(Verdict::Complete) => "complete",

@@ -76,7 +76,7 @@ Examples:
   quorate trace search --tag http.route=/cart --min-duration 250ms --verdict incomplete
   quorate trace search --file traces.json --operation 'GET /cart'";
 
-/// A verdict as a word of the command line.
+/// A verdict as a command-line value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum VerdictName {
     Complete,

@@ -51,7 +51,7 @@ pub(super) struct Place {
     pub(super) tls: TlsArgs,
 }
 
-/// What counts as a fault.
+/// Options that define faults.
 #[derive(Debug, Default, Args)]
 pub(super) struct PatternArgs {
     /// Fault patterns for traces in files, in TOML as under `analysis` of the collector's configuration.
@@ -112,8 +112,8 @@ impl Selection {
         found.map(Vec::as_slice).collect()
     }
 
-    /// Shows every selected trace with what is known about it to `each`. What is not there is told of, and
-    /// makes the outcome [`Outcome::Refuted`].
+    /// Calls `each` with every selected trace and its report. A missing trace is reported, and makes the outcome
+    /// [`Outcome::Refuted`].
     pub(super) async fn examine(
         &self,
         patterns: &PatternArgs,

@@ -19,7 +19,7 @@ const NESTING_MAX: usize = 4;
 /// Columns before the tree.
 const MARGIN: usize = 26;
 
-/// What is drawn.
+/// Options for drawing the tree.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Style {
     /// Lines at most; none is unlimited.

@@ -70,7 +70,7 @@ impl PathArgs {
     }
 }
 
-/// What is told of a transaction in a line of the table.
+/// The properties of a transaction that one line of the table shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Shape {
     non_blocking: bool,

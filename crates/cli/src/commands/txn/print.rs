@@ -19,7 +19,7 @@ impl Printer {
         self.standing(id, &Standing::Ended(outcome.clone()))
     }
 
-    /// What is known of a transaction.
+    /// Prints the status of a transaction.
     pub(super) fn standing(
         self,
         id: TransactionId,

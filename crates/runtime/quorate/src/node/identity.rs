@@ -23,7 +23,7 @@ const LOG_FILE: &str = "log-id";
 /// Where that file has the log's id.
 const LOG_ID: std::ops::Range<usize> = 8..16;
 
-/// What the file says of the rest of the directory.
+/// The file's information about the rest of the directory.
 #[derive(Clone, PartialEq, Message)]
 struct Beside {
     /// The id of the record log; 0 before there was one.
@@ -72,14 +72,14 @@ pub(super) fn open(options: &NodeOptions) -> Result<Identity, OpenError> {
     }
 }
 
-/// What the directory of `options` says of its member; nothing if it does not say anything, or nothing that can be read.
+/// The identity recorded in the directory of `options`; `None` if it is absent or unreadable.
 pub(super) fn recorded(options: &NodeOptions) -> Option<Identity> {
     let bytes = read(&options.data).ok()??;
     let (identity, _) = parse(&bytes).ok()?;
     Some(identity)
 }
 
-/// The same for a member that starts now, which the directory remembers. The record log is open.
+/// The identity of a member that starts now; records the start in the directory. The record log is open.
 ///
 /// `address` is where the member is reached.
 pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity, OpenError> {

@@ -92,7 +92,7 @@ impl NodeOptions {
     }
 }
 
-/// Where the member of `options` is reached, as others are told.
+/// The address that the member of `options` advertises.
 pub(super) fn own_address(options: &NodeOptions, tls: Option<&PeerTls>) -> Address {
     let own = options.members.get(&options.id);
     let name = tls.and_then(|tls| tls.names.get(&options.id));

@@ -173,7 +173,7 @@ fn used_bytes(root: &Path) -> Option<u64> {
     kib(root, "proc/self/status", "RssAnon:")
 }
 
-/// What this process may use: the least of the machine's memory and the limits of its cgroups (version 2).
+/// This process's memory limit: the least of the machine's memory and the limits of its cgroups (version 2).
 fn limit_bytes(root: &Path) -> Option<u64> {
     let machine = kib(root, "proc/meminfo", "MemTotal:");
     let cgroups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();

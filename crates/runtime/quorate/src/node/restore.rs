@@ -66,7 +66,7 @@ pub enum RestoreError {
     DifferentClusters(NodeId, NodeId),
 }
 
-/// What the other members have told, until each group has taken its part.
+/// State received from the other members, kept until each group has taken its part.
 pub(super) struct Returning {
     identity: Identity,
     /// Of each group the records of each other member that has any.
@@ -435,7 +435,7 @@ pub(super) fn settling<M: DrivenMachine>(handle: &Handle<M>) -> super::Stop {
     })
 }
 
-/// What this member tells others that return.
+/// The source of the state that this member sends to members being restored.
 pub(super) struct Remembering(pub(super) Weak<super::Inner>);
 
 impl Remembering {

@@ -82,7 +82,7 @@ impl Known {
         self.is_committed && self.members.is_settled()
     }
 
-    /// What the entry says beside the members' numbers: their seats, and how often they have changed.
+    /// The entry's context: the members' seats, and the number of changes.
     fn context(&self) -> (BTreeMap<NodeId, Seat>, u64) {
         let context = Roster::decode_seats(self.members.context.clone());
         context.unwrap_or_else(|error| {
@@ -91,7 +91,7 @@ impl Known {
         })
     }
 
-    /// The members as groups of other protocols are told them, once no change is under way.
+    /// The membership as a view for groups of other protocols; `None` while a change is under way.
     pub(super) fn view(&self) -> Option<View> {
         let (seats, changes) = self.context();
         let voters = self.members.voters.iter().copied();
@@ -102,8 +102,8 @@ impl Known {
             .then(|| View::new(changes, voters).with_names(names))
     }
 
-    /// Who has which part in the cluster, by this entry. Those who are no members by it have left once nothing can take it back:
-    /// also new ones that did not answer.
+    /// The seats of the cluster, according to this entry. Non-members, including new ones that did not answer, count as
+    /// having left once the change cannot be undone.
     pub(crate) fn seats(&self) -> BTreeMap<NodeId, Seat> {
         let (seats, _) = self.context();
         let seats = seats.into_iter().filter_map(|(member, seat)| {
@@ -240,7 +240,7 @@ where
         }
     }
 
-    /// Whoever is removed was a member: to remove it again does no harm.
+    /// Checks that each member to remove is or was a member: removing one again does no harm.
     fn check_known(&self, change: &MembersChange) -> Result<(), ChangeError> {
         let roster = self.node().transport().roster().unwrap_or_default();
         let unknown = |member: &&NodeId| !roster.seats.contains_key(member);

@@ -48,7 +48,7 @@ pub struct Change<S: StateMachine> {
     pub response: S::Response,
 }
 
-/// What subscribers are sent.
+/// A notification to subscribers.
 #[derive(Clone)]
 pub(crate) enum News<S: StateMachine> {
     Change(Arc<Change<S>>),
@@ -74,7 +74,7 @@ impl<S: StateMachine> Stream for Changes<S> {
     }
 }
 
-/// What becomes of a request.
+/// The outcome of a request.
 pub(crate) type Verdict<S> = Result<Answer<S>, SubmitError>;
 
 /// How a request is answered.
@@ -89,7 +89,7 @@ pub(crate) enum Answer<S: StateMachine> {
     Changed,
 }
 
-/// What the requests and the driver's task share.
+/// State shared by the requests and the driver's task.
 pub(crate) struct Shared<S: StateMachine> {
     id: NodeId,
     /// The requests that wait.
@@ -103,7 +103,7 @@ pub(crate) struct Shared<S: StateMachine> {
     members: watch::Receiver<Known>,
 }
 
-/// Who leads, as far as this member knows.
+/// The leader, as far as this member knows.
 #[derive(Clone, Copy)]
 pub(crate) struct Leadership {
     term: Term,
@@ -133,12 +133,12 @@ impl<S: StateMachine> Shared<S> {
         Index(self.applied.load(Ordering::Relaxed))
     }
 
-    /// Who the members are, now and later.
+    /// Watches the membership.
     pub(crate) fn members(&self) -> watch::Receiver<Known> {
         self.members.clone()
     }
 
-    /// Who leads, now and later. Its sender ends with the replica.
+    /// Watches the leadership. The sender is dropped with the replica.
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
@@ -217,7 +217,7 @@ impl<S: StateMachine> Outputs<S> {
         self.length = length;
     }
 
-    /// What the callback shares with the requests.
+    /// The state that the callback shares with the requests.
     pub(crate) fn shared(&self) -> Arc<Shared<S>> {
         self.shared.clone()
     }

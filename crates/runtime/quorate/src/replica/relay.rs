@@ -39,7 +39,7 @@ const RELAYED: u64 = 1 << 63;
 /// The pause before a request is handed over again that was refused.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// What replicas tell each other.
+/// A message between replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Message {
     /// A request for the leader, with the bytes of its command or query.

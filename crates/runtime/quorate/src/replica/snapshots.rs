@@ -28,7 +28,7 @@ const LOG_BYTES_MIN: u64 = 8 << 20;
 /// apply again.
 const LOG_PER_STATE: u64 = 1;
 
-/// What an entry takes besides its command, roughly.
+/// Approximate size of an entry without its command.
 const ENTRY_BYTES: u64 = 64;
 
 /// The weight of an entry once the log is longer than [`LOG_BYTES_MIN`]: a start loads about so many bytes of a snapshot in the time
@@ -50,7 +50,7 @@ const UNCOMMITTED_MAX: u64 = 32 * 1024;
 /// How often to look whether enough is committed.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// What the replica's outputs say of snapshots.
+/// The replica's outputs that concern snapshots.
 pub(crate) enum Told<S: StateMachine> {
     /// The log is long enough for one.
     Due,
@@ -167,7 +167,7 @@ impl<S: StateMachine> Snapshots<S> {
         let _ = self.take(&raft, standing, held_back, is_short).await;
     }
 
-    /// What happens next; nothing once the driver has stopped.
+    /// The next event; `None` once the driver has stopped.
     async fn next(
         &mut self,
         raft: &Handle<Raft<S>>,

@@ -45,7 +45,7 @@ struct Plan {
     without_power: bool,
     /// How much of each file has been synced.
     synced: BTreeMap<PathBuf, u64>,
-    /// What a failed sync left in memory only: reads show it, and no later sync writes it.
+    /// Ranges that a failed sync left in memory only: reads show them, and no later sync writes them.
     dropped: BTreeMap<PathBuf, Vec<Range<u64>>>,
     /// Space that is left; without a limit if `None`.
     free_bytes: Option<u64>,
@@ -209,7 +209,6 @@ impl Faults {
         self.0.lock().take(bytes)
     }
 
-    /// Gives it back.
     pub(crate) fn give_back(&self, bytes: u64) {
         let mut plan = self.0.lock();
         plan.free_bytes = plan.free_bytes.map(|free| free + bytes);

@@ -210,7 +210,7 @@ impl FileSystem for LogFiles {
             faults.deleted(path);
         }
         let letting_go = std::thread::Builder::new().name("record-log-free".to_owned());
-        // Without a thread the file is let go of here.
+        // Without a thread the file is released here.
         let _ = letting_go.spawn(move || drop(file));
         Ok(())
     }

@@ -117,7 +117,7 @@ async fn begin(replica: &Replica<Map>) -> Option<u64> {
     Some(map.claims().reign())
 }
 
-/// What a client waits for.
+/// The condition that a client waits for.
 enum Awaited {
     Claim(quorate_claims::ClaimId),
     Place {

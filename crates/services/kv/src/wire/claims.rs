@@ -291,7 +291,7 @@ impl TryFrom<proto::Holder> for Holder {
     }
 }
 
-/// What sessions keep of a change.
+/// Encodes the result of a change, for sessions to keep.
 pub(crate) fn save_applied(applied: &Applied) -> Vec<u8> {
     let mut saved = proto::Applied {
         answer: Some(applied.answer.clone().into()),
@@ -307,7 +307,7 @@ pub(crate) fn save_applied(applied: &Applied) -> Vec<u8> {
     saved.encode_to_vec()
 }
 
-/// [`save_applied`]'s bytes again. Who is told comes in another order: nobody is, of what was applied before.
+/// Decodes [`save_applied`]'s bytes. The order of notices may differ; those of an earlier change are never sent again.
 pub(crate) fn load_applied(bytes: Bytes) -> Option<Applied> {
     let saved: proto::Applied = read(bytes).ok()?;
     let granted = saved.granted.into_iter().map(|id| {

@@ -20,11 +20,11 @@ const OUTCOMES_MAX: usize = 16 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Prepared {
     pub(crate) id: TransactionId,
-    /// What becomes of each key that it has locked.
+    /// The locked keys, each with the transaction's effect on it.
     pub(crate) locks: BTreeMap<Bytes, Fate>,
 }
 
-/// What a transaction does to a key.
+/// A transaction's effect on a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     /// The key was only read.
@@ -106,13 +106,13 @@ impl State {
         }
     }
 
-    /// Who has locked `key`.
+    /// The transaction that has locked `key`.
     pub(crate) fn locked_by(&self, key: &Bytes) -> Option<TransactionId> {
         let txn = self.locks.get(key)?;
         self.prepared.get(txn).map(|prepared| prepared.id)
     }
 
-    /// What this store knows of a transaction by its caller's name: its outcome, or that it is open.
+    /// The status of a transaction, by its caller's id: unknown, open, or its outcome.
     pub(crate) fn standing(&self, id: TransactionId) -> Option<Option<Decision>> {
         if self.prepared.values().any(|prepared| prepared.id == id) {
             return Some(None);
@@ -120,7 +120,7 @@ impl State {
         self.outcomes.by_id.get(&id).map(|decision| Some(*decision))
     }
 
-    /// What `work` would do.
+    /// Computes the effects of `work` without applying them.
     pub(crate) fn resolve(&self, work: &Work) -> Result<Prepared, Refused> {
         let mut locks = BTreeMap::<Bytes, Fate>::new();
         for Operation { key, action } in &work.operations {
@@ -170,7 +170,7 @@ impl State {
     }
 }
 
-/// What `action` makes of a key that holds `now`: nothing new, or a value or none.
+/// The effect of `action` on a key that holds `now`: no change, or the new value or its absence.
 fn after(
     key: &Bytes,
     now: Option<Bytes>,

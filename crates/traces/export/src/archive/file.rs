@@ -18,10 +18,10 @@ use super::schema::{properties, schema};
 /// Rows that are held in memory before they are written as a group, at most.
 const GROUP_BYTES: u64 = 32 << 20;
 
-/// What is in memory is about so many times as long as it will be in the file.
+/// Approximate ratio of the size in memory to the size in the file.
 const COMPRESSION: u64 = 8;
 
-/// What was accepted once has no limits here.
+/// No limits: these spans were already accepted.
 const LIMITS: Limits = Limits {
     attributes: u32::MAX,
     nesting: 100,

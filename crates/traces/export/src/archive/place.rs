@@ -63,7 +63,7 @@ fn directory(url: &Url) -> Result<Option<PathBuf>, String> {
     }
 }
 
-/// What is there already of the path must be a directory.
+/// Checks that the existing part of the path is a directory.
 fn can_be_made(dir: &FilePath) -> Result<(), String> {
     match dir.ancestors().find(|path| path.exists()) {
         Some(there) if !there.is_dir() => Err(format!("{} is not a directory", there.display())),

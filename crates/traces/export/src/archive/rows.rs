@@ -17,7 +17,7 @@ const TOP: Levels = Levels {
     definition: 0,
 };
 
-/// What is said of a trace as a whole.
+/// The values that apply to a trace as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sealing {
     pub(crate) verdict: Verdict,

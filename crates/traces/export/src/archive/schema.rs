@@ -77,7 +77,7 @@ message span {
 }
 ";
 
-/// What the schema above is called in a file, so that a reader can tell when it changes.
+/// The schema's version, written to each file so that a reader can detect a change.
 const VERSION: &str = "1";
 
 pub(crate) fn schema() -> Result<TypePtr, ParquetError> {

@@ -36,7 +36,7 @@ const TAKE_BYTES: usize = 1 << 20;
 /// Between attempts when the local disk fails.
 const DISK_PAUSE: Duration = Duration::from_secs(1);
 
-/// What has happened so far.
+/// The archive's statistics.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     files: AtomicU64,
@@ -300,7 +300,7 @@ impl Writer {
         *counters.problem.lock() = None;
     }
 
-    /// The same problem again and again is worth one line.
+    /// Counts a failure; logs a repeated one only once.
     fn failed(&self, reason: String) {
         self.counters.failures.fetch_add(1, Ordering::Relaxed);
         let mut problem = self.counters.problem.lock();

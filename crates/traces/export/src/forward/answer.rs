@@ -19,7 +19,7 @@ const REASON_CHARS: usize = 500;
 pub(crate) struct Taken {
     /// Except for so many spans.
     pub(crate) rejected_spans: u64,
-    /// What it says about them.
+    /// The backend's message about the rejected spans.
     pub(crate) message: String,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Failure {
     pub(crate) reason: String,
 }
 
-/// What may help.
+/// The kind of a failure, by its remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// To send it again, not before this time.

@@ -145,7 +145,7 @@ fn prefixed(compressed: u8, message: &[u8]) -> Bytes {
     body.freeze()
 }
 
-/// What the response says.
+/// Interprets the response.
 fn answer(
     protocol: Protocol,
     response: &Response<()>,

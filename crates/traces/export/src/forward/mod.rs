@@ -303,7 +303,7 @@ impl Forwarder {
     }
 }
 
-/// What a record of the queue refers to, if it is a reference.
+/// Decodes a record of the queue, if it is a reference.
 fn referred(record: &Bytes) -> Option<Reference> {
     let is_reference = record.first() == Some(&REFERENCE);
     is_reference.then(|| Reference::decode(record.slice(1..)))?

@@ -22,7 +22,7 @@ impl Part {
         }
     }
 
-    /// The same in parts of about `limit` bytes at most.
+    /// Splits this part into parts of about `limit` bytes at most.
     pub(crate) fn divided(&self, limit: usize) -> Vec<Part> {
         let parts = split::parts(&self.bytes, limit).into_iter();
         let mut parts: Vec<Part> = parts.map(|bytes| Part { bytes, batch: None }).collect();

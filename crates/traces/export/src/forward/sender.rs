@@ -24,10 +24,10 @@ const INTERNAL_ATTEMPTS: u32 = 5;
 /// Between attempts to read the queue or the store, or to write a file.
 const DISK_PAUSE: Duration = Duration::from_secs(1);
 
-/// What cannot be divided and gets no answer in time gets twice the time, so often at most.
+/// The most times that the timeout is doubled for a request that cannot be split and times out.
 const MORE_TIME: u32 = 3;
 
-/// What has happened so far.
+/// The forwarder's statistics.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     sent_traces: AtomicU64,
@@ -58,7 +58,7 @@ impl Counters {
     }
 }
 
-/// What has become of a request.
+/// The outcome of a request.
 enum Sent {
     Taken(Taken),
     /// For what it is; with the reason.
@@ -291,7 +291,7 @@ impl Sender {
         }
     }
 
-    /// The same problem again and again is worth one line.
+    /// Records a problem; logs a repeated one only once.
     fn note(&self, reason: String) {
         let mut problem = self.counters.problem.lock();
         if problem.as_ref() != Some(&reason) {

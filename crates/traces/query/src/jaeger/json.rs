@@ -17,7 +17,7 @@ use serde::{Serialize, Serializer};
 
 use crate::view::{Json, is_safe_integer};
 
-/// What to say beside the spans: sentences about the trace, and about spans by their position.
+/// Warnings about the trace, and about spans by their position.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Warnings {
     /// Of the whole trace.

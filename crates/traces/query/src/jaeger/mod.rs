@@ -271,7 +271,7 @@ async fn dependencies(
     Ok(listed(links.await?))
 }
 
-/// What is under `/api` and nobody's.
+/// Answers 404 for an unknown path under `/api`.
 pub(crate) async fn nothing() -> Response {
     let error = Answer::error(404, "no such endpoint".to_owned());
     (StatusCode::NOT_FOUND, Json(error)).into_response()

@@ -34,7 +34,6 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The services.
 #[derive(Clone)]
 pub(crate) struct Storage(pub(crate) Asker);
 

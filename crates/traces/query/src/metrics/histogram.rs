@@ -13,8 +13,8 @@ const LOWEST: u32 = 10;
 const HIGHEST: u32 = 44;
 const BUCKETS: usize = ((HIGHEST - LOWEST) * STEPS) as usize + 2;
 
-/// The powers of two, in nanoseconds, whose counts Prometheus is told: 1 ms to 17 s, as near as they come
-/// to the boundaries that Tempo has.
+/// The powers of two, in nanoseconds, whose counts are reported to Prometheus: 1 ms to 17 s, as near as they come to
+/// the boundaries that Tempo has.
 const TOLD: std::ops::RangeInclusive<u32> = 20..=34;
 
 /// A histogram of durations.
@@ -26,7 +26,7 @@ pub(super) struct Histogram {
     sum_ns: u64,
 }
 
-/// What is saved of a histogram.
+/// The saved form of a histogram.
 #[derive(Serialize, Deserialize)]
 struct Saved {
     sum_ns: u64,

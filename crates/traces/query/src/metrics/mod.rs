@@ -20,7 +20,7 @@ pub use span_metrics::{OperationMetrics, SpanMetrics};
 /// The placeholder name for services, operations or edges beyond the limit, and for names that are too long.
 pub const OTHER: &str = "(other)";
 
-/// The longest name that is told apart from others, in bytes.
+/// The longest name that is distinguished from others, in bytes.
 const NAME_BYTES_MAX: usize = 512;
 
 fn bounded(name: &str) -> &str {

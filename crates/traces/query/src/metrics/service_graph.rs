@@ -13,7 +13,7 @@ use super::histogram::Histogram;
 use super::saved::{SavedEdge, SavedServiceGraph};
 use super::{Label, OTHER, bounded};
 
-/// Hours for which calls are told apart, so that a window can be asked for.
+/// The number of hours for which calls are counted separately, so that a window can be queried.
 const HOURS: usize = 48;
 const HOUR_NS: u64 = 3_600_000_000_000;
 

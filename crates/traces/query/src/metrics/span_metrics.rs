@@ -40,9 +40,7 @@ struct Cell {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationMetrics {
-    /// The service.
     pub service: String,
-    /// The operation.
     pub operation: String,
     /// `server`, `client` and so on.
     pub kind: &'static str,

@@ -28,13 +28,13 @@ const SPANS_PER_SET_MAX: usize = 100;
 const SECOND_NS: u64 = 1_000_000_000;
 /// Operations and services that are offered.
 const VALUES_MAX: usize = 1_000;
-/// What Tempo says for a trace without a root.
+/// Tempo's placeholder for a trace without a root.
 const NO_ROOT: &str = "<root span not yet received>";
 
 /// A search that was asked for.
 pub(super) struct Wanted {
     query: TraceQl,
-    /// What the store is asked for: each trace that fits is found by one of these.
+    /// The queries to the store: each matching trace is found by one of them.
     candidates: Vec<Query>,
     limit: usize,
     spans_per_set: usize,

@@ -12,7 +12,6 @@ use crate::source::Asker;
 use crate::tempopb::streaming_querier_server::StreamingQuerier;
 use crate::tempopb::{SearchRequest, SearchResponse};
 
-/// The service.
 pub(crate) struct Streaming(pub(crate) Asker);
 
 #[tonic::async_trait]

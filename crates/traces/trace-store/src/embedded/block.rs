@@ -16,7 +16,7 @@ use crate::{Fragment, Query, StoreError};
 /// A chunk is closed when it has this much before compression: enough for the compression to find what
 /// repeats, little enough to be decompressed for one trace.
 const CHUNK_BYTES: usize = 128 << 10;
-/// What is in memory at once when a trace is read.
+/// The most bytes in memory at once when a trace is read.
 pub(crate) const FRAGMENT_BYTES_MAX: usize = 1 << 30;
 /// The level at which zstd takes a fifth less time than lz4, and a tenth less space.
 const COMPRESSION_LEVEL: i32 = -4;
@@ -252,7 +252,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// What a key of a partition stands for: its first byte.
+/// The kind of a key in a partition: its first byte.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 pub(crate) enum Kind {

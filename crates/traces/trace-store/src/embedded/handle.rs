@@ -33,7 +33,7 @@ pub struct EmbeddedStore {
     trouble: Mutex<Trouble>,
 }
 
-/// What is known of failures.
+/// The state of failures.
 #[derive(Default)]
 struct Trouble {
     /// The tree has stopped, for want of room or behind our back.

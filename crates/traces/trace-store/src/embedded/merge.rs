@@ -19,7 +19,7 @@ const TOGETHER: usize = 16;
 /// Revisions with more bytes of spans stay as they are.
 const BYTES_MAX: u64 = 4 << 20;
 
-/// What is written anew together with a revision.
+/// Earlier spans that are rewritten together with a revision.
 #[derive(Default)]
 pub(crate) struct Earlier {
     pub(crate) spans: Vec<Bytes>,

@@ -109,7 +109,7 @@ struct Tree {
     partition_bytes: AtomicU64,
 }
 
-/// What whoever writes holds.
+/// The state that a writer locks.
 struct Writer {
     /// The number of the next block.
     next_block: u64,

@@ -59,7 +59,7 @@ impl Names {
         Ok(names)
     }
 
-    /// What a fragment says that is not known yet.
+    /// Adds a fragment's names that are not known yet to `news`.
     pub(crate) fn news(&self, fragment: &Fragment, partition: u32, news: &mut HashSet<Used>) {
         let services = fragment.summary.services.iter();
         for summary in services.take(Summary::SERVICES_MAX) {

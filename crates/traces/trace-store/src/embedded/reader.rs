@@ -13,7 +13,7 @@ use zstd::bulk::Decompressor;
 use super::block::{FRAGMENT_BYTES_MAX, Kind, LENGTH_BYTES, chunk_key, key};
 use crate::StoreError;
 
-/// What stays in memory.
+/// The number of recently read bytes kept in memory.
 const RECENT_BYTES: usize = 8 << 20;
 /// A longer part does not: it would be instead of all others.
 const PART_BYTES_MAX: usize = RECENT_BYTES / 8;

@@ -26,7 +26,7 @@ use crate::{Found, Query, StoreError, Summary};
 const SUMMARIES_MAX: u64 = 2_000_000;
 /// Bytes of spans that are scanned for tags, decompressed.
 const SCANNED_BYTES_MAX: u64 = 2 << 30;
-/// What was stored is scanned as it is: limits were for whom it came from.
+/// No limits: stored spans were checked at intake.
 pub(crate) const NO_LIMITS: Limits = Limits {
     attributes: u32::MAX,
     nesting: 100,

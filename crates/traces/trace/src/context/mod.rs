@@ -85,9 +85,7 @@ const BAGGAGE: &str = "baggage";
 /// A span's place in its trace, with the flags and state that are propagated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SpanContext {
-    /// The trace.
     pub trace_id: TraceId,
-    /// The span.
     pub span_id: SpanId,
     /// The parent's id, if it is known: headers name the span that made the request, not its parent.
     pub parent: Option<SpanId>,

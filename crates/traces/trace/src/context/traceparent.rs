@@ -66,7 +66,6 @@ impl std::ops::BitOr for TraceFlags {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TraceParent {
-    /// The trace.
     pub trace_id: TraceId,
     /// The span that made the request; the specification calls it `parent-id`, from the receiver's view.
     pub span_id: SpanId,

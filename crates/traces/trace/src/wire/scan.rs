@@ -19,7 +19,7 @@ const SPAN_BYTES_USUAL: usize = 384;
 /// A range of the body.
 pub(super) type Range = (u32, u32);
 
-/// What the scan keeps of a span.
+/// The scan's index entry for a span.
 #[derive(Clone, Copy)]
 struct Entry {
     trace_id: TraceId,
@@ -466,7 +466,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// No parent is told by an empty field; some SDKs send zeros instead.
+/// An empty field means no parent; some SDKs send zeros instead.
 fn parent_id(bytes: &[u8]) -> Result<Option<SpanId>, crate::InvalidId> {
     match SpanId::try_from(bytes) {
         Ok(id) => Ok(Some(id)),

@@ -3,7 +3,7 @@
 //!
 //! The check of a message, its repair and the reader of JSON all follow these tables.
 
-/// What a field of a message holds.
+/// The type of a field of a message.
 #[derive(Clone, Copy)]
 pub(crate) enum Field {
     /// An unsigned number.

@@ -79,9 +79,7 @@ impl StatusCode {
 /// A span, borrowed from the message that it came in.
 #[derive(Clone, Copy)]
 pub struct Span<'a> {
-    /// The trace id.
     pub trace_id: TraceId,
-    /// The span id.
     pub span_id: SpanId,
     /// The parent's id; `None` for a root.
     pub parent: Option<SpanId>,
@@ -342,15 +340,11 @@ impl std::fmt::Debug for Values<'_> {
 pub enum Value<'a> {
     /// No value was set.
     Empty,
-    /// A string.
     String(&'a str),
-    /// A boolean.
     Bool(bool),
-    /// An integer.
     Int(i64),
     /// A floating-point number; may be infinite or not a number.
     Double(f64),
-    /// Bytes.
     Bytes(&'a [u8]),
     /// Values, nested at most as deep as the limit of the scan.
     Array(Values<'a>),

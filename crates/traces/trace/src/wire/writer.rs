@@ -23,7 +23,7 @@ impl Writer {
         self.bytes.len()
     }
 
-    /// What was written from this position on.
+    /// The bytes written from position `from` on.
     pub(crate) fn since(&self, from: usize) -> &[u8] {
         &self.bytes[from..]
     }

@@ -24,12 +24,12 @@ const GRPC_HEADER: usize = 5;
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     /// Acknowledged, except for so many spans.
     Accepted { refused: u64 },
-    /// To be sent again, after this time if one was told.
+    /// To be sent again, after this delay if the server gave one.
     Later(Option<Duration>),
     /// Refused for good, in words.
     Refused(String),

@@ -23,7 +23,7 @@ const DUPLICATE_DISTANCE: usize = 20;
 /// Traces begin this far from each other, by the clocks of their hosts.
 const TRACE_DISTANCE_NS: u64 = 1_000_000;
 
-/// What the traces are like.
+/// Parameters of the generated traces.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Shape {
     /// Traces of a cycle.
@@ -47,7 +47,7 @@ pub(super) struct Corpus {
     pub(super) counts: Counts,
 }
 
-/// What a cycle consists of.
+/// Numbers of traces and spans in one cycle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub(super) struct Counts {
     pub(super) traces: u64,

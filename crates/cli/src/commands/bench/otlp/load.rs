@@ -43,7 +43,7 @@ pub(super) struct Plan {
     pub(super) first_cycle: u64,
 }
 
-/// What became of the requests.
+/// Latencies and counts of the requests.
 #[derive(Debug)]
 pub(super) struct Tally {
     pub(super) latencies_ns: Histogram<u64>,
@@ -128,7 +128,7 @@ impl Load {
         })
     }
 
-    /// What was counted since the last time.
+    /// Returns the counts since the last call, and resets them.
     pub(super) fn take_tally(&self) -> Tally {
         std::mem::replace(&mut *lock(&self.tally), Tally::new())
     }
@@ -272,7 +272,7 @@ impl Load {
 #[error("no answer in time")]
 struct TimedOut;
 
-/// What a panicking worker leaves is still countable.
+/// Ignores poisoning: the counts of a worker that panicked are still valid.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -30,7 +30,7 @@ pub(super) struct Report {
     pub(super) figures: Figures,
 }
 
-/// What was counted.
+/// The results of a measurement.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Figures {
     seconds: f64,

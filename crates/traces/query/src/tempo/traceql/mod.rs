@@ -40,7 +40,6 @@ pub(crate) use nested_set::NestedSet;
 /// Alternatives that a filter is taken apart into at most.
 const ALTERNATIVES_MAX: usize = 16;
 
-/// A query.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TraceQl {
     pub(crate) filter: Filter,
@@ -65,7 +64,7 @@ pub(crate) struct Selected {
     pub(crate) field: Field,
 }
 
-/// What must hold for one span of a trace.
+/// A predicate on one span of a trace.
 #[derive(Clone, Debug)]
 pub(crate) enum Filter {
     Constant(bool),
@@ -125,7 +124,7 @@ pub(crate) enum Operand {
     AnyText(String),
 }
 
-/// What conditions on the trace are checked against.
+/// The values that conditions on the trace are checked against.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OfTrace<'a> {
     pub(crate) root_service: &'a str,
