@@ -8,7 +8,7 @@
 //! Half of an even group elects
 //!
 //! violates: two leaders in one term       part of the property's name, or of why the step is refused;
-//! configuration: two nodes                or `unreached: a later term commits`
+//! configuration: two nodes                or `unreached: an entry of a later term is committed`
 //! steps: 4
 //! quick                                   it is among those that `--quick` tries
 //!

@@ -34,7 +34,8 @@ pub struct Gate<M: Machine> {
 /// records came before does not matter, so that a checker sees finitely many gates.
 impl<M: Machine> PartialEq for Gate<M> {
     fn eq(&self, other: &Self) -> bool {
-        self.unsynced() == other.unsynced() && self.relative().eq(other.relative())
+        self.unsynced() == other.unsynced()
+            && self.waiting_for_records().eq(other.waiting_for_records())
     }
 }
 
@@ -44,7 +45,7 @@ impl<M: Machine> Hash for Gate<M> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.unsynced().hash(state);
         state.write_usize(self.waiting.len());
-        for entry in self.relative() {
+        for entry in self.waiting_for_records() {
             entry.hash(state);
         }
     }
@@ -123,10 +124,30 @@ impl<M: Machine> Gate<M> {
         self.waiting.iter().map(|(_, promise)| promise)
     }
 
-    fn relative(&self) -> impl Iterator<Item = (u64, &Promise<M>)> {
+    /// Promises held back, each with the number of outstanding records that it waits for.
+    pub fn waiting_for_records(&self) -> impl Iterator<Item = (u64, &Promise<M>)> {
         self.waiting
             .iter()
             .map(|(needs, promise)| (needs.saturating_sub(self.durable), promise))
+    }
+
+    /// Promises held back, each with the number of outstanding batches that it waits for. `batches` has the number of
+    /// records in each, oldest first.
+    pub fn waiting_for_batches(
+        &self,
+        batches: impl IntoIterator<Item = usize>,
+    ) -> impl Iterator<Item = (u64, &Promise<M>)> {
+        let mut batches = batches.into_iter();
+        let (mut count, mut covered) = (0, 0);
+        self.waiting_for_records().map(move |(records, promise)| {
+            while covered < records
+                && let Some(batch) = batches.next()
+            {
+                count += 1;
+                covered += batch as u64;
+            }
+            (count, promise)
+        })
     }
 }
 
@@ -181,6 +202,22 @@ mod tests {
         gate.synced(2);
         assert_eq!(released(&mut gate), [1, 2]);
         assert_eq!(gate.unsynced(), 1);
+    }
+
+    #[test]
+    fn a_gate_reports_the_records_and_batches_that_each_promise_waits_for() {
+        let mut gate = Gate::<Inert>::new();
+        let mut fx = Effects::new();
+        for records in [1, 2, 0, 3] {
+            (0..records).for_each(|record| fx.persist(record));
+            fx.output(records);
+            gate.absorb(&mut fx).for_each(drop);
+        }
+        gate.synced(1);
+        let records = gate.waiting_for_records().map(|(records, _)| records);
+        assert_eq!(Vec::from_iter(records), [0, 2, 2, 5]);
+        let batches = gate.waiting_for_batches([2, 3]).map(|(batches, _)| batches);
+        assert_eq!(Vec::from_iter(batches), [0, 1, 1, 2]);
     }
 
     #[test]

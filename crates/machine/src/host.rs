@@ -1,4 +1,4 @@
-//! A node without I/O: the only code that carries out a machine's effects.
+//! A node without I/O. Its [`Exit`] is the only code that carries out a machine's effects.
 //!
 //! [`Gate`] knows when a promise may leave; this module knows in which order a step's effects do.
 

@@ -98,6 +98,8 @@
 //! assert_eq!(fx.records().len(), 1);
 //! ```
 
+#![warn(missing_docs)]
+
 mod delays;
 mod effects;
 mod gate;

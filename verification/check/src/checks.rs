@@ -125,6 +125,8 @@ impl Settings {
 pub struct Checks {
     protocol: String,
     earlier_name: Option<String>,
+    /// Earlier and present title of each renamed configuration.
+    renamed: Vec<(String, String)>,
     promise: String,
     tour: Option<String>,
     is_optional: bool,
@@ -137,6 +139,7 @@ impl Checks {
         Checks {
             protocol: protocol.into(),
             earlier_name: None,
+            renamed: Vec::new(),
             promise: String::new(),
             tour: None,
             is_optional: false,
@@ -155,6 +158,13 @@ impl Checks {
     #[must_use]
     pub fn earlier_name(mut self, name: impl Into<String>) -> Self {
         self.earlier_name = Some(name.into());
+        self
+    }
+
+    /// A title that a configuration had before; commands accept it as well.
+    #[must_use]
+    pub fn renamed(mut self, earlier: impl Into<String>, present: impl Into<String>) -> Self {
+        self.renamed.push((earlier.into(), present.into()));
         self
     }
 
@@ -235,6 +245,17 @@ impl Checks {
         let names = [Some(&self.protocol), self.earlier_name.as_ref()];
         let mut names = names.into_iter().flatten();
         names.any(|known| known.eq_ignore_ascii_case(name))
+    }
+
+    /// A test of titles of configurations: whether the title contains `part`, or an earlier title did.
+    pub fn titles_with(&self, part: &str) -> impl Fn(&str) -> bool + use<> {
+        let renamed = self
+            .renamed
+            .iter()
+            .filter(|(earlier, _)| earlier.contains(part));
+        let present: Vec<String> = renamed.map(|(_, present)| present.clone()).collect();
+        let part = part.to_owned();
+        move |title| title.contains(&part) || present.iter().any(|present| present == title)
     }
 
     /// See [`Checks::promise`].

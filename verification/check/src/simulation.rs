@@ -49,7 +49,7 @@ impl SimulationTask {
         SimulationTask {
             name: Some(protocol.name),
             part: protocol.about.to_owned(),
-            is_mutant: protocol.canary,
+            is_mutant: protocol.is_mutant,
             runner: Box::new(protocol.run),
         }
     }

@@ -187,7 +187,7 @@ impl CheckArgs {
     /// What the options name.
     fn wanted(&self, protocols: Protocols<'_>) -> Result<Vec<Checks>, Failure> {
         let all = self.chosen(protocols)?.into_iter();
-        let all = all.map(|checks| checks.only(|task| self.wants(task)));
+        let all = all.map(|checks| self.wanted(checks));
         let all: Vec<Checks> = all.filter(|checks| !checks.tasks().is_empty()).collect();
         if all.is_empty() {
             return Err(self.nothing(protocols));
@@ -199,11 +199,14 @@ impl CheckArgs {
         chosen(protocols(self.scope.into()), self.protocol.as_deref())
     }
 
-    fn wants(&self, task: &dyn Task) -> bool {
-        let mut engines = self.engine.iter();
-        let part = self.configuration.as_ref();
-        (self.engine.is_empty() || engines.any(|name| Engine::from(*name) == task.engine()))
-            && part.is_none_or(|part| task.part().contains(part.as_str()))
+    /// The tasks of a protocol that the options select.
+    fn wanted(&self, checks: Checks) -> Checks {
+        let is_named = checks.titles_with(self.configuration.as_deref().unwrap_or_default());
+        checks.only(|task| {
+            let mut engines = self.engine.iter().map(|name| Engine::from(*name));
+            (self.engine.is_empty() || engines.any(|engine| engine == task.engine()))
+                && is_named(task.part())
+        })
     }
 
     /// Why there is nothing to do.

@@ -65,12 +65,13 @@ impl ExploreArgs {
         let protocol = self.protocol(protocols(self.scope.into()))?;
         let name = protocol.name().to_owned();
         let tour = protocol.first_shown().map(str::to_owned);
+        let is_named = protocol.titles_with(self.configuration.as_deref().unwrap_or_default());
         let mut all: Vec<_> = protocol.configurations().collect();
         let find = |all: &[Box<dyn Configuration>], wanted: &dyn Fn(&dyn Configuration) -> bool| {
             all.iter().position(|one| wanted(&**one))
         };
         let first = if let Some(part) = &self.configuration {
-            let first = find(&all, &|one| one.title().contains(part));
+            let first = find(&all, &|one| is_named(one.title()));
             first.ok_or_else(|| {
                 let known: Vec<_> = all.iter().map(|one| one.title()).collect();
                 let known = known.join(", ");

@@ -12,6 +12,7 @@ use crate::raft::{RaftLike, Specified, TraceNames, seen};
 use quorate_machine::{NodeId, Promise};
 use quorate_raft::{Message, StateMachine};
 use quorate_refinement::Value;
+use quorate_refinement::mapping::grouped;
 use quorate_verify_raft::abstraction::{Abstraction, AbstractionError, Names, down};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -137,26 +138,13 @@ pub(crate) fn state<M: RaftLike>(
     })
 }
 
-/// `promised` of one server: what its gate lets go of as one batch after the other becomes durable.
+/// `promised` of one server: its waiting messages, by the number of batches that they wait for.
 fn promises<M: RaftLike>(abstraction: &Abstraction<TraceNames>, member: &Member<'_, M>) -> Value {
-    let mut gate = member.gate().clone();
-    let mut promises = Vec::new();
-    for (batch, needs) in member.unsynced().zip(1..) {
-        gate.synced(batch.len() as u64);
-        let mut messages = BTreeSet::new();
-        while let Some(promise) = gate.release() {
-            if let Promise::Send { to, message } = promise {
-                messages.insert(abstraction.message(member.id(), to, &message));
-            }
-        }
-        if !messages.is_empty() {
-            promises.push(Value::record([
-                ("needs", Value::number(needs)),
-                ("messages", Value::Set(messages)),
-            ]));
-        }
-    }
-    Value::Sequence(promises)
+    let batches = member.unsynced().map(|batch| batch.len());
+    grouped(member.gate(), batches, |promise| match promise {
+        Promise::Send { to, message } => Some(abstraction.message(member.id(), *to, message)),
+        Promise::Output(_) => None,
+    })
 }
 
 /// Some windows, and the states between them.

@@ -354,14 +354,14 @@ impl<P: Protocol> Liveness<P> {
                 untimely,
                 described,
                 ..
-            }) => all.push(format!("{described}, but for {untimely} times")),
+            }) => all.push(format!("{described}, except for {untimely} times")),
             None => all.push("timers fire at any moment".to_owned()),
         }
         all.push(format!("losses: {}", self.losses));
         let lossy = self.lossy.iter();
         all.extend(lossy.map(|pattern| format!("{pattern} are lost without limit")));
         if let Some(same) = &self.same {
-            all.push(format!("states are the same but for {}", same.but_for));
+            all.push(format!("states are the same except for {}", same.but_for));
         }
         all
     }

@@ -73,6 +73,7 @@ pub struct Scenario<M: Machine> {
     clients: Vec<Client<M>>,
     forget: Option<Forget<M>>,
     properties: Vec<Named<M>>,
+    step_checks: Vec<StepCheck<M>>,
     liveness: Liveness<Scenario<M>>,
 }
 
@@ -80,13 +81,15 @@ type Condition<M> = Arc<dyn Fn(&State<Scenario<M>>) -> bool + Send + Sync>;
 
 type Reasoned<M> = Arc<dyn Fn(&State<Scenario<M>>) -> Result<(), String> + Send + Sync>;
 
+type StepCheck<M> = fn(&<M as Machine>::Config, &M, &M) -> Result<(), &'static str>;
+
 type Forget<M> = Arc<dyn Fn(&mut Vec<Seen<M>>) + Send + Sync>;
 
-/// What a client asks.
+/// The requests of a client.
 enum Client<M: Machine> {
     /// These requests in order, at any moment.
     Script(Vec<M::Command>),
-    /// Whatever it decides by what it has seen.
+    /// Requests that depend on the history.
     Decides(Decision<M>),
 }
 
@@ -207,6 +210,7 @@ impl<M: Machine> Scenario<M> {
             clients: Vec::new(),
             forget: None,
             properties: Vec::new(),
+            step_checks: Vec::new(),
             liveness: Liveness::default(),
         }
         .promises(PROMISES_MAX)
@@ -346,6 +350,13 @@ impl<M: Machine> Scenario<M> {
         condition: impl Fn(&State<Self>) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.property(Named::AlwaysBecause(name, Arc::new(condition)))
+    }
+
+    /// `check` must be `Ok` for every step of a node. It gets the node's configuration and its machine before and after the
+    /// step; its error names the violated property.
+    pub fn each_step(mut self, check: StepCheck<M>) -> Self {
+        self.step_checks.push(check);
+        self
     }
 
     /// `condition` must hold in at least one state.
@@ -491,6 +502,18 @@ impl<M: Machine> Protocol for Scenario<M> {
         self.note(clients, told);
     }
 
+    fn stepped(
+        &self,
+        _: &History<M>,
+        node: NodeId,
+        before: &M,
+        after: &M,
+    ) -> Result<Option<History<M>>, &'static str> {
+        let mut checks = self.step_checks.iter();
+        checks.try_for_each(|check| check(self.config(node), before, after))?;
+        Ok(None)
+    }
+
     fn glance_clients(&self, clients: &History<M>) -> String {
         let latest = clients.seen.len().saturating_sub(SEEN_SHOWN_MAX);
         let omitted = (latest > 0).then(|| "…".to_owned());
@@ -500,7 +523,7 @@ impl<M: Machine> Protocol for Scenario<M> {
                 node,
                 command,
             } => format!("client {client} asks {node}: {command:?}"),
-            Seen::Told { node, output } => format!("{node} tells: {output:?}"),
+            Seen::Told { node, output } => format!("{node} outputs: {output:?}"),
         });
         omitted
             .into_iter()

@@ -8,7 +8,7 @@
 use crate::Value;
 use quorate_machine::{Gate, Machine, NodeId, Promise};
 use quorate_model::{Action, Bounds, Node, Property, Protocol, Request, State, Up};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 
 /// Nodes that run a machine within the bounds of a specification: a network in which every message stays, and clients
@@ -265,27 +265,19 @@ pub fn waiting<T: Terms>(
     })
 }
 
-/// Promises, by the number of batches that they wait for.
-fn grouped<M: Machine>(
+/// The promises to which `thing` gives a value, by the number of batches that they wait for.
+pub fn grouped<M: Machine>(
     gate: &Gate<M>,
     batches: impl IntoIterator<Item = usize>,
     thing: impl Fn(&Promise<M>) -> Option<Value>,
 ) -> Value {
-    if gate.waiting().len() == 0 {
-        return Value::sequence([]);
+    let mut promises: BTreeMap<u64, BTreeSet<Value>> = BTreeMap::new();
+    for (needs, promise) in gate.waiting_for_batches(batches) {
+        if let Some(value) = thing(promise) {
+            promises.entry(needs).or_default().insert(value);
+        }
     }
-    // A gate does not say what a promise waits for, but lets go of it as soon as that is durable.
-    let mut gate = gate.clone();
-    let mut due = |records: usize| {
-        gate.synced(records as u64);
-        let released = std::iter::from_fn(|| gate.release());
-        let sent = released.filter_map(|promise| thing(&promise));
-        sent.collect::<BTreeSet<_>>()
-    };
-    let waits = std::iter::once(0).chain(batches).zip(0..);
-    let promises = waits.map(|(records, needs)| (needs, due(records)));
-    let promises = promises.filter(|(_, messages)| !messages.is_empty());
-    Value::sequence(promises.map(|(needs, messages)| {
+    Value::sequence(promises.into_iter().map(|(needs, messages)| {
         Value::record([
             ("needs", Value::number(needs)),
             ("messages", Value::Set(messages)),

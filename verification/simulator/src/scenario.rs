@@ -188,8 +188,8 @@ impl<M: Machine> Subject for Scenario<M> {
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
         vec![
-            ("commands submitted", self.asked),
-            ("outputs", self.told.len() as u64),
+            ("commands asked", self.asked),
+            ("outputs told", self.told.len() as u64),
         ]
     }
 }

@@ -11,7 +11,7 @@ pub struct Simulated {
     /// One line on the nodes and clients.
     pub about: &'static str,
     /// Whether this is a mutant, in which the simulator must find a violation.
-    pub canary: bool,
+    pub is_mutant: bool,
     /// The function that executes one run.
     pub run: fn(&Plan) -> RunReport,
 }

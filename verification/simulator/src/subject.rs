@@ -98,7 +98,8 @@ pub trait Subject {
     /// A description of the condition that is not met yet.
     fn settled(&self, view: View<'_, Self::Machine>) -> Result<(), String>;
 
-    /// Named counters of interesting events, to show that the run was not idle.
+    /// Named counters of interesting events, to show that the run was not idle. The names are keys in `simulate --json`, so
+    /// scripts depend on them.
     fn coverage(&self) -> Vec<(&'static str, u64)>;
 
     /// Whether disks are lost for good. A node stays out unless its machine can [restore](Machine::restore) it. The

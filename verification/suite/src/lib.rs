@@ -3,6 +3,7 @@
 //! A protocol is described in a crate of its own in `verification/protocols`; a further one adds its name below, and
 //! its crate to `Cargo.toml`.
 
+mod earlier_names;
 mod mutants;
 
 use self::mutants::Mutants;
@@ -30,6 +31,11 @@ pub fn checks(scope: Scope) -> Vec<Checks> {
             "known-bad-designs" => checks.earlier_name("specimens"),
             _ => checks,
         };
+        let renamed = earlier_names::CONFIGURATIONS.iter();
+        let renamed = renamed.filter(|(name, ..)| *name == protocol.name);
+        let checks = renamed.fold(checks, |checks, (_, earlier, present)| {
+            checks.renamed(*earlier, *present)
+        });
         match Mutants::of(protocol.name, scope) {
             Some(mutants) => checks.task(mutants),
             None => checks,

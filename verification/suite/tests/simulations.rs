@@ -49,7 +49,7 @@ fn a_log_changes_nothing() {
 #[test]
 fn protocols_hold_and_their_runs_are_not_idle() {
     std::thread::scope(|threads| {
-        for protocol in simulations().filter(|p| !p.canary) {
+        for protocol in simulations().filter(|p| !p.is_mutant) {
             threads.spawn(|| holds_and_is_not_idle(protocol));
         }
     });
@@ -82,7 +82,7 @@ fn found(name: &str, seeds: u64) -> (u64, String) {
 
 #[test]
 fn every_mutant_is_found_within_a_few_seeds() {
-    for mutant in simulations().filter(|p| p.canary) {
+    for mutant in simulations().filter(|p| p.is_mutant) {
         found(mutant.name, 20);
     }
 }

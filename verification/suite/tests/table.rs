@@ -1,4 +1,4 @@
-//! Every protocol in the table is checked by more than one engine.
+//! The table of protocols is complete, and the documents agree with it.
 
 use quorate_check::Engine;
 use quorate_model::Scope;
@@ -49,6 +49,22 @@ fn every_mapping_to_a_specification_is_in_the_table_with_configurations_for_ci()
         for configuration in ci {
             let file = format!("../../specs/{name}/{configuration}.cfg");
             assert!(exists(file), "{configuration}");
+        }
+    }
+}
+
+#[test]
+fn the_documents_list_every_protocol() {
+    let page = |path: &str| std::fs::read_to_string(format!("../../{path}")).unwrap();
+    let readme = page("README.md");
+    let mutants = page("verification/mutants/README.md");
+    let results = page("verification/CHECKS.md");
+    for name in PROTOCOLS.iter().map(|protocol| protocol.name) {
+        assert!(results.contains(&format!("\n| {name} |")), "{name}");
+        if name != "known-bad-designs" {
+            let mut rows = readme.lines().filter(|line| line.starts_with("| ["));
+            assert!(rows.any(|row| row.contains(&format!("/{name}"))), "{name}");
+            assert!(mutants.contains(&format!("/{name}/MUTANTS.md")), "{name}");
         }
     }
 }

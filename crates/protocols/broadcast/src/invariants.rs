@@ -90,13 +90,38 @@ pub fn window<P: Payload>(
 }
 
 /// Garbage collection: messages that a member considers stable are on the disk of every other member.
-pub fn floor_is_held<'a, P: Payload>(
+pub fn stable_is_durable<'a, P: Payload>(
     id: NodeId,
-    floor: &Clock,
+    stable: &Clock,
     disks: impl IntoIterator<Item = (NodeId, &'a Ledger<P>)>,
 ) -> bool {
     let mut others = disks.into_iter().filter(|(member, _)| *member != id);
-    others.all(|(_, disk)| covers(disk.received(), floor))
+    others.all(|(_, disk)| covers(disk.received(), stable))
+}
+
+/// The earlier name of [`stable_is_durable`].
+pub use stable_is_durable as floor_is_held;
+
+/// Retention: a sender of which `other` lacks a message that `keeper` has received and can no longer supply, if there is one.
+pub fn dropped_too_early<P: Payload>(keeper: &Ledger<P>, other: &Ledger<P>) -> Option<NodeId> {
+    keeper.received().iter().find_map(|(sender, number)| {
+        let received = other.received().get(sender);
+        let supplies = || {
+            let next = keeper.kept_after(sender, received).next();
+            next.is_some_and(|batch| batch.first == received + 1)
+        };
+        (received < number && !supplies()).then_some(sender)
+    })
+}
+
+/// Stability: a member whose disk lacks the message `number` of `sender`, if there is one.
+pub fn member_without<'a, P: Payload>(
+    sender: NodeId,
+    number: u64,
+    disks: impl IntoIterator<Item = (NodeId, &'a Ledger<P>)>,
+) -> Option<NodeId> {
+    let mut disks = disks.into_iter();
+    disks.find_map(|(id, disk)| (disk.received().get(sender) < number).then_some(id))
 }
 
 /// Agreement: of two members, wherever both hold a message, it is the same message.

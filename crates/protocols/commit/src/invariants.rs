@@ -87,10 +87,17 @@ pub fn step<W: Work>(before: &Commit<W>, after: &Commit<W>) -> Result<(), &'stat
     Ok(())
 }
 
+/// AC1: the first transaction that has both decisions, if there is one.
+pub fn disagreement(decisions: impl IntoIterator<Item = (TxnId, Decision)>) -> Option<TxnId> {
+    let mut decided = BTreeMap::new();
+    decisions.into_iter().find_map(|(txn, decision)| {
+        (*decided.entry(txn).or_insert(decision) != decision).then_some(txn)
+    })
+}
+
 /// AC1 on disks: no two participants have decided differently, nor one otherwise than the coordinator or consensus.
 pub fn agreement<'a>(disks: impl IntoIterator<Item = &'a Durable>) -> bool {
-    let mut decided = BTreeMap::new();
-    disks.into_iter().all(|disk| {
+    let decisions = disks.into_iter().flat_map(|disk| {
         let votes = disk.votes.iter();
         let votes = votes.filter_map(|(txn, joined)| Some((*txn, joined.decision?)));
         let blocking = disk.committed.iter();
@@ -99,9 +106,9 @@ pub fn agreement<'a>(disks: impl IntoIterator<Item = &'a Durable>) -> bool {
         let committed = committed.map(|txn| (*txn, Decision::Commit));
         let agreed = disk.consensus.values().flat_map(|part| &part.instances);
         let agreed = agreed.filter_map(|(txn, one)| Some((*txn, *one.decided()?)));
-        let mut all = votes.chain(committed).chain(agreed);
-        all.all(|(txn, decision)| *decided.entry(txn).or_insert(decision) == decision)
-    })
+        votes.chain(committed).chain(agreed)
+    });
+    disagreement(decisions).is_none()
 }
 
 /// Whether memory agrees with the disk, for a node all of whose records are durable.

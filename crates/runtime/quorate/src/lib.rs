@@ -13,6 +13,8 @@
 //! [`Node`] runs the same machine in a real cluster, beside others if you like: its groups share one disk
 //! and one network. `TUTORIAL.md` builds one in an hour.
 
+#![warn(missing_docs)]
+
 #[cfg(feature = "check")]
 mod check;
 pub mod node;

@@ -236,7 +236,7 @@ impl<S: StateMachine> ReplicaScenario<S> {
             ("terms", self.terms),
             ("log entries", self.entries()),
             ("commands sent again", 1),
-            ("promises waiting a member", PROMISES_MAX as u64),
+            ("waiting promises per member", PROMISES_MAX as u64),
         ];
         let mut genesis = Replicated::new(self.genesis.clone());
         for client in 0..self.scripts.len() {

@@ -2,8 +2,9 @@
 
 use crate::cluster::Sum;
 use quorate_conform::RaftLike;
-use quorate_machine::{Effects, Event, Gate, Machine, NodeId, Promise, TimerEffect};
+use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_raft::{Command, Config, Durable, Message, Output, Raft, Record, Timer};
+use std::convert::identity;
 
 /// A voter that grants every vote that it is asked for in its term, though it has voted for another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -63,44 +64,11 @@ impl RaftLike for VotesTwice {
     }
 }
 
-/// The same effects of another machine, with its promises changed.
+/// Takes over the effects of the real machine, with its messages changed.
 fn hand_on(
     mut inner: Effects<Raft<Sum>>,
     fx: &mut Effects<VotesTwice>,
     change: impl Fn(Message<u64>) -> Message<u64>,
 ) {
-    for timer in inner.drain_timers() {
-        match timer {
-            TimerEffect::Arm(timer, ticks) => fx.arm(timer, ticks),
-            TimerEffect::Disarm(timer) => fx.disarm(timer),
-        }
-    }
-    for immediate in inner.drain_immediate() {
-        match immediate {
-            Promise::Send { to, message } => fx.send_before_sync(to, message),
-            Promise::Output(output) => fx.output_before_sync(retold(output)),
-        }
-    }
-    // A gate tells which promises come before the records.
-    let mut gate = Gate::<Raft<Sum>>::new();
-    let records: Vec<_> = gate.absorb(&mut inner).collect();
-    let promise = |gate: &mut Gate<Raft<Sum>>, fx: &mut Effects<VotesTwice>| {
-        while let Some(promise) = gate.release() {
-            match promise {
-                Promise::Send { to, message } => fx.send(to, change(message)),
-                Promise::Output(output) => fx.output(retold(output)),
-            }
-        }
-    };
-    promise(&mut gate, fx);
-    let count = records.len() as u64;
-    for record in records {
-        fx.persist(record);
-    }
-    gate.synced(count);
-    promise(&mut gate, fx);
-}
-
-fn retold(output: Output<Sum>) -> Output<Sum> {
-    output
+    fx.enclose(&mut inner, identity, change, identity, identity);
 }

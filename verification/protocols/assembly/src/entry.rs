@@ -15,7 +15,7 @@ pub static ENTRY: Entry = Entry {
     simulations: &[Simulated {
         name: "assembly",
         about: "one node that assembles traces, and senders of spans",
-        canary: false,
+        is_mutant: false,
         run: |plan| run(plan, simulation::drawn),
     }],
     refinement: None,

@@ -17,13 +17,13 @@ pub static ENTRY: Entry = Entry {
         Simulated {
             name: "broadcast",
             about: "two to five members of a causal broadcast, and applications that answer each other",
-            canary: false,
+            is_mutant: false,
             run: |plan| run(plan, simulation::drawn),
         },
         Simulated {
             name: "broadcast-amnesia",
             about: "mutant: a member of a causal broadcast restarts with an empty disk",
-            canary: true,
+            is_mutant: true,
             run: |plan| {
                 run(plan, |random| {
                     simulation::drawn(random).recovered(|_| Ledger::default())

@@ -62,14 +62,10 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
             |state: &Found, _| {
                 disks(state).try_for_each(|(sender, _)| {
                     let stable = state.clients().told_stable(sender.0 as usize - 1);
-                    disks(state).try_for_each(|(id, disk)| {
-                        let durable = disk.received().get(sender);
-                        ensure(durable >= stable, || {
-                            format!(
-                                "message {stable} of {sender} is reported stable, \
-                                 the disk of {id} has {durable}"
-                            )
-                        })
+                    invariants::member_without(sender, stable, disks(state)).map_or(Ok(()), |id| {
+                        Err(format!(
+                            "message {stable} of {sender} is reported stable, and the disk of {id} lacks it"
+                        ))
                     })
                 })
             },
@@ -83,9 +79,10 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
                 let mut ledgers = running.chain(disks(state));
                 ledgers.try_for_each(|(id, ledger)| {
                     let dropped = ledger.stable();
-                    ensure(invariants::floor_is_held(id, dropped, disks(state)), || {
-                        format!("{id} has dropped {dropped:?}, {}", received(state))
-                    })
+                    ensure(
+                        invariants::stable_is_durable(id, dropped, disks(state)),
+                        || format!("{id} has dropped {dropped:?}, {}", received(state)),
+                    )
                 })
             },
         ),
@@ -93,7 +90,10 @@ pub(super) fn safety() -> Vec<Property<BroadcastModel>> {
             "a member keeps a message until every member has it",
             |state: &Found, _| {
                 disks(state).try_for_each(|(id, disk)| {
-                    ensure(keeps(state, disk), || {
+                    let mut others = disks(state);
+                    let keeps = others
+                        .all(|(_, other)| invariants::dropped_too_early(disk, other).is_none());
+                    ensure(keeps, || {
                         let dropped = disk.stable();
                         format!("{id} has dropped {dropped:?}, {}", received(state))
                     })
@@ -157,18 +157,6 @@ fn received(state: &Found) -> String {
     let disks =
         disks(state).map(|(id, disk)| format!("the disk of {id} has {:?}", disk.received()));
     Vec::from_iter(disks).join(", ")
-}
-
-/// Whether a disk that holds a message which another lacks can still supply it.
-fn keeps(state: &Found, disk: &Ledger<u8>) -> bool {
-    let mut held = disk.received().iter();
-    held.all(|(sender, number)| {
-        disks(state).all(|(_, other)| {
-            let lacking = other.received().get(sender);
-            let mut kept = disk.kept_after(sender, lacking);
-            lacking >= number || kept.next().is_some_and(|batch| batch.first == lacking + 1)
-        })
-    })
 }
 
 /// Whether a restart would find what is believed; the disk may be behind in what is let go.

@@ -14,7 +14,7 @@ use quorate_model::{Action, Property, Protocol, Request, State, System, Up};
 use quorate_refinement::Compared;
 use quorate_refinement::{BoundsError, Move, Subject, Value};
 use quorate_refinement::{Constants, constants};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -332,36 +332,30 @@ impl BroadcastSubject {
         ])
     }
 
-    /// The gate's promises, grouped by how many records they wait for.
+    /// The gate's promises, grouped by how many batches they wait for.
     fn promised(&self, node: NodeId, up: &Up<Broadcast<u8>>) -> Value {
-        // A gate does not say what a promise waits for, but lets go of it as soon as that is durable.
-        let mut gate = up.gate().clone();
-        let mut promises = Vec::new();
-        for (needs, records) in
-            (0..).zip(std::iter::once(0).chain(up.unsynced.iter().map(Vec::len)))
-        {
-            gate.synced(records as u64);
-            let (mut messages, mut tells) = (BTreeSet::new(), BTreeSet::new());
-            while let Some(promise) = gate.release() {
-                match promise {
-                    Promise::Send { to, message } => {
-                        messages.insert(self.message(node, to, &message));
-                    }
-                    Promise::Output(Output::Delivered(delivery)) => {
-                        tells.insert(self.delivery(&delivery));
-                    }
-                    Promise::Output(_) => {}
+        let mut promises: BTreeMap<u64, (BTreeSet<Value>, BTreeSet<Value>)> = BTreeMap::new();
+        let batches = up.unsynced.iter().map(Vec::len);
+        for (needs, promise) in up.gate().waiting_for_batches(batches) {
+            match promise {
+                Promise::Send { to, message } => {
+                    let (messages, _) = promises.entry(needs).or_default();
+                    messages.insert(self.message(node, *to, message));
                 }
-            }
-            if !messages.is_empty() || !tells.is_empty() {
-                promises.push(Value::record([
-                    ("needs", Value::number(needs)),
-                    ("messages", Value::Set(messages)),
-                    ("tells", Value::Set(tells)),
-                ]));
+                Promise::Output(Output::Delivered(delivery)) => {
+                    let (_, outputs) = promises.entry(needs).or_default();
+                    outputs.insert(self.delivery(delivery));
+                }
+                Promise::Output(_) => {}
             }
         }
-        Value::sequence(promises)
+        Value::sequence(promises.into_iter().map(|(needs, (messages, outputs))| {
+            Value::record([
+                ("needs", Value::number(needs)),
+                ("messages", Value::Set(messages)),
+                ("tells", Value::Set(outputs)),
+            ])
+        }))
     }
 
     fn ghosts(&self, state: &State<Members>, history: &History) -> [(&'static str, Value); 3] {

@@ -43,10 +43,10 @@ pub fn drawn(random: &mut Random) -> Described<BroadcastModel> {
         .count_events("broadcasts refused", |_, _, event| {
             matches!(event, RunEvent::Output(_, Output::Refused { .. }))
         })
-        .count_events("stability notifications", |_, _, event| {
+        .count_events("times held by all", |_, _, event| {
             matches!(event, RunEvent::Output(_, Output::Stable { .. }))
         })
-        .count_events("steps with pending messages", |_, model, event| {
+        .count_events("steps with something pending", |_, model, event| {
             let RunEvent::Stepped(machine) = event else {
                 return false;
             };

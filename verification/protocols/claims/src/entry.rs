@@ -19,7 +19,7 @@ pub static ENTRY: Entry = Entry {
     simulations: &[Simulated {
         name: "claims",
         about: "clients of locks, semaphores, elections, barriers and counters, and a protected resource",
-        canary: false,
+        is_mutant: false,
         run: |plan| run(plan, simulation::drawn),
     }],
     refinement: None,

@@ -16,13 +16,13 @@ pub static ENTRY: Entry = Entry {
         Simulated {
             name: "commit",
             about: "two to five nodes that commit transactions, their resources and callers",
-            canary: false,
+            is_mutant: false,
             run: |plan| run(plan, simulation::drawn),
         },
         Simulated {
             name: "commit-amnesia",
             about: "mutant: a coordinator loses its commit decisions at a restart",
-            canary: true,
+            is_mutant: true,
             run: |plan| {
                 run(plan, |random| {
                     simulation::drawn(random).recovered(|mut durable| {

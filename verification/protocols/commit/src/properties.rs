@@ -1,19 +1,16 @@
 //! The invariants and reachability properties of two-phase commit.
 
 use super::{CommitModel, Limits, Node};
+use quorate_commit::invariants::{AC1, AC3};
 use quorate_commit::{Decision, Message, Mode, Phase, Record, Stage, TxnId, Vote, invariants};
 use quorate_machine::NodeId;
 use quorate_model::{Property, State, Up, ensure};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 type Found = State<CommitModel>;
 
-/// All who decide decide the same, callers included.
-const AC1: &str = "AC1: participants that decide decide the same";
 /// No resource is told the contrary of what it was told before.
 const AC2: &str = "AC2: no decision is changed";
-/// Nothing commits without every vote.
-const AC3: &str = "AC3: commit only if all have voted yes";
 /// Without a failure and a vote against, nothing aborts.
 const AC4: &str = "AC4: no abort if all vote yes and nothing fails";
 /// What plain two-phase commit cannot get out of by itself.
@@ -23,13 +20,9 @@ const BLOCKED: &str =
 pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
     let mut all = vec![
         Property::always_because(AC1, |state: &Found, _| {
-            let mut decided = BTreeMap::new();
-            let mut told = state.clients().told();
-            told.try_for_each(|(txn, decision)| {
-                let first = *decided.entry(txn).or_insert(decision);
-                ensure(first == decision, || {
-                    format!("{txn} is decided as {first:?} and as {decision:?}")
-                })
+            let split = invariants::disagreement(state.clients().told());
+            split.map_or(Ok(()), |txn| {
+                Err(format!("{txn} is both committed and aborted"))
             })
         }),
         Property::always_because(AC2, |state: &Found, _| {

@@ -59,18 +59,18 @@ fn counted(run: Described<CommitModel>) -> Described<CommitModel> {
         callers.filter(|caller| caller.txn.is_some()).count() as u64
     })
     .count_events(
-        "outcomes reported: committed",
+        "outcomes told: committed",
         outcomes(|outcome| matches!(outcome, Outcome::Committed)),
     )
     .count_events(
-        "outcomes reported: aborted",
+        "outcomes told: aborted",
         outcomes(|outcome| matches!(outcome, Outcome::Aborted(_))),
     )
     .count_events(
-        "outcomes reported: unknown",
+        "outcomes told: unknown",
         outcomes(|outcome| matches!(outcome, Outcome::Unknown)),
     )
-    .count_events("steps with an uncertain participant", |_, _, event| {
+    .count_events("steps with someone uncertain", |_, _, event| {
         let RunEvent::Stepped(machine) = event else {
             return false;
         };
@@ -78,7 +78,7 @@ fn counted(run: Described<CommitModel>) -> Described<CommitModel> {
         joined.any(|(_, part)| part.phase == Phase::Uncertain)
     })
     .count_events(
-        "crashes between a decision and its execution",
+        "decisions that a crash took before a resource came to them",
         |state, _, event| {
             let RunEvent::Crashed(node, machine) = event else {
                 return 0;
@@ -91,16 +91,19 @@ fn counted(run: Described<CommitModel>) -> Described<CommitModel> {
             undone.count() as u64
         },
     )
-    .count_events("peak consensus instances on disk", move |state, _, _| {
-        let disks = state
-            .nodes()
-            .flat_map(|node| node.durable().consensus.values());
-        let instances: usize = disks.map(|disk| disk.instances.len()).sum();
-        // The sum of all increases is the highest number.
-        let more = (instances as u64).saturating_sub(highest);
-        highest += more;
-        more
-    })
+    .count_events(
+        "decisions of consensus on disks at a time",
+        move |state, _, _| {
+            let disks = state
+                .nodes()
+                .flat_map(|node| node.durable().consensus.values());
+            let instances: usize = disks.map(|disk| disk.instances.len()).sum();
+            // The sum of all increases is the highest number.
+            let more = (instances as u64).saturating_sub(highest);
+            highest += more;
+            more
+        },
+    )
 }
 
 /// Counts the outputs by which callers are told such an outcome.

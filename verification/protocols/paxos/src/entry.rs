@@ -24,13 +24,13 @@ pub static ENTRY: Entry = Entry {
         Simulated {
             name: "paxos",
             about: "three or five nodes that make decisions, and clients that propose and read",
-            canary: false,
+            is_mutant: false,
             run: |plan| run(plan, simulation::drawn),
         },
         Simulated {
             name: "paxos-amnesia",
             about: "mutant: a node loses its promises and accepted values at a restart",
-            canary: true,
+            is_mutant: true,
             run: |plan| run(plan, |random| simulation::drawn(random).recovered(forgets)),
         },
     ],

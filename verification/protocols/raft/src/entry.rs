@@ -16,7 +16,7 @@ pub static ENTRY: Entry = Entry {
         Simulated {
             name: "raft",
             about: "three or five nodes and clients of a replicated ledger",
-            canary: false,
+            is_mutant: false,
             run: |plan| {
                 run(plan, |random| {
                     simulation::RaftGroup::drawn(random, simulation::Mutant::None)
@@ -26,7 +26,7 @@ pub static ENTRY: Entry = Entry {
         Simulated {
             name: "raft-amnesia",
             about: "mutant: a node loses its vote at a restart",
-            canary: true,
+            is_mutant: true,
             run: |plan| {
                 run(plan, |random| {
                     simulation::RaftGroup::drawn(random, simulation::Mutant::Amnesia)
@@ -36,7 +36,7 @@ pub static ENTRY: Entry = Entry {
         Simulated {
             name: "raft-lying-disks",
             about: "mutant: disks acknowledge a sync before the data is durable",
-            canary: true,
+            is_mutant: true,
             run: |plan| {
                 run(plan, |random| {
                     simulation::RaftGroup::drawn(random, simulation::Mutant::LyingDisks)

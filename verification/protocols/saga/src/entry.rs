@@ -8,14 +8,14 @@ use quorate_simulator::{Simulated, run};
 /// The entry through which engines and commands find the protocol.
 pub static ENTRY: Entry = Entry {
     name: "saga",
-    promise: "all steps take effect once, or none has an effect in the end",
+    promise: "every step takes effect once, or all completed steps are undone",
     tour: "a step that is refused",
     configurations: |scope| boxed(crate::scope(scope)),
     liveness: |_| lively(crate::scope(Scope::Quick)),
     simulations: &[Simulated {
         name: "saga",
         about: "sagas of up to six steps, some of which are refused",
-        canary: false,
+        is_mutant: false,
         run: |plan| run(plan, simulation::drawn),
     }],
     refinement: None,

@@ -16,19 +16,19 @@ pub static ENTRY: Entry = Entry {
         Simulated {
             name: "views",
             about: "nodes that decide registers while members change",
-            canary: false,
+            is_mutant: false,
             run: |plan| run(plan, registers::drawn),
         },
         Simulated {
             name: "views-feed",
             about: "nodes that broadcast while members change",
-            canary: false,
+            is_mutant: false,
             run: |plan| run(plan, feed::drawn),
         },
         Simulated {
             name: "views-transactions",
             about: "nodes that commit transactions while members change",
-            canary: false,
+            is_mutant: false,
             run: |plan| run(plan, transactions::drawn),
         },
     ],

@@ -1,6 +1,6 @@
 //! Causal broadcast among members that change, as the feed runs it.
 
-use crate::{PROMISES_MAX, entered, latest, tellers};
+use crate::{entered, group, latest, tellers};
 use quorate_broadcast::{self as broadcast, Broadcast, Ledger, invariants};
 use quorate_check::Described;
 use quorate_machine::NodeId;
@@ -26,7 +26,7 @@ fn feed(name: &str, founders: &[u32], views: Vec<View>, messages: u8) -> Scenari
             broadcast::Config::new(view.name(id), view.names()).after_changes(view.number)
         })
     };
-    let scenario = Scenario::<Member>::new(name, nodes, config).promises(PROMISES_MAX);
+    let scenario = group::<Broadcast<u8>>(name, nodes, config);
     let scenario = tellers(scenario, views, true);
     let scenario = (1..=messages).fold(scenario, |scenario, payload| {
         scenario.client([Command::Part(broadcast::Command::Broadcast {
@@ -88,14 +88,11 @@ fn same(state: &Found) -> Result<(), String> {
 fn kept(state: &Found) -> Result<(), String> {
     for (one, _, has) in members(state) {
         for (other, _, lacks) in members(state) {
-            for (sender, held) in has.received().iter() {
+            if let Some(sender) = invariants::dropped_too_early(has, lacks) {
                 let received = lacks.received().get(sender);
-                let next = has.kept_after(sender, received).next();
-                if received < held && next.is_none_or(|batch| batch.first != received + 1) {
-                    return Err(format!(
-                        "{other} has {received} messages of {sender}, and {one} has dropped the next one"
-                    ));
-                }
+                return Err(format!(
+                    "{other} has {received} messages of {sender}, and {one} has dropped the next one"
+                ));
             }
         }
     }

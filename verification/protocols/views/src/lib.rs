@@ -19,11 +19,11 @@ pub use scopes::scope;
 
 use quorate_machine::{Machine, NodeId};
 use quorate_model::{Bounds, Scenario, Seen, State};
-use quorate_views::{Command, Config as Within, Output, View, Views};
+use quorate_views::{Command, Config as Within, Output, View, Views, invariants};
 use std::collections::BTreeMap;
 
 /// Promises of one node that wait for its disk: it speaks to all others in one step, and answers one.
-pub(crate) const PROMISES_MAX: usize = 6;
+const PROMISES_MAX: usize = 6;
 
 /// Names of the same number are so far apart.
 const RENAMED: u32 = 100;
@@ -56,6 +56,20 @@ pub(crate) fn views(founders: &[u32], sets: &[Vec<u32>]) -> Vec<View> {
     views.collect()
 }
 
+/// Nodes that run a protocol within views, with the invariants of [`Views`].
+pub(crate) fn group<M: Machine>(
+    name: &str,
+    nodes: u32,
+    config: impl Fn(NodeId, &[NodeId]) -> Within<M>,
+) -> Scenario<Views<M>> {
+    Scenario::new(name, nodes, config)
+        .promises(PROMISES_MAX)
+        .each_step(|config, before, after| {
+            invariants::step(before, after)?;
+            invariants::node(config, after)
+        })
+}
+
 /// Nodes that keep notes, of which the first ones are members at first. One client tells of the `views`, another makes a note, and a third
 /// one makes another.
 pub(crate) fn notes(
@@ -76,9 +90,7 @@ pub(crate) fn notes(
             members: view.members.clone(),
         })
     };
-    let scenario = Scenario::<Member>::new(name, nodes, config)
-        .bounds(bounds)
-        .promises(PROMISES_MAX);
+    let scenario = group::<Notes>(name, nodes, config).bounds(bounds);
     let scenario = tellers(scenario, views, false);
     let scenario = made.iter().fold(scenario, |scenario, note| {
         scenario.client([Command::Part(*note)])

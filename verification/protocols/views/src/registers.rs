@@ -1,6 +1,6 @@
 //! Paxos among members that change, as write-once registers run it.
 
-use crate::{PROMISES_MAX, tellers, views};
+use crate::{group, tellers, views};
 use quorate_check::Described;
 use quorate_machine::NodeId;
 use quorate_model::{Bounds, ClientView, Scenario, Seen, State};
@@ -44,9 +44,7 @@ pub(crate) fn registers(name: &str, plan: Plan, bounds: Bounds) -> Scenario<Regi
             config.after_changes(view.number)
         })
     };
-    let mut scenario = Scenario::<Register>::new(name, nodes, config)
-        .bounds(bounds)
-        .promises(PROMISES_MAX);
+    let mut scenario = group::<Paxos<u8, u8>>(name, nodes, config).bounds(bounds);
     scenario = tellers(scenario, views, insists);
     for (value, key) in (1..=proposers).flat_map(|value| (1..=keys).map(move |key| (value, key))) {
         scenario = scenario.client_fn(move |client, _| proposal(client, key, value, insists));

@@ -2,7 +2,7 @@
 //!
 //! Every participant votes yes, so a transaction is aborted only because somebody has waited too long, or has left.
 
-use crate::{PROMISES_MAX, latest, tellers, view};
+use crate::{group, latest, tellers, view};
 use quorate_check::Described;
 use quorate_commit::{
     self as commit, Commit, Decision, Mode, Outcome, Phase, RequestId, TxnId, Vote,
@@ -11,7 +11,6 @@ use quorate_machine::NodeId;
 use quorate_model::{ClientView, Scenario, Seen, State};
 use quorate_simulator::{Random, Time};
 use quorate_views::{Command, Config, Output, View, Views};
-use std::collections::BTreeMap;
 
 /// The machine of transactions. A share of work names its participant and its request.
 pub type Member = Views<Commit<(u32, u64)>>;
@@ -47,7 +46,7 @@ fn transactions(name: &str, plan: Plan) -> Scenario<Member> {
             ..Config::new(id, founders.clone(), within)
         }
     };
-    let mut scenario = Scenario::<Member>::new(name, nodes, config).promises(PROMISES_MAX);
+    let mut scenario = group::<Commit<(u32, u64)>>(name, nodes, config);
     scenario = tellers(scenario, plan.views, true);
     for (request, participants) in (0..).zip(plan.transactions) {
         let work = participants.iter().map(|id| (NodeId(*id), (*id, request)));
@@ -146,28 +145,17 @@ fn reported(state: &Found) -> Vec<(TxnId, Decision)> {
     reported.collect()
 }
 
-/// Whether the resources of all present members were told the same, and what `known` says.
+/// Whether the resources of all present members received the same decisions, and those of `known`.
 fn agree(state: &Found, known: fn(&Found) -> Vec<(TxnId, Decision)>) -> Result<(), String> {
     let Some(latest) = latest(state) else {
         return Ok(());
     };
-    let mut decided: BTreeMap<TxnId, Decision> = BTreeMap::new();
-    for (txn, decision) in known(state) {
-        if *decided.entry(txn).or_insert(decision) != decision {
-            return Err(format!(
-                "callers were told that {txn} is committed, and that it is aborted"
-            ));
-        }
+    let present = told(state).filter(|(node, ..)| latest.has(*node));
+    let present = present.map(|(_, txn, decision)| (txn, decision));
+    match commit::invariants::disagreement(known(state).into_iter().chain(present)) {
+        Some(txn) => Err(format!("{txn} is both committed and aborted")),
+        None => Ok(()),
     }
-    for (node, txn, decision) in told(state).filter(|(node, ..)| latest.has(*node)) {
-        let other = *decided.entry(txn).or_insert(decision);
-        if other != decision {
-            return Err(format!(
-                "{txn}: the resource of {node} was told {decision:?}, and {other:?} was decided"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Whether a member is uncertain about a transaction.

@@ -304,12 +304,8 @@ impl Group {
             }
             Output::Stable { sequence } => {
                 let id = self.members[member].config.id;
-                let disks = self.members.iter().map(|member| &member.disk);
-                assert!(
-                    disks
-                        .into_iter()
-                        .all(|disk| disk.received().get(id) >= sequence)
-                );
+                let disks = self.members.iter().map(|one| (one.config.id, &one.disk));
+                assert_eq!(invariants::member_without(id, sequence, disks), None);
             }
             Output::Accepted { .. } | Output::Refused { .. } | Output::Lost { .. } => {}
         }

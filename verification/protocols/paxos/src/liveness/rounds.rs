@@ -204,7 +204,7 @@ struct Running {
     attempts: Vec<(usize, Phase<u8>)>,
     disk: Durable<Key, u8>,
     unsynced: Vec<Vec<Record<Key, u8>>>,
-    waiting: Vec<(usize, Waits)>,
+    waiting: Vec<(u64, Waits)>,
     timers: Vec<Timer>,
 }
 
@@ -236,24 +236,15 @@ fn moved(node: &Node<Member>, down: u64) -> Moved {
     }
 }
 
-/// What waits, each with the number of steps whose records it waits for. A gate does not say, but lets go of a
-/// promise as soon as they are durable.
-fn waiting(up: &Up<Member>, down: u64) -> Vec<(usize, Waits)> {
-    let mut gate = up.gate().clone();
-    let mut waiting = Vec::new();
-    for (steps, batch) in (1..).zip(&up.unsynced) {
-        gate.synced(batch.len() as u64);
-        while let Some(promise) = gate.release() {
-            waiting.push((
-                steps,
-                match promise {
-                    Promise::Send { to, message: told } => {
-                        (Some((to, message(&told, down))), String::new())
-                    }
-                    Promise::Output(output) => (None, format!("{output:?}")),
-                },
-            ));
-        }
-    }
+/// The promises of a node, each with the number of batches that it waits for.
+fn waiting(up: &Up<Member>, down: u64) -> Vec<(u64, Waits)> {
+    let shifted = |promise: &Promise<Member>| match promise {
+        Promise::Send { to, message: sent } => (Some((*to, message(sent, down))), String::new()),
+        Promise::Output(output) => (None, format!("{output:?}")),
+    };
+    let batches = up.unsynced.iter().map(Vec::len);
+    let waiting = up.gate().waiting_for_batches(batches);
     waiting
+        .map(|(batches, promise)| (batches, shifted(promise)))
+        .collect()
 }

@@ -303,17 +303,10 @@ impl Renumbering {
 
     /// The promises of a node, each with the number of outstanding records that it waits for.
     fn waiting(&self, up: &Up<Raft<Digits>>) -> Vec<(u64, Promise<Raft<Digits>>)> {
-        let mut gate = up.gate().clone();
-        let mut waiting = Vec::with_capacity(gate.waiting().len());
-        let mut synced = 0;
-        while gate.unsynced() > 0 {
-            gate.synced(1);
-            synced += 1;
-            while let Some(promise) = gate.release() {
-                waiting.push((synced, self.promise(promise)));
-            }
-        }
+        let waiting = up.gate().waiting_for_records();
         waiting
+            .map(|(records, promise)| (records, self.promise(promise.clone())))
+            .collect()
     }
 
     fn node(&self, node: &Node<Raft<Digits>>) -> EssentialNode {
