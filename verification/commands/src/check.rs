@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_check::{
-    Checks, Engine, Run, Settings, Summary, Table, Task, conclusion, junit, passed, undecided,
+    Checks, Engine, Run, Settings, Summary, Table, conclusion, junit, passed, undecided,
     write_diagrams, write_report,
 };
 use quorate_model::{Counterexample, Search};
@@ -187,7 +187,7 @@ impl CheckArgs {
     /// What the options name.
     fn wanted(&self, protocols: Protocols<'_>) -> Result<Vec<Checks>, Failure> {
         let all = self.chosen(protocols)?.into_iter();
-        let all = all.map(|checks| self.wanted(checks));
+        let all = all.map(|checks| self.selected(checks));
         let all: Vec<Checks> = all.filter(|checks| !checks.tasks().is_empty()).collect();
         if all.is_empty() {
             return Err(self.nothing(protocols));
@@ -200,7 +200,7 @@ impl CheckArgs {
     }
 
     /// The tasks of a protocol that the options select.
-    fn wanted(&self, checks: Checks) -> Checks {
+    fn selected(&self, checks: Checks) -> Checks {
         let is_named = checks.titles_with(self.configuration.as_deref().unwrap_or_default());
         checks.only(|task| {
             let mut engines = self.engine.iter().map(|name| Engine::from(*name));
