@@ -123,6 +123,7 @@ fn tidy(root: &Path) -> ExitCode {
     let sources = sources(root);
     named_tests(root, &sources, &mut complaints);
     assertions(root, &sources, &mut complaints);
+    skipped_tests(root, &sources, &mut complaints);
     for file in sources {
         readable(root, &file, &mut complaints);
         pure_source(root, &file, &mut complaints);
@@ -265,6 +266,46 @@ fn assertions(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>) {
     }
 }
 
+/// No test is in a library that is not built for such tests. (An empty test program takes seconds to build.)
+fn skipped_tests(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>) {
+    for file in sources {
+        let Some(src) = file.ancestors().find(|folder| folder.ends_with("src")) else {
+            continue;
+        };
+        let manifest = fs::read_to_string(src.with_file_name("Cargo.toml")).unwrap_or_default();
+        let library = manifest.lines().skip_while(|line| *line != "[lib]").skip(1);
+        let library: Vec<&str> = library.take_while(|line| !line.starts_with('[')).collect();
+        let text = fs::read_to_string(file).unwrap_or_default();
+        for (setting, has_tests) in [
+            (
+                "test = false",
+                text.contains("test]") || text.contains("::test("),
+            ),
+            ("doctest = false", has_doctest(&text)),
+        ] {
+            if has_tests && library.contains(&setting) {
+                let name = file.strip_prefix(root).unwrap_or(file).display();
+                complaints.push(format!(
+                    "{name}: its tests never run: remove `{setting}` from its package's Cargo.toml"
+                ));
+            }
+        }
+    }
+}
+
+/// Whether a source file's documentation has a block of Rust code.
+fn has_doctest(source: &str) -> bool {
+    let lines = source.lines().map(str::trim_start);
+    let documentation =
+        lines.filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+    let fences = documentation.filter_map(|line| line.trim().strip_prefix("```"));
+    let rust = ["", "rust", "no_run", "should_panic", "compile_fail"];
+    let mut languages = fences
+        .step_by(2)
+        .filter_map(|fence| fence.split(',').next());
+    languages.any(|language| rust.contains(&language)) || source.contains("doc = include_str!")
+}
+
 /// The page of faults names tests that are there.
 fn named_tests(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>) {
     let page = fs::read_to_string(root.join(FAULTS)).unwrap_or_default();
@@ -325,4 +366,17 @@ fn children(folder: &Path) -> Vec<PathBuf> {
     let mut children: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     children.sort();
     children
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_doctest;
+
+    #[test]
+    fn only_blocks_of_rust_are_doctests() {
+        let block = |language: &str| format!("    /// ```{language}\n    /// a\n    /// ```\n");
+        assert!(has_doctest(&block("")));
+        assert!(has_doctest(&(block("text") + &block("rust,no_run"))));
+        assert!(!has_doctest(&(block("text") + &block("toml"))));
+    }
 }

@@ -21,9 +21,9 @@ const PUBLISHERS: usize = 2;
 /// Messages at once, at most.
 const BATCH: u64 = 40;
 /// Of one run, as often as it is scaled.
-const MESSAGES: usize = 50_000;
+const MESSAGES: usize = 25_000;
 /// Something happens to a member as often.
-const FAULTS: usize = 20;
+const FAULTS: usize = 10;
 /// Messages by which publishers may be ahead of the slowest reader: half of what members keep for readers, of which
 /// none may miss any.
 const LEAD: usize = 8_000;

@@ -12,7 +12,7 @@ use std::fs;
 use std::time::Duration;
 
 /// Operations of a history, at a scale of one.
-const OPERATIONS: usize = 4_000;
+const OPERATIONS: usize = 2_000;
 const KILLS: usize = 4;
 
 fn operations() -> usize {

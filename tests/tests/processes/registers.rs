@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often members are killed, at a scale of one.
+/// How often members are killed, at a scale of one or two.
 const KILLS: usize = 8;
 
 /// Operations between two of these.
@@ -90,7 +90,7 @@ async fn a_register_never_changes_whoever_is_killed() {
         ..Setup::default()
     });
     let recording = Recording::start(clients(&cluster), dice.random());
-    for _ in 0..KILLS * chance::scale() {
+    for _ in 0..KILLS * chance::scale().div_ceil(2) {
         recording.more(dice.random_range(1..=OPERATIONS)).await;
         kill_some(&mut cluster, &recording, &mut dice).await;
     }

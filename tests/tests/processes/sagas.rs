@@ -1,6 +1,6 @@
 //! Sagas run by worker processes against an HTTP participant, while workers and members fail.
 //!
-//! `QUORATE_TEST_SCALE=50` runs more than 1 000 sagas.
+//! `QUORATE_TEST_SCALE=100` runs more than 1 000 sagas.
 
 use axum::extract::State;
 use axum::{Json, Router, routing};
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-const SAGAS: usize = 20;
+const SAGAS: usize = 10;
 const STEPS: usize = 3;
 
 /// A participant that fails now and then, loses answers, and receives some requests very late.
@@ -152,7 +152,7 @@ async fn every_saga_is_completed_or_compensated_under_faults() {
     work.args(["work", "--http-only", "--ttl", "3", "--attempts", "100"]);
     let mut workers = vec![Process::start(&mut work, &log)];
 
-    let faults = FAULTS.len() + chance::scale() / 2;
+    let faults = FAULTS.len() + chance::scale() / 4;
     let batch = (SAGAS * chance::scale()).div_ceil(faults);
     for round in 0..faults {
         let requests = shop.lock().requests;

@@ -5,6 +5,8 @@ use quorate_suite::PROTOCOLS;
 
 const SECONDS: u64 = 10;
 
+type Coverage = std::collections::BTreeMap<&'static str, u64>;
+
 fn simulations() -> impl Iterator<Item = &'static Simulated> {
     PROTOCOLS.iter().flat_map(|protocol| protocol.simulations)
 }
@@ -47,17 +49,34 @@ fn a_log_changes_nothing() {
 }
 
 #[test]
-fn protocols_hold_and_their_runs_are_not_idle() {
+fn protocols_hold_under_faults() {
+    each_protocol(|protocol| {
+        runs_until(protocol, |_| true);
+    });
+}
+
+#[test]
+#[ignore = "rare states take a hundred runs; CI runs it"]
+fn simulations_reach_everything_that_they_count() {
+    each_protocol(|protocol| {
+        let is_reached = |coverage: &Coverage| coverage.values().all(|count| *count > 0);
+        let coverage = runs_until(protocol, is_reached);
+        assert!(is_reached(&coverage), "{}: {coverage:?}", protocol.name);
+    });
+}
+
+fn each_protocol(test: fn(&Simulated)) {
     std::thread::scope(|threads| {
         for protocol in simulations().filter(|p| !p.is_mutant) {
-            threads.spawn(|| holds_and_is_not_idle(protocol));
+            threads.spawn(move || test(protocol));
         }
     });
 }
 
-fn holds_and_is_not_idle(protocol: &Simulated) {
+/// Runs that must all hold, until they have had over 100 faults and their coverage is `enough`.
+fn runs_until(protocol: &Simulated, enough: impl Fn(&Coverage) -> bool) -> Coverage {
     let mut faults = 0;
-    let mut coverage = std::collections::BTreeMap::new();
+    let mut coverage = Coverage::new();
     for seed in 0..200 {
         let report = (protocol.run)(&Plan::new(seed, SECONDS));
         assert_eq!(report.failure, None, "{} seed {seed}", protocol.name);
@@ -65,12 +84,12 @@ fn holds_and_is_not_idle(protocol: &Simulated) {
         for (name, count) in report.coverage {
             *coverage.entry(name).or_insert(0) += count;
         }
-        if faults > 100 && coverage.values().all(|count| *count > 0) {
+        if faults > 100 && enough(&coverage) {
             break;
         }
     }
     assert!(faults > 100, "{}: {faults} faults", protocol.name);
-    assert!(coverage.values().all(|count| *count > 0), "{coverage:?}");
+    coverage
 }
 
 fn found(name: &str, seeds: u64) -> (u64, String) {

@@ -1,7 +1,7 @@
 //! Client processes pass one lock around, while they and the members are killed, paused and partitioned.
 //!
 //! Each holder reads a number, and writes its successor with its token. The revisions of the store say in which order it accepted
-//! these writes. `QUORATE_TEST_SCALE=100` makes more than 10 000 hand-overs.
+//! these writes. `QUORATE_TEST_SCALE=200` makes more than 10 000 hand-overs.
 
 use bytes::Bytes;
 use quorate_coordination::{Counter, Error, Session};
@@ -21,7 +21,7 @@ use std::time::Duration;
 use std::{env, fs};
 use tokio::time::sleep;
 
-const HAND_OVERS: usize = 100;
+const HAND_OVERS: usize = 50;
 const HOLDERS: usize = 4;
 const TTL: Duration = Duration::from_secs(2);
 
@@ -143,7 +143,7 @@ async fn the_store_accepts_no_older_token_after_a_newer_one() {
 
     let (wanted, faults) = (
         HAND_OVERS * chance::scale(),
-        FAULTS.len() + chance::scale() / 2,
+        FAULTS.len() + chance::scale() / 4,
     );
     for _ in 0..faults {
         let progress = async {

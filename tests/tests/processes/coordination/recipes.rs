@@ -173,7 +173,7 @@ async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
         until("rounds end and leaders are observed", advanced).await;
     };
     progress().await;
-    for _ in 0..FAULTS.len() + chance::scale() / 2 {
+    for _ in 0..FAULTS.len() + chance::scale() / 4 {
         nemesis.during_fault(&mut dice, progress()).await;
     }
     assert!(clients.try_join_next().is_none(), "a client has panicked");

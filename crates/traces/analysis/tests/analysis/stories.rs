@@ -1,8 +1,7 @@
 //! Traces as they happen, and what is to be said about them.
 
-mod kit;
-
-use kit::{EPOCH, MS, Trace, checkout, id, text, trace_id, views};
+use crate::kit;
+use crate::kit::{EPOCH, MS, Trace, checkout, id, text, trace_id, views};
 use quorate_analysis::{
     Analysis, Causality, EdgeKind, FaultKind, Graph, History, Patterns, ProblemKind, Relation,
     Severity, SpanRef, Timeline, analyse, analyse_linked, detect, faults_of, linked_traces, times,

@@ -4,9 +4,7 @@
 //! all, none or a part of them, and must come to the same disk. What it must not do is to return with entries that a
 //! later record has truncated (etcd-io/etcd#22442).
 
-mod nothing;
-
-use nothing::Nothing;
+use crate::nothing::Nothing;
 use quorate_machine::Machine;
 use quorate_raft::{Durable, Entry, Index, Log, Part, Payload, Position, Raft, Record, Term};
 

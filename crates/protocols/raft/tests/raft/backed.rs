@@ -1,9 +1,7 @@
 //! What a message claims about its sender's disk. The checkers hold every message on the wire against
 //! [`Machine::backed`], so a claim that it does not see is a bug that nobody finds.
 
-mod nothing;
-
-use nothing::Nothing;
+use crate::nothing::Nothing;
 use quorate_machine::{Machine, NodeId};
 use quorate_raft::{Durable, Entry, Index, Log, Message, Payload, Position, Raft, Term};
 

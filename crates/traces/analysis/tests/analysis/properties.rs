@@ -1,10 +1,8 @@
 //! What holds of every trace, whatever it looks like; and of very large ones.
 
-mod kit;
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit::{EPOCH, MS, Trace, id, trace_id, views};
+use crate::kit::{EPOCH, MS, Trace, id, trace_id, views};
 use opentelemetry_proto::tonic::trace::v1::Status;
 use proptest::prelude::*;
 use quorate_analysis::{

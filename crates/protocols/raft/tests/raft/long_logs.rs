@@ -1,8 +1,6 @@
 //! A start has the whole log after the snapshot to apply: not in one step, in which a leader would be silent.
 
-mod nothing;
-
-use nothing::Nothing;
+use crate::nothing::Nothing;
 use quorate_machine::{Effects, Event, Host, ManualOutside, NodeId};
 use quorate_raft::{Config, Durable, Entry, Index, Payload, Raft, SessionId, Term, Timer};
 

@@ -2,13 +2,11 @@
 //!
 //! A script is prose (`#`), commands (`>`) and, indented below each command, what it led to; the
 //! commands are those of [`transcript::Director`]. The transcript must come out again to the letter.
-//! After a change that is meant, `UPDATE_GOLDEN=1 cargo test -p quorate-raft --test golden` writes the
+//! After a change that is meant, `UPDATE_GOLDEN=1 cargo test -p quorate-raft golden` writes the
 //! transcripts anew, to be read in the diff. What a scenario is about is stated with `expect`, which
 //! fails whether or not transcripts are being written; so does any violated property.
 
-mod cluster;
-mod transcript;
-
+use crate::transcript;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;

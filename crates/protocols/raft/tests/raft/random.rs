@@ -1,9 +1,6 @@
 //! Random schedules, random lies, and the log against a naive one.
 
-#[allow(dead_code, reason = "the scripts use more of it")]
-mod cluster;
-
-use cluster::{Cluster, Op, Register, Result, render};
+use crate::cluster::{Cluster, Op, Register, Result, render};
 use proptest::prelude::*;
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_raft::{

@@ -1,8 +1,6 @@
 //! A new member may take long to learn a large state: it is given up only if it does not answer.
 
-mod nothing;
-
-use nothing::Nothing;
+use crate::nothing::Nothing;
 use quorate_machine::{Effects, Event, Machine, NodeId, TimerEffect};
 use quorate_raft::{Command, Config, Durable, Index, Message, Raft, Term, Timer};
 

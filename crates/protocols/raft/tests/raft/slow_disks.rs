@@ -1,9 +1,7 @@
 //! Three members in virtual time, on disks whose syncs take longer than the election timeout: one leader serves slowly. If only
 //! its own disk is slow, another one leads.
 
-mod nothing;
-
-use nothing::Nothing;
+use crate::nothing::Nothing;
 use quorate_machine::{Delays, Effects, Event, Host, NodeId, Outside, Ticks, Timers, Turn};
 use quorate_raft::{Command, Config, Durable, Message, Output, Raft, Record, Timer};
 use std::collections::VecDeque;

@@ -1,8 +1,6 @@
 //! Spans that have one id: the same span exported twice, the two sides of a call, and mistakes.
 
-mod kit;
-
-use kit::{EPOCH, MS, Trace, id, trace_id, views};
+use crate::kit::{EPOCH, MS, Trace, id, trace_id, views};
 use quorate_analysis::{
     Analysis, Causality, Graph, History, Parent, Patterns, ProblemKind, Relation, Severity,
     SpanIndex, SpanRef, analyse, faults_of,
