@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
 /// A summary of runs: one line for each protocol, then the failures step by step.
+///
+/// A width, as in `{:12}`, is that of the protocols' names.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary<'a>(
     /// The runs.
@@ -17,7 +19,8 @@ impl Display for Summary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut protocols: Vec<&str> = self.0.iter().map(|run| run.protocol.as_str()).collect();
         protocols.dedup();
-        let width = protocols.iter().map(|name| name.len()).max().unwrap_or(0);
+        let longest = protocols.iter().map(|name| name.len()).max();
+        let width = f.width().or(longest).unwrap_or(0);
         for protocol in protocols {
             let runs = self.0.iter().filter(|run| run.protocol == protocol);
             let runs: Vec<Run> = runs.cloned().collect();

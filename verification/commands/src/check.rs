@@ -1,11 +1,13 @@
 //! `check`: every engine on every protocol, and one table of the results.
 //!
 //! Tasks run one after another, each with all threads. Progress goes to standard error, as one line that changes on a
-//! terminal and as a line every few seconds elsewhere; the result goes to standard output. An interrupt ends the
-//! running task, and the results so far are printed.
+//! terminal and as a line every few seconds elsewhere; the result goes to standard output. Of several protocols, each one
+//! that passes is reported at once; failures come last. An interrupt ends the running task, and the results so far are
+//! printed.
 
 mod designs;
 mod progress;
+mod results;
 #[cfg(test)]
 mod tests;
 
@@ -19,8 +21,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_check::{
-    Checks, Engine, Run, Settings, Summary, Table, conclusion, junit, passed, undecided,
-    write_diagrams, write_report,
+    Checks, Engine, Run, Settings, Table, conclusion, junit, passed, undecided, write_diagrams,
+    write_report,
 };
 use quorate_model::{Counterexample, Search};
 use signal_hook::consts::SIGINT;
@@ -28,6 +30,7 @@ use signal_hook::iterator::Signals;
 
 use self::designs::{Descriptions, descriptions, refuted};
 use self::progress::Display;
+use self::results::Results;
 use crate::invocation::program;
 use crate::protocols::{Protocols, ScopeName, chosen};
 use crate::{Failure, Outcome};
@@ -180,8 +183,8 @@ impl CheckArgs {
             self.descriptions = descriptions(&all);
         }
         let interrupt = on_interrupt()?;
-        let runs = self.look(all, &interrupt)?;
-        self.tell(&runs, interrupt.load(Ordering::Relaxed))
+        let results = self.look(all, &interrupt)?;
+        self.tell(&results, interrupt.load(Ordering::Relaxed))
     }
 
     /// What the options name.
@@ -220,10 +223,10 @@ impl CheckArgs {
         ))
     }
 
-    fn look(&self, all: Vec<Checks>, interrupt: &Arc<AtomicBool>) -> Result<Vec<Run>, Failure> {
+    fn look(&self, all: Vec<Checks>, interrupt: &Arc<AtomicBool>) -> Result<Results, Failure> {
         let count = all.iter().map(|checks| checks.tasks().len()).sum();
         let display = Arc::new(Display::new(count));
-        let (begun, shown) = (Arc::clone(&display), display);
+        let (begun, shown) = (Arc::clone(&display), Arc::clone(&display));
         let defaults = Settings::default();
         let settings = Settings {
             threads: self.threads.map_or(defaults.threads, NonZeroUsize::get),
@@ -239,22 +242,29 @@ impl CheckArgs {
             progress: Some(Arc::new(move |progress| shown.show(progress))),
             ..defaults
         };
-        let mut runs = Vec::new();
+        let reports_early = all.len() > 1 && !self.tables;
+        let width = all.iter().map(|checks| checks.name().len()).max();
+        let mut results = Results::new(width.unwrap_or(0));
         for checks in all {
             if settings.is_interrupted() {
                 break;
             }
-            let found = checks.run(&settings);
-            runs.extend(found.map_err(|error| Failure::Fault(error.to_string()))?);
+            let runs = checks.run(&settings);
+            let runs = runs.map_err(|error| Failure::Fault(error.to_string()))?;
+            if reports_early && passed(&runs) && !settings.is_interrupted() {
+                display.above(|| results.report(&runs));
+            }
+            results.runs.extend(runs);
         }
-        Ok(runs)
+        Ok(results)
     }
 
     /// Writes the files, prints the result, and says how it ended.
-    fn tell(&self, runs: &[Run], is_interrupted: bool) -> Result<Outcome, Failure> {
+    fn tell(&self, results: &Results, is_interrupted: bool) -> Result<Outcome, Failure> {
+        let runs = &results.runs[..];
         // Files go first: standard output may be a pipe that is closed early.
         let (files, failures) = self.write(runs);
-        let printed = self.print(runs, &files, is_interrupted);
+        let printed = self.print(results, &files, is_interrupted);
         for failure in &failures {
             eprintln!("{}: {failure}", program());
         }
@@ -302,13 +312,14 @@ impl CheckArgs {
         (lines, failures)
     }
 
-    fn print(&self, runs: &[Run], files: &[String], is_interrupted: bool) -> io::Result<()> {
+    fn print(&self, results: &Results, files: &[String], is_interrupted: bool) -> io::Result<()> {
+        let runs = &results.runs[..];
         let mut out = io::stdout().lock();
         write!(out, "{}", refuted(runs, &self.descriptions))?;
         match self.tables {
             true => writeln!(out, "scope {}\n\n{}", self.scope.text(), Table(runs))?,
             false => {
-                writeln!(out, "{}", Summary(runs))?;
+                results.write_rest(&mut out)?;
                 if runs.iter().any(Run::omits_steps) {
                     writeln!(
                         out,

@@ -86,3 +86,28 @@ fn a_protocol_is_a_line_unless_more_is_asked_for() {
         );
     }
 }
+
+#[test]
+fn each_of_several_protocols_is_reported_once() {
+    let output = quorate(&["check", "--engine", "safety", "--configuration", "counter"]);
+    let text = String::from_utf8(output.stdout).unwrap();
+    let lines = text.lines().filter(|line| !line.is_empty());
+    let starts: Vec<&str> = lines.filter_map(|line| line.split(": ").next()).collect();
+    assert_eq!(
+        starts,
+        [
+            "claims             passed",
+            "known-bad-designs  passed",
+            "passed"
+        ],
+        "{text}"
+    );
+}
+
+#[test]
+fn a_configuration_is_found_by_its_earlier_title() {
+    let earlier = "a caller that asks, and a crash";
+    let output = quorate(&["check", "commit", "--list", "--configuration", earlier]);
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(text.contains("an outcome query and a crash"), "{text}");
+}

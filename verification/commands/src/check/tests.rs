@@ -30,8 +30,11 @@ fn run(arguments: &[&str], all: Vec<Scenario<Echo>>, interrupted: bool) -> (Outc
     let line = Line::parse_from([&["check"], arguments].concat());
     let all = all.into_iter().fold(Checks::new("echo"), Checks::safety);
     let interrupt = Arc::new(AtomicBool::new(interrupted));
-    let runs = line.check.look(vec![all], &interrupt).unwrap();
-    (line.check.tell(&runs, interrupted).unwrap(), runs)
+    let results = line.check.look(vec![all], &interrupt).unwrap();
+    (
+        line.check.tell(&results, interrupted).unwrap(),
+        results.runs,
+    )
 }
 
 fn text(path: &Path) -> &str {

@@ -1,0 +1,39 @@
+//! The runs of a check, and their summary, of which some lines are printed before the check ends.
+
+use quorate_check::{Run, Summary};
+use std::io::{self, Write};
+
+/// The runs so far.
+pub(super) struct Results {
+    pub(super) runs: Vec<Run>,
+    /// The protocols whose line is printed already.
+    reported: Vec<String>,
+    /// The width of the protocols' names.
+    width: usize,
+}
+
+impl Results {
+    pub(super) fn new(width: usize) -> Self {
+        Results {
+            runs: Vec::new(),
+            reported: Vec::new(),
+            width,
+        }
+    }
+
+    /// Prints the summary of one protocol's runs now. If that fails, [`Results::write_rest`] tries again.
+    pub(super) fn report(&mut self, runs: &[Run]) {
+        if write!(io::stdout(), "{:1$}", Summary(runs), self.width).is_ok() {
+            let protocol = runs.first().map(|run| run.protocol.clone());
+            self.reported.extend(protocol);
+        }
+    }
+
+    /// Writes the summary of the protocols that are not reported yet.
+    pub(super) fn write_rest(&self, out: &mut impl Write) -> io::Result<()> {
+        let runs = self.runs.iter();
+        let rest = runs.filter(|run| !self.reported.contains(&run.protocol));
+        let rest: Vec<Run> = rest.cloned().collect();
+        writeln!(out, "{:1$}", Summary(&rest), self.width)
+    }
+}
