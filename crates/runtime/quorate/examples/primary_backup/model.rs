@@ -61,7 +61,7 @@ fn is_written(state: &State<Scenario<Register>>) -> bool {
 
 const ACKNOWLEDGED: &str = "what the primary has on its disk is acknowledged";
 
-/// A simulation of the same nodes, in virtual time and for much longer: many writes, now and then a promotion.
+/// The same nodes in virtual time, for much longer: many writes, now and then a promotion.
 pub fn simulation(copies: usize) -> simulator::Scenario<Register> {
     let ask = |random: &mut Random| match random.below(10) {
         0 => Command::Promote,
