@@ -20,9 +20,9 @@ use tokio::time::sleep;
 const PUBLISHERS: usize = 2;
 /// Messages at once, at most.
 const BATCH: u64 = 40;
-/// Of one run, as often as it is scaled.
+/// The number of published messages, for each unit of `QUORATE_TEST_SCALE`.
 const MESSAGES: usize = 25_000;
-/// Something happens to a member as often.
+/// The number of faults of members, for each unit of `QUORATE_TEST_SCALE`.
 const FAULTS: usize = 10;
 /// Messages by which publishers may be ahead of the slowest reader: half of what members keep for readers, of which
 /// none may miss any.

@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often members are killed, at a scale of one or two.
+/// The number of rounds of killing members, for every two units of `QUORATE_TEST_SCALE` (rounded up).
 const KILLS: usize = 8;
 
 /// Operations between two of these.

@@ -232,19 +232,25 @@ impl Group {
 /// Longer than the election timeout of one second, and much longer.
 const SLOW: [Time; 7] = [5, 900, 1_100, 1_500, 2_500, 5_000, 10_000];
 
+/// Asserts that a group with these sync times begins to serve, and keeps its first leader.
+fn serves_under_one_leader(syncs: [Time; 3]) {
+    let sync = syncs.into_iter().fold(0, Time::max);
+    for seed in 0..5 {
+        let mut group = Group::new(seed, syncs);
+        let (begin, first) = group.serves();
+        // A vote takes two syncs, and the first entry two more.
+        assert!(
+            begin < 5_000 + 6 * sync,
+            "{sync} ms: nothing before {begin}"
+        );
+        group.stays(first, 30_000 + 6 * sync);
+    }
+}
+
 #[test]
 fn slow_disks_give_slow_service_under_one_leader() {
     for sync in SLOW {
-        for seed in 0..5 {
-            let mut group = Group::new(seed, [sync; 3]);
-            let (begin, first) = group.serves();
-            // A vote takes two syncs, and the first entry two more.
-            assert!(
-                begin < 5_000 + 6 * sync,
-                "{sync} ms: nothing before {begin}"
-            );
-            group.stays(first, 30_000 + 6 * sync);
-        }
+        serves_under_one_leader([sync; 3]);
     }
 }
 
@@ -338,15 +344,7 @@ fn a_leader_that_stops_is_replaced_on_slow_disks_too() {
 #[test]
 fn a_majority_of_slow_disks_gives_slow_service_under_one_leader() {
     for sync in SLOW {
-        for seed in 0..5 {
-            let mut group = Group::new(seed, [5, sync, sync]);
-            let (begin, first) = group.serves();
-            assert!(
-                begin < 5_000 + 6 * sync,
-                "{sync} ms: nothing before {begin}"
-            );
-            group.stays(first, 30_000 + 6 * sync);
-        }
+        serves_under_one_leader([5, sync, sync]);
     }
 }
 
