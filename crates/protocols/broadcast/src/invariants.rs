@@ -127,12 +127,13 @@ pub fn member_without<'a, P: Payload>(
 /// Agreement: of two members, wherever both hold a message, it is the same message.
 pub fn same_messages<P: Payload>(sender: NodeId, one: &Ledger<P>, other: &Ledger<P>) -> bool {
     let shared = one.received().get(sender).min(other.received().get(sender));
-    let theirs = || other.kept_after(sender, 0);
-    let mut mine = one.kept_after(sender, 0);
-    let mut shared = mine.by_ref().take_while(|batch| batch.first <= shared);
-    shared.all(|batch| {
-        let same_place = theirs().find(|theirs| theirs.first == batch.first);
-        same_place.is_none_or(|theirs| theirs == batch)
+    // Both keep their batches in order, so one pass finds the pairs.
+    let mut theirs = other.kept_after(sender, 0).peekable();
+    let mine = one.kept_after(sender, 0);
+    mine.take_while(|batch| batch.first <= shared).all(|batch| {
+        while theirs.next_if(|it| it.first < batch.first).is_some() {}
+        let same_place = theirs.peek().filter(|it| it.first == batch.first);
+        same_place.is_none_or(|it| *it == batch)
     })
 }
 

@@ -42,8 +42,8 @@ fn feed(name: &str, founders: &[u32], views: Vec<View>, messages: u8) -> Scenari
     let scenario = first.iter().fold(scenario, |scenario, id| {
         let (id, consumed) = (NodeId(*id), consumed.clone().collect::<Vec<_>>());
         scenario.client_fn(move |client, node| {
-            let next = consumed.get(client.requests().count());
-            next.filter(|_| node == id).cloned()
+            let next = (node == id).then(|| consumed.get(client.requests().count()));
+            next.flatten().cloned()
         })
     });
     scenario

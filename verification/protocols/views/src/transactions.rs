@@ -57,8 +57,8 @@ fn transactions(name: &str, plan: Plan) -> Scenario<Member> {
         })]);
         for id in participants {
             scenario = scenario.client_fn(move |client, node| {
-                let answer = resource(client, (id, request));
-                answer.filter(|_| node == NodeId(id)).map(Command::Part)
+                let answer = (node == NodeId(id)).then(|| resource(client, (id, request)));
+                answer.flatten().map(Command::Part)
             });
         }
     }
