@@ -258,6 +258,12 @@ impl Checks {
         move |title| title.contains(&part) || present.iter().any(|present| present == title)
     }
 
+    /// The present title of the configuration that has this title, or had it.
+    pub fn present_title<'a>(&'a self, title: &'a str) -> &'a str {
+        let renamed = self.renamed.iter().find(|(earlier, _)| earlier == title);
+        renamed.map_or(title, |(_, present)| present)
+    }
+
     /// See [`Checks::promise`].
     pub fn promised(&self) -> &str {
         &self.promise

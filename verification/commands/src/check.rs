@@ -32,7 +32,7 @@ use self::designs::{Descriptions, descriptions, refuted};
 use self::progress::Display;
 use self::results::Results;
 use crate::invocation::program;
-use crate::protocols::{Protocols, ScopeName, chosen};
+use crate::protocols::{Protocols, ScopeName, chosen, some_titles};
 use crate::{Failure, Outcome};
 
 /// Runs of each simulation.
@@ -219,7 +219,7 @@ impl CheckArgs {
         let known: Vec<&str> = known.map(|task| task.part()).collect();
         Failure::Usage(format!(
             "no check in this scope matches these options; configurations are: {}",
-            known.join(", ")
+            some_titles(&known)
         ))
     }
 
@@ -353,9 +353,14 @@ fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> {
     let (mut replays, mut misfits) = (Vec::new(), Vec::new());
     for checks in all {
         let protocol = checks.name().to_owned();
-        let mut configurations = checks.configurations().filter(|one| one.title() == name);
+        let present = Counterexample {
+            configuration: checks.present_title(name).to_owned(),
+            ..counterexample.clone()
+        };
+        let configurations = checks.configurations();
+        let mut configurations = configurations.filter(|one| one.title() == present.configuration);
         replays.extend(configurations.find_map(|configuration| {
-            let replayed = configuration.replay(&counterexample);
+            let replayed = configuration.replay(&present);
             replayed
                 .map_err(|why| misfits.push(format!("{protocol}: {why}")))
                 .ok()

@@ -11,7 +11,7 @@ use clap::Args;
 use quorate_check::Checks;
 use quorate_model::{Configuration, Scope, explore_all};
 
-use crate::protocols::{Protocols, ScopeName, chosen, names};
+use crate::protocols::{Protocols, ScopeName, chosen, names, some_titles};
 use crate::{Failure, Outcome};
 
 /// A protocol's name and its configurations.
@@ -74,7 +74,7 @@ impl ExploreArgs {
             let first = find(&all, &|one| is_named(one.title()));
             first.ok_or_else(|| {
                 let known: Vec<_> = all.iter().map(|one| one.title()).collect();
-                let known = known.join(", ");
+                let known = some_titles(&known);
                 Failure::Usage(format!(
                     "no configuration in this scope is called {part:?}; known: {known}"
                 ))

@@ -1,9 +1,13 @@
 //! The protocols that a command knows, and the choice among them.
 
 use crate::Failure;
+use crate::invocation::program;
 use clap::ValueEnum;
 use quorate_check::Checks;
 use quorate_model::Scope;
+
+/// Titles of configurations that an error names, at most.
+const TITLES_MAX: usize = 6;
 
 /// All protocols with what is checked of them in a scope.
 pub(crate) type Protocols<'a> = &'a dyn Fn(Scope) -> Vec<Checks>;
@@ -63,4 +67,14 @@ pub(crate) fn chosen(all: Vec<Checks>, name: Option<&str>) -> Result<Vec<Checks>
 pub(crate) fn names(all: &[Checks]) -> String {
     let names: Vec<&str> = all.iter().map(Checks::name).collect();
     names.join(", ")
+}
+
+/// The first few titles of configurations, and the command that lists the others.
+pub(crate) fn some_titles(titles: &[&str]) -> String {
+    let named = titles.iter().take(TITLES_MAX);
+    let named = Vec::from_iter(named.map(|title| format!("{title:?}"))).join(", ");
+    match titles.len().saturating_sub(TITLES_MAX) {
+        0 => named,
+        more => format!("{named} and {more} more: see `{} check --list`", program()),
+    }
 }

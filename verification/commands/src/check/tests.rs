@@ -132,6 +132,10 @@ fn a_counterexample_of_a_report_is_taken_again() {
     assert!(error.contains("several protocols"), "{error}");
     let error = again(silent, "two").unwrap_err().to_string();
     assert!(error.contains("is called \"one\""), "{error}");
+    let line = Line::parse_from(["check", "--replay", text(&file)]);
+    let renamed = || Checks::new("echo").renamed("one", "two");
+    let renamed = |_| vec![renamed().safety(silent(echo("two")))];
+    assert_eq!(line.check.run(&renamed).unwrap(), Outcome::Refuted);
     fs::write(&file, "something else").unwrap();
     let error = again(silent, "one").unwrap_err().to_string();
     assert!(error.contains("not a counterexample"), "{error}");
@@ -188,7 +192,19 @@ fn protocols_engines_and_configurations_are_chosen_by_name() {
     let error = chosen(&["nonesuch"]).unwrap_err().to_string();
     assert!(error.contains("known: echo, silent"), "{error}");
     let error = chosen(&["--configuration", "no such thing"]).unwrap_err();
-    assert!(error.to_string().contains("are: one, "), "{error}");
+    assert!(error.to_string().contains("are: \"one\", "), "{error}");
+}
+
+#[test]
+fn of_many_configurations_an_error_names_a_few() {
+    let many = |_| {
+        let all = (1..=20).map(|number| echo(&format!("number {number}")));
+        vec![all.fold(Checks::new("echo"), Checks::safety)]
+    };
+    let line = Line::parse_from(["check", "--configuration", "no such thing"]);
+    let error = line.check.run(&many).unwrap_err().to_string();
+    assert!(error.contains("\"number 6\" and 14 more"), "{error}");
+    assert!(error.contains("check --list"), "{error}");
 }
 
 #[test]

@@ -35,7 +35,10 @@ fn the_tour_comes_first_and_others_by_name() {
     assert_eq!(chosen(&["toured"]).unwrap(), "long, short");
     assert_eq!(chosen(&["Toured"]).unwrap(), "long, short");
     let error = chosen(&["--configuration", "huge"]).unwrap_err();
-    assert!(error.to_string().ends_with("known: one, two"), "{error}");
+    assert!(
+        error.to_string().ends_with(r#"known: "one", "two""#),
+        "{error}"
+    );
 }
 
 #[test]
