@@ -1,6 +1,6 @@
 //! The verdict, in a line for each protocol and one for all.
 
-use crate::matrix::{grouped, rows};
+use crate::matrix::{counted, rows};
 use crate::table::{Steps, failures};
 use crate::{Engine, Run};
 use std::collections::BTreeSet;
@@ -58,15 +58,15 @@ fn verdict(runs: &[Run]) -> String {
 /// How much was looked at, and how long it took.
 fn extent(runs: &[Run]) -> String {
     let total = |engines: &[Engine]| -> u64 {
-        let counted = runs.iter().filter(|run| engines.contains(&run.engine));
-        counted.filter_map(|run| run.count(run.engine.unit())).sum()
+        let chosen = runs.iter().filter(|run| engines.contains(&run.engine));
+        chosen.filter_map(|run| run.count(run.engine.unit())).sum()
     };
     let states = (total(&[Engine::Safety, Engine::Liveness]), "states");
     let simulated = (total(&[Engine::Simulation]), "simulated runs");
     let looked_at = [states, simulated]
         .into_iter()
         .filter(|(count, _)| *count > 0);
-    let looked_at = looked_at.map(|(count, unit)| format!("{} {unit}, ", grouped(count)));
+    let looked_at = looked_at.map(|(count, unit)| counted(count, unit) + ", ");
     // The sum of nothing is a negative zero.
     let seconds = 0.0 + runs.iter().map(|run| run.seconds).sum::<f64>();
     format!("{}{seconds:.0} s", String::from_iter(looked_at))

@@ -71,13 +71,12 @@ fn properties(out: &mut String, runs: &[Run]) {
         let class = if row.passed() { "good" } else { "bad" };
         let _ = writeln!(
             out,
-            "<tr><td>{}</td><td>{}</td><td>{}</td><td class=\"number\">{} {}</td>\
+            "<tr><td>{}</td><td>{}</td><td>{}</td><td class=\"number\">{}</td>\
              <td class=\"number\">{:.1}</td><td class=\"{class}\">{}</td></tr>",
             escape(row.protocol),
             escape(row.property),
             row.engine.text(),
-            grouped(row.size),
-            row.engine.unit(),
+            row.looked_at(),
             row.seconds,
             escape(&row.verdict()),
         );

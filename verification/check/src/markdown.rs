@@ -1,6 +1,6 @@
 //! The table of properties for a README.
 
-use crate::matrix::{Row, grouped, rows};
+use crate::matrix::{Row, counted, rows};
 use crate::{Engine, Run};
 use std::fmt::{self, Display};
 
@@ -31,14 +31,15 @@ impl Display for Markdown<'_> {
                 line(f, row, &property, &verdict)?;
             }
             let together = [
-                (&reached, "states that must be reached", "found"),
-                (&bugs, "mutants", "each is found"),
+                (&reached, "states", " that must be reached", "found"),
+                (&bugs, "mutants", "", "each is found"),
             ];
-            for (all, what, verdict) in together {
+            for (all, unit, which, verdict) in together {
                 let of = all.iter().filter(|row| row.protocol == protocol);
                 let of: Vec<_> = of.collect();
                 if let Some(largest) = of.iter().max_by_key(|row| row.size) {
-                    line(f, largest, &format!("{} {what}", of.len()), verdict)?;
+                    let what = counted(of.len() as u64, unit) + which;
+                    line(f, largest, &what, verdict)?;
                 }
             }
         }
@@ -49,11 +50,10 @@ impl Display for Markdown<'_> {
 fn line(f: &mut fmt::Formatter<'_>, row: &Row<'_>, property: &str, verdict: &str) -> fmt::Result {
     writeln!(
         f,
-        "| {} | {property} | {} | {} {} | {:.0} | {verdict} |",
+        "| {} | {property} | {} | {} | {:.0} | {verdict} |",
         row.protocol,
         row.engine.text(),
-        grouped(row.size),
-        row.engine.unit(),
+        row.looked_at(),
         row.seconds,
     )
 }

@@ -78,6 +78,11 @@ impl Row<'_> {
         parts.join("; ")
     }
 
+    /// What was looked at, with its unit.
+    pub(crate) fn looked_at(&self) -> String {
+        counted(self.size, self.engine.unit())
+    }
+
     /// Whether all is as it should be.
     pub(crate) fn passed(&self) -> bool {
         let mut verdicts = self.verdicts.iter();
@@ -109,6 +114,12 @@ fn configurations(names: &[&str]) -> String {
     format!("configuration{plural} `{}`", names.join("`, `"))
 }
 
+/// A number and its unit, which is given in the plural.
+pub(crate) fn counted(number: u64, unit: &str) -> String {
+    let singular = unit.strip_suffix('s').filter(|_| number == 1);
+    format!("{} {}", grouped(number), singular.unwrap_or(unit))
+}
+
 /// Digits in groups of three.
 pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
@@ -130,5 +141,12 @@ mod tests {
     fn numbers_are_grouped_from_the_right() {
         let texts = [0, 999, 1000, 1_234_567].map(grouped);
         assert_eq!(texts, ["0", "999", "1 000", "1 234 567"]);
+    }
+
+    #[test]
+    fn one_takes_the_singular() {
+        let texts = [0, 1, 1000].map(|number| counted(number, "runs"));
+        assert_eq!(texts, ["0 runs", "1 run", "1 000 runs"]);
+        assert_eq!(counted(1, "unique"), "1 unique");
     }
 }

@@ -120,7 +120,7 @@ fn properties(f: &mut fmt::Formatter<'_>, runs: &[Run]) -> fmt::Result {
             if named { row.protocol } else { "" }.to_owned(),
             row.property.to_owned(),
             row.engine.text().to_owned(),
-            format!("{} {}", grouped(row.size), row.engine.unit()),
+            row.looked_at(),
             format!("{:.1}", row.seconds),
             row.verdict(),
         ]);

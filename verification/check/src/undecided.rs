@@ -1,6 +1,6 @@
 //! Undecided properties: why their search stopped, and how to get a verdict.
 
-use crate::matrix::grouped;
+use crate::matrix::counted;
 use crate::table::bounds;
 use crate::{Engine, Run};
 use quorate_model::{Stop, Verdict};
@@ -32,12 +32,12 @@ pub fn undecided(runs: &[Run]) -> String {
 
 fn end(run: &Run) -> String {
     let engine = run.engine.text();
-    let size = grouped(run.count(run.engine.unit()).unwrap_or(0));
+    let size = run.count(run.engine.unit()).unwrap_or(0);
     let unit = match run.engine {
         Engine::Safety | Engine::Liveness => "states",
         Engine::Simulation | Engine::SeededBugs => run.engine.unit(),
     };
-    let came = format!("after {size} {unit} and {:.0} s", run.seconds);
+    let came = format!("after {} and {:.0} s", counted(size, unit), run.seconds);
     match run.stopped {
         Some(Stop::Violation) => {
             format!("{engine} ended at the first violation, {came}: fix that first")

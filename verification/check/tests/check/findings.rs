@@ -177,7 +177,10 @@ fn markdown_puts_together_what_must_be_reachable() {
     let table = Markdown(&runs(7)).to_string();
     assert_eq!(table.lines().count(), 2 + 5, "{table}");
     // The three built-in ones that a model without crashes cannot reach are not asked of it.
-    assert!(table.contains("| 1 states that must be reached |") || table.contains("things"));
+    assert!(
+        table.contains("| 1 state that must be reached |"),
+        "{table}"
+    );
 }
 
 #[test]
