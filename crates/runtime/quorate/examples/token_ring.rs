@@ -9,8 +9,6 @@
 //! [`Ring`] is the machine, [`three_nodes`] defines client requests and properties. That is all: every state is
 //! checked, every fair behaviour, and long runs under faults in virtual time.
 
-#![allow(missing_docs, reason = "an example")]
-
 use quorate::{Bounds, Checks, Effects, Event, Machine, NodeId, Scenario};
 use std::process::ExitCode;
 

@@ -79,7 +79,7 @@ pub use transport::{Inbound, Transport};
 pub use versions::PROTOCOL_VERSIONS;
 
 /// The generated wire format. Parsed into domain types by [`frame`].
-#[allow(missing_docs, unreachable_pub, clippy::all)]
+#[allow(unreachable_pub, clippy::all)]
 mod proto {
     tonic::include_proto!("quorate.peer.v1");
 }

@@ -78,7 +78,7 @@ pub use quorate_broadcast::{Clock, Config};
 pub use self::MessageBatch as Told;
 
 /// The generated service, client and messages of `feed.proto`.
-#[allow(missing_docs, unreachable_pub, clippy::all)]
+#[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.feed.v1");
 }

@@ -47,7 +47,7 @@ pub use transaction::{
 pub use wire::Invalid;
 
 /// The generated service, client and messages of `kv.proto`.
-#[allow(missing_docs, unreachable_pub, clippy::all)]
+#[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.kv.v1");
 }

@@ -63,7 +63,7 @@ pub type Machine = quorate_paxos::Paxos<Key, Value>;
 pub type Member = quorate::views::Views<Machine>;
 
 /// The generated service, client and messages of `register.proto`.
-#[allow(missing_docs, unreachable_pub, clippy::all)]
+#[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.register.v1");
 }

@@ -96,7 +96,7 @@ pub use work::{
 };
 
 /// The generated service, client and messages of `transactions.proto`.
-#[allow(missing_docs, unreachable_pub, clippy::all)]
+#[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.transactions.v1");
 }

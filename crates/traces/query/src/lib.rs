@@ -34,19 +34,19 @@ mod tempo;
 mod view;
 
 /// Generated from `proto/query.proto`: messages, client and server.
-#[allow(missing_docs, clippy::all)]
+#[allow(clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.query.v1");
 }
 
 /// Tempo's streaming interface, generated from `proto/tempo_streaming.proto`: messages, client and server.
-#[allow(missing_docs, clippy::all)]
+#[allow(clippy::all)]
 pub mod tempopb {
     tonic::include_proto!("tempopb");
 }
 
 /// Jaeger's remote storage, generated from `proto/jaeger_storage.proto`: messages, clients and servers.
-#[allow(missing_docs, clippy::all)]
+#[allow(clippy::all)]
 pub mod jaeger_storage {
     tonic::include_proto!("jaeger.storage.v2");
 }

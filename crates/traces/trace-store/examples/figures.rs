@@ -6,7 +6,7 @@
 
 #![allow(clippy::print_stdout)]
 
-#[allow(dead_code, missing_docs, unreachable_pub)]
+#[allow(dead_code, unreachable_pub)]
 #[path = "../tests/store/support.rs"]
 mod support;
 

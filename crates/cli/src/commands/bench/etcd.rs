@@ -19,7 +19,7 @@ pub(super) const ELECTION_PATIENCE: Duration = Duration::from_secs(10);
 /// How often the members are asked meanwhile.
 pub(super) const ELECTION_POLL: Duration = Duration::from_millis(100);
 
-#[allow(unreachable_pub, missing_docs)]
+#[allow(unreachable_pub)]
 mod proto {
     tonic::include_proto!("etcdserverpb");
 }

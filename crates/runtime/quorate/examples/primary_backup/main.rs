@@ -1,6 +1,6 @@
 //! The command line: `check`, `explore` and `simulate`, and `node`, which runs one of the three nodes.
 
-#![allow(missing_docs, unreachable_pub, clippy::print_stdout)]
+#![allow(unreachable_pub, clippy::print_stdout)]
 
 mod model;
 mod register;

@@ -13,7 +13,7 @@ mod replicated;
 mod scenario;
 
 #[path = "../../examples/primary_backup/register.rs"]
-#[allow(missing_docs, unreachable_pub)]
+#[allow(unreachable_pub)]
 mod register;
 
 use quorate::{

@@ -35,7 +35,7 @@ fn the_readme_has_the_service_as_it_is() {
 #[test]
 fn the_tutorial_has_the_protocol_as_it_is() {
     // Lints of this workspace, which other crates do not have.
-    let lints = "#![allow(missing_docs, unreachable_pub, clippy::print_stdout)]\n\n";
+    let lints = "#![allow(unreachable_pub, clippy::print_stdout)]\n\n";
     let main = include_str!("../../examples/primary_backup/main.rs");
     assert!(main.contains(lints));
     let files = [

@@ -1,7 +1,7 @@
 //! Traces for tests, written down span by span and encoded as a client would.
 
 // Each test uses a part of it, and what it is given is right.
-#![allow(dead_code, unreachable_pub, missing_docs, clippy::unwrap_used)]
+#![allow(dead_code, unreachable_pub, clippy::unwrap_used)]
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
