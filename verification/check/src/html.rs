@@ -1,6 +1,6 @@
 //! Runs as a page: the table, what each engine looked at, and every diagram a click away.
 
-use crate::matrix::{grouped, rows};
+use crate::matrix::{counted, grouped, rows};
 use crate::table::bounds;
 use crate::{Evidence, Finding, Run, passed};
 use quorate_model::escape;
@@ -117,7 +117,9 @@ fn configurations(out: &mut String, runs: &[Run], diagram: DiagramOf<'_>) {
 }
 
 fn entry(out: &mut String, finding: &Finding, diagram: Option<String>) {
-    let steps = finding.length.map(|steps| format!(" in {steps} steps"));
+    let steps = finding
+        .length
+        .map(|steps| format!(" in {}", counted(steps as u64, "steps")));
     let verdict = format!("{}{}", finding.verdict.text(), steps.unwrap_or_default());
     let _ = write!(out, "<li>{}: ", escape(&finding.property));
     let _ = match diagram {

@@ -78,7 +78,7 @@ impl Row<'_> {
         parts.join("; ")
     }
 
-    /// What was looked at, with its unit.
+    /// The number of states, runs or mutants that were checked, with its unit.
     pub(crate) fn looked_at(&self) -> String {
         counted(self.size, self.engine.unit())
     }

@@ -127,7 +127,7 @@ pub fn member_without<'a, P: Payload>(
 /// Agreement: of two members, wherever both hold a message, it is the same message.
 pub fn same_messages<P: Payload>(sender: NodeId, one: &Ledger<P>, other: &Ledger<P>) -> bool {
     let shared = one.received().get(sender).min(other.received().get(sender));
-    // Both keep their batches in order, so one pass finds the pairs.
+    // Ledgers keep their batches in order, so one pass finds the pairs.
     let mut theirs = other.kept_after(sender, 0).peekable();
     let mine = one.kept_after(sender, 0);
     mine.take_while(|batch| batch.first <= shared).all(|batch| {
