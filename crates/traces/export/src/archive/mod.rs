@@ -55,6 +55,7 @@
 //! trace that a full queue refuses may be [referred](Archive::refer) to: its spans are read from the `Source`.
 
 mod columns;
+mod environment;
 mod file;
 mod place;
 mod record;
@@ -194,15 +195,41 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Opens the queue in `dir`, which is made if it is missing, and begins to write to `url`:
-    /// `file:///path` or `s3://bucket/prefix`. Credentials, endpoint and region of S3 come from the
-    /// variables of the environment that begin with `AWS_`; other services that speak its protocol need
-    /// `AWS_ENDPOINT`, and `AWS_ALLOW_HTTP` if they are not encrypted. Reads what was left in the queue,
-    /// so it blocks.
+    /// Opens the queue in `dir`, which is created if it is missing, and starts writing to `url`: `file:///path` or
+    /// `s3://bucket/prefix`. This call blocks while it reads the existing queue.
+    ///
+    /// # S3
+    ///
+    /// Environment variables configure the client. It uses the first of these sources of credentials that is set:
+    ///
+    /// 1. `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, with `AWS_SESSION_TOKEN` for temporary keys.
+    /// 2. `AWS_WEB_IDENTITY_TOKEN_FILE` and `AWS_ROLE_ARN`, optionally with `AWS_ROLE_SESSION_NAME` and
+    ///    `AWS_ENDPOINT_URL_STS`.
+    /// 3. `AWS_CONTAINER_CREDENTIALS_RELATIVE_URI` (ECS).
+    /// 4. `AWS_CONTAINER_CREDENTIALS_FULL_URI` and `AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE` (EKS Pod Identity).
+    /// 5. The role of the EC2 instance, unless `AWS_EC2_METADATA_DISABLED` is `true`.
+    ///
+    /// | variable | meaning |
+    /// |---|---|
+    /// | `AWS_REGION`, `AWS_DEFAULT_REGION` | the bucket's region; `us-east-1` by default |
+    /// | `AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, `AWS_ENDPOINT` | the URL of an S3-compatible service |
+    /// | `AWS_ALLOW_HTTP` | `true` allows an endpoint without TLS |
+    /// | `AWS_VIRTUAL_HOSTED_STYLE_REQUEST` | `true` if the bucket is part of the host name |
+    /// | `AWS_TIMEOUT`, `AWS_CONNECT_TIMEOUT` | time limits for a request (`10min` by default) and for connecting |
+    /// | `AWS_SERVER_SIDE_ENCRYPTION` | `AES256`, `aws:kms`, `aws:kms:dsse` or `sse-c` |
+    /// | `AWS_SSE_KMS_KEY_ID`, `AWS_SSE_BUCKET_KEY_ENABLED`, `AWS_SSE_CUSTOMER_KEY_BASE64` | the key for that encryption |
+    /// | `AWS_PROXY_URL`, `AWS_PROXY_EXCLUDES` | an HTTP proxy, and the hosts that bypass it |
+    /// | `SSL_CERT_FILE`, `SSL_CERT_DIR` | on Linux, the CA certificates to trust instead of the system's |
+    ///
+    /// The other keys of [`object_store::aws::AmazonS3ConfigKey`] work too. Any other `AWS_…` variable, such as
+    /// `AWS_CA_BUNDLE`, is ignored with a warning. The files in `~/.aws` are never read.
     ///
     /// # Errors
     ///
     /// If the URL cannot be used, or the queue cannot be read. An unreachable object store is only detected later.
+    ///
+    /// For S3, also if a variable lacks another one that it needs, or if `AWS_PROFILE`, `AWS_DEFAULT_PROFILE`,
+    /// `AWS_SHARED_CREDENTIALS_FILE` or `AWS_CONFIG_FILE` is set without keys.
     pub fn open(
         dir: &Path,
         url: &str,

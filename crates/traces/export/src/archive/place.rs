@@ -9,9 +9,10 @@ use object_store::path::Path;
 use url::Url;
 
 use super::ArchiveError;
+use super::environment::Environment;
 
-/// How long a request to S3 may take, unless `AWS_TIMEOUT` says otherwise: a part of 8 MiB on a line of 1 Mbit/s that others
-/// use, too. The library's own 30 s need 9 Mbit/s for the parts that are under way at once.
+/// The default of `AWS_TIMEOUT`, which is enough for a part of 8 MiB on a shared link of 1 Mbit/s. With the 30 s of
+/// `object_store`, the parts that are uploaded concurrently would need 9 Mbit/s.
 const S3_TIMEOUT: &str = "10min";
 
 /// The store of a URL, and the place within it.
@@ -22,19 +23,25 @@ pub(super) fn open(url: &str) -> Result<Place, ArchiveError> {
         Some(dir) => {
             std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
             let store = LocalFileSystem::new_with_prefix(dir).map_err(|error| error.to_string())?;
-            // Once a file is there it leaves the queue, so it has to survive a loss of power.
+            // A file's traces leave the queue once it is written, so the file must survive a power failure.
             Ok((Arc::new(store.with_fsync(true)) as Arc<_>, "".into()))
         }
-        None => bucket(&url),
+        None => {
+            let environment = environment()?;
+            for variable in environment.unsupported() {
+                tracing::warn!(variable, "the S3 export ignores this environment variable");
+            }
+            bucket(&url, &environment)
+        }
     });
     opened.map_err(|problem| unusable(url, problem))
 }
 
-/// Refuses what [`open`] would refuse, and makes nothing.
+/// Returns the errors that [`open`] would return, without creating anything.
 pub(super) fn check(url: &str) -> Result<(), ArchiveError> {
     let checked = parsed(url).and_then(|url| match directory(&url)? {
         Some(dir) => can_be_made(&dir),
-        None => bucket(&url).map(drop),
+        None => bucket(&url, &environment()?).map(drop),
     });
     checked.map_err(|problem| unusable(url, problem))
 }
@@ -71,15 +78,13 @@ fn can_be_made(dir: &FilePath) -> Result<(), String> {
     }
 }
 
-fn bucket(url: &Url) -> Result<Place, String> {
-    let variables = std::env::vars_os().filter_map(|(name, value)| {
-        let name = name.into_string().ok()?.to_ascii_lowercase();
-        let value = value.into_string().ok()?;
-        name.starts_with("aws_").then_some((name, value))
-    });
-    // Of equal options the last counts.
-    let timeout = ("aws_timeout".to_owned(), S3_TIMEOUT.to_owned());
-    let options = std::iter::once(timeout).chain(variables);
+fn environment() -> Result<Environment, String> {
+    Environment::parse(std::env::vars_os()).map_err(|error| error.to_string())
+}
+
+fn bucket(url: &Url, environment: &Environment) -> Result<Place, String> {
+    // A later option overrides an earlier one with the same name.
+    let options = std::iter::once(("AWS_TIMEOUT", S3_TIMEOUT)).chain(environment.options());
     let parsed = object_store::parse_url_opts(url, options);
     let (store, prefix) = parsed.map_err(|error| error.to_string())?;
     Ok((store.into(), prefix))
