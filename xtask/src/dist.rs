@@ -1,7 +1,7 @@
 //! `cargo xtask dist`: packs the program `quorate` as an archive for any Linux and as a Debian package.
 //!
-//! Both hold the program, its licenses, the systemd units of `packaging/systemd` and configurations as the program
-//! itself prints them, so that they are those of its version.
+//! Both contain the program, its licenses, the installation guide and the files of `packaging/systemd`. The program itself
+//! generates the configurations, shell completions and man pages, so that they match its version.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -16,19 +16,41 @@ const CONFIGURATIONS: [(&str, &[&str]); 2] = [
 
 const UNITS: [&str; 2] = ["quorate-node.service", "quorate-collector.service"];
 
+/// The services' users, in the format of sysusers.d(5).
+const SYSUSERS: &str = "quorate.sysusers";
+
+/// The drop-in for services whose data directory was created by release 0.2.
+const PRIVATE_STATE: &str = "private-state.conf";
+
+/// Shell completions: the shell, the file name that it looks for, and Debian's directory for that file, if there is one.
+const COMPLETIONS: [(&str, &str, Option<&str>); 5] = [
+    ("bash", "quorate.bash", Some("bash-completion/completions")),
+    ("zsh", "_quorate", Some("zsh/vendor-completions")),
+    ("fish", "quorate.fish", Some("fish/vendor_completions.d")),
+    ("elvish", "quorate.elv", None),
+    ("powershell", "_quorate.ps1", None),
+];
+
+/// The default maintainer. The domain is reserved (RFC 2606), so whoever publishes a package should set `DEBEMAIL`.
+const MAINTAINER_NAME: &str = "The Quorate authors";
+const MAINTAINER_ADDRESS: &str = "maintainers@quorate.example";
+
+/// The manual on the web. The packages contain only its installation guide.
+const MANUAL_URL: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs");
+
 const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
 
 /// What to pack, and where to.
 #[derive(Default)]
 pub(crate) struct Options {
-    /// Without it the program is built.
+    /// The program to pack. By default it is built first.
     binary: Option<PathBuf>,
-    /// Without it `target/dist`.
+    /// The output directory; `target/dist` by default.
     out: Option<PathBuf>,
 }
 
 impl Options {
-    /// From the command line; `None` if that makes no sense.
+    /// Parses the command line; returns `None` for an unknown option or a missing value.
     pub(crate) fn parse(arguments: &[String]) -> Option<Options> {
         let mut options = Options::default();
         let mut arguments = arguments.iter();
@@ -57,10 +79,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<Vec<PathBuf>, String
     };
     let program = stage.0.join("quorate");
     install("755", &built, &program, &["--strip"])?;
-    for (name, arguments) in CONFIGURATIONS {
-        let text = output(Command::new(&program).args(arguments))?;
-        write(&stage.0.join(name), &text)?;
-    }
+    generate(&program, &stage.0)?;
     let version = output(Command::new(&program).arg("--version"))?;
     let version = version.split_whitespace().last();
     let version = version.ok_or("the program does not print its version")?;
@@ -69,6 +88,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<Vec<PathBuf>, String
         stage: &stage.0,
         out: &out,
         version,
+        maintainer: maintainer(variable("DEBFULLNAME"), variable("DEBEMAIL")),
     };
     let mut made = vec![dist.archive()?];
     if is_there("dpkg-deb") {
@@ -79,7 +99,20 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<Vec<PathBuf>, String
     Ok(made)
 }
 
-/// Where packages are put together; removed in the end.
+/// Runs the program to write its configurations, shell completions and man pages into `stage`.
+fn generate(program: &Path, stage: &Path) -> Result<(), String> {
+    for (name, arguments) in CONFIGURATIONS {
+        let text = output(Command::new(program).args(arguments))?;
+        write(&stage.join(name), &text)?;
+    }
+    for (shell, name, _) in COMPLETIONS {
+        let text = output(Command::new(program).args(["completions", shell]))?;
+        write(&stage.join(name), &text)?;
+    }
+    output(Command::new(program).arg("manpages").arg(stage.join("man"))).map(drop)
+}
+
+/// The temporary directory in which the packages are assembled.
 struct Stage(PathBuf);
 
 impl Stage {
@@ -99,7 +132,7 @@ impl Drop for Stage {
     }
 }
 
-/// Builds what has changed since the last production build.
+/// Builds the program with Parquet export, which is not a default feature because it slows down the first build.
 fn build(root: &Path) -> Result<PathBuf, String> {
     let mut cargo = Command::new("cargo");
     cargo.args([
@@ -109,6 +142,8 @@ fn build(root: &Path) -> Result<PathBuf, String> {
         "--locked",
         "--package",
         "quorate-cli",
+        "--features",
+        "parquet",
     ]);
     cargo.arg("--manifest-path").arg(root.join("Cargo.toml"));
     // For another target the program would be in another folder, and could not print its configurations.
@@ -120,10 +155,11 @@ fn build(root: &Path) -> Result<PathBuf, String> {
 
 struct Dist<'a> {
     root: &'a Path,
-    /// Holds the stripped program and its configurations.
+    /// Contains the stripped program and the files that it has generated.
     stage: &'a Path,
     out: &'a Path,
     version: &'a str,
+    maintainer: String,
 }
 
 impl Dist<'_> {
@@ -142,6 +178,12 @@ impl Dist<'_> {
         self.documents(&tree)?;
         self.configurations(&tree)?;
         self.units(&tree)?;
+        self.systemd_file(SYSUSERS, &tree.join(SYSUSERS))?;
+        self.systemd_file(PRIVATE_STATE, &tree.join(PRIVATE_STATE))?;
+        for (_, name, _) in COMPLETIONS {
+            self.staged_file(name, &tree.join("completions").join(name))?;
+        }
+        self.man_pages(&tree.join("man"))?;
         let file = self.out.join(format!("{name}.tar.gz"));
         let mut tar = Command::new("tar");
         tar.args(["--create", "--gzip", "--owner=0", "--group=0"]);
@@ -157,23 +199,25 @@ impl Dist<'_> {
         install("755", &self.stage.join("quorate"), &program, &[])?;
         let documents = tree.join("usr/share/doc/quorate");
         self.documents(&documents)?;
-        let licenses = LICENSES.map(|license| fs::read_to_string(self.root.join(license)));
-        let licenses = licenses.into_iter().collect::<Result<Vec<_>, _>>();
-        let licenses = licenses.map_err(|error| format!("a license: {error}"))?;
-        let copyright = format!(
-            "Quorate is licensed under either of these, at your option.\n\n{}",
-            licenses.join("\n")
-        );
-        write(&self.stage.join("copyright"), &copyright)?;
-        let copyright = documents.join("copyright");
-        install("644", &self.stage.join("copyright"), &copyright, &[])?;
+        self.copyright(&documents)?;
         self.configurations(&tree.join("etc/quorate"))?;
         self.units(&tree.join("usr/lib/systemd/system"))?;
+        self.systemd_file(SYSUSERS, &tree.join("usr/lib/sysusers.d/quorate.conf"))?;
+        let share = tree.join("usr/share");
+        self.systemd_file(PRIVATE_STATE, &share.join("quorate").join(PRIVATE_STATE))?;
+        for (_, name, folder) in COMPLETIONS {
+            if let Some(folder) = folder {
+                self.staged_file(name, &share.join(folder).join(name))?;
+            }
+        }
+        let pages = self.man_pages(&share.join("man/man1"))?;
+        compress(&pages)?;
 
         let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
         let architecture = architecture.trim();
         // A release candidate comes before its release.
         let version = self.version.replace('-', "~");
+        self.changelog(&documents, &version)?;
         self.control(&tree, &version, architecture)?;
         let file = self
             .out
@@ -184,6 +228,31 @@ impl Dist<'_> {
         build.arg(&tree).arg(&file).stdout(Stdio::null());
         check(&mut build)?;
         Ok(file)
+    }
+
+    /// Debian Policy 12.5 asks for a reference to the system's copy of the Apache license instead of its text.
+    fn copyright(&self, documents: &Path) -> Result<(), String> {
+        let mit = fs::read_to_string(self.root.join("LICENSE-MIT"))
+            .map_err(|error| format!("LICENSE-MIT: {error}"))?;
+        let copyright = format!(
+            "Quorate is licensed under either the Apache License, Version 2.0\n\
+             (/usr/share/common-licenses/Apache-2.0), or the MIT license below, at your option.\n\n{mit}"
+        );
+        write(&self.stage.join("copyright"), &copyright)?;
+        self.staged_file("copyright", &documents.join("copyright"))
+    }
+
+    /// Debian Policy 12.7 requires a changelog. Its only entry refers to the repository.
+    fn changelog(&self, documents: &Path, version: &str) -> Result<(), String> {
+        let date = output(Command::new("date").args(["--utc", "-R"]))?;
+        let (repository, maintainer) = (env!("CARGO_PKG_REPOSITORY"), &self.maintainer);
+        let entry = format!(
+            "quorate ({version}) unstable; urgency=medium\n\n  * See {repository} for the changes.\n\n -- {maintainer}  {date}"
+        );
+        write(&self.stage.join("changelog"), &entry)?;
+        let changelog = documents.join("changelog");
+        self.staged_file("changelog", &changelog)?;
+        compress(&[changelog])
     }
 
     /// The files for dpkg: name, version and dependencies of the package, its configurations and scripts.
@@ -201,6 +270,7 @@ impl Dist<'_> {
             .map_err(|error| format!("packaging/debian/control: {error}"))?
             .replace("@VERSION@", version)
             .replace("@ARCHITECTURE@", architecture)
+            .replace("@MAINTAINER@", &self.maintainer)
             .replace("@SIZE_KIB@", size)
             .replace("@DEPENDS@", &self.depends(&tree.join("usr/bin/quorate"))?);
         let filled = self.stage.join("control");
@@ -232,24 +302,82 @@ impl Dist<'_> {
         for license in LICENSES {
             install("644", &self.root.join(license), &folder.join(license), &[])?;
         }
-        let readme = self.root.join("packaging/README.md");
-        install("644", &readme, &folder.join("README.md"), &[])
+        let guide = fs::read_to_string(self.root.join("docs/install.md"))
+            .map_err(|error| format!("docs/install.md: {error}"))?;
+        write(&self.stage.join("README.md"), &with_absolute_links(&guide))?;
+        self.staged_file("README.md", &folder.join("README.md"))
     }
 
     fn configurations(&self, folder: &Path) -> Result<(), String> {
         for (name, _) in CONFIGURATIONS {
-            install("644", &self.stage.join(name), &folder.join(name), &[])?;
+            self.staged_file(name, &folder.join(name))?;
         }
         Ok(())
     }
 
     fn units(&self, folder: &Path) -> Result<(), String> {
-        let units = self.root.join("packaging/systemd");
         for unit in UNITS {
-            install("644", &units.join(unit), &folder.join(unit), &[])?;
+            self.systemd_file(unit, &folder.join(unit))?;
         }
         Ok(())
     }
+
+    /// Copies the man pages into `folder`, and returns the paths of the copies.
+    fn man_pages(&self, folder: &Path) -> Result<Vec<PathBuf>, String> {
+        let unreadable = |error| format!("the generated man pages: {error}");
+        let mut copies = Vec::new();
+        for page in fs::read_dir(self.stage.join("man")).map_err(unreadable)? {
+            let page = page.map_err(unreadable)?;
+            let copy = folder.join(page.file_name());
+            install("644", &page.path(), &copy, &[])?;
+            copies.push(copy);
+        }
+        if copies.is_empty() {
+            return Err("the program has generated no man pages".to_owned());
+        }
+        Ok(copies)
+    }
+
+    fn staged_file(&self, name: &str, to: &Path) -> Result<(), String> {
+        install("644", &self.stage.join(name), to, &[])
+    }
+
+    fn systemd_file(&self, name: &str, to: &Path) -> Result<(), String> {
+        let from = self.root.join("packaging/systemd").join(name);
+        install("644", &from, to, &[])
+    }
+}
+
+/// Returns the `Maintainer` field. As in Debian's tools, `address` may also have the form `Name <address>`.
+fn maintainer(name: Option<String>, address: Option<String>) -> String {
+    let address = address.as_deref().unwrap_or(MAINTAINER_ADDRESS);
+    let (included_name, address) = address.split_once('<').unwrap_or(("", address));
+    let included_name = Some(included_name.trim()).filter(|name| !name.is_empty());
+    let name = name.as_deref().or(included_name).unwrap_or(MAINTAINER_NAME);
+    format!("{name} <{}>", address.trim().trim_end_matches('>'))
+}
+
+/// Returns the value of an environment variable, unless it is unset or empty.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Points the relative links of a page in `docs` at the repository, because their targets are not in the packages.
+fn with_absolute_links(page: &str) -> String {
+    let mut parts = page.split("](");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        text.push_str("](");
+        let is_relative = !["#", "http://", "https://"]
+            .iter()
+            .any(|start| part.starts_with(start));
+        if is_relative {
+            text.push_str(MANUAL_URL);
+            text.push('/');
+        }
+        text.push_str(part);
+    }
+    text
 }
 
 /// Copies a file, makes the folders that it needs, and sets the modes of all whatever the umask.
@@ -257,6 +385,11 @@ fn install(mode: &str, from: &Path, to: &Path, options: &[&str]) -> Result<(), S
     let mut install = Command::new("install");
     install.args(["-D", "-m", mode]).args(options);
     check(install.arg(from).arg(to))
+}
+
+/// Replaces each file with a `.gz` file, as Debian expects of man pages and changelogs.
+fn compress(files: &[PathBuf]) -> Result<(), String> {
+    check(Command::new("gzip").args(["-9", "--no-name"]).args(files))
 }
 
 fn write(file: &Path, text: &str) -> Result<(), String> {
@@ -293,4 +426,40 @@ fn output(command: &mut Command) -> Result<String, String> {
 
 fn name(program: &OsStr) -> String {
     Path::new(program).display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn maintainer_follows_debian_variables() {
+        let field = |name: Option<&str>, address: Option<&str>| {
+            maintainer(name.map(str::to_owned), address.map(str::to_owned))
+        };
+        assert_eq!(
+            field(None, None),
+            "The Quorate authors <maintainers@quorate.example>"
+        );
+        assert_eq!(
+            field(None, Some("a@example.org")),
+            "The Quorate authors <a@example.org>"
+        );
+        assert_eq!(
+            field(None, Some("Ops <a@example.org>")),
+            "Ops <a@example.org>"
+        );
+        assert_eq!(
+            field(Some("Team"), Some("Ops <a@example.org>")),
+            "Team <a@example.org>"
+        );
+    }
+
+    #[test]
+    fn only_relative_links_are_rewritten() {
+        assert_eq!(
+            with_absolute_links("[a](#a), [b](b.md#c), [d](https://example.org)"),
+            format!("[a](#a), [b]({MANUAL_URL}/b.md#c), [d](https://example.org)")
+        );
+    }
 }
