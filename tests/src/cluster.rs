@@ -329,8 +329,13 @@ impl Cluster {
         Client::new(self.endpoints(), options).expect("addresses of members are addresses")
     }
 
-    /// A client that goes on until a leader is there.
+    #[deprecated(since = "0.3.0", note = "renamed to `retrying_client`")]
     pub fn patient_client(&self) -> Client {
+        self.retrying_client()
+    }
+
+    /// A client that retries until there is a leader.
+    pub fn retrying_client(&self) -> Client {
         self.client(ClientOptions {
             timeout: crate::wait::DEADLINE,
             attempt_timeout: Duration::from_millis(500),

@@ -228,12 +228,17 @@ impl Collector {
         .await
     }
 
-    /// Its log so far.
+    #[deprecated(since = "0.3.0", note = "renamed to `log_text`")]
+    pub fn words(&self) -> io::Result<String> {
+        self.log_text()
+    }
+
+    /// The collector's log so far.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    pub fn words(&self) -> io::Result<String> {
+    pub fn log_text(&self) -> io::Result<String> {
         fs::read_to_string(self.log())
     }
 }
@@ -242,8 +247,8 @@ impl Drop for Collector {
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {
-            let words = self.words().unwrap_or_default();
-            let lines: Vec<&str> = words.lines().collect();
+            let text = self.log_text().unwrap_or_default();
+            let lines: Vec<&str> = text.lines().collect();
             let from = lines.len().saturating_sub(LINES_SHOWN);
             eprintln!("the collector's log ends:\n{}", lines[from..].join("\n"));
         }

@@ -106,7 +106,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I> + Sub<I, Output = Duration>> Dela
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Effects, Event, ManualOutside};
+    use crate::{Effects, Event, ManualEnvironment};
 
     const ME: NodeId = NodeId(1);
     const PEER: NodeId = NodeId(2);
@@ -168,8 +168,8 @@ mod tests {
 
     #[test]
     fn timers_stand_still_for_slow_disks_and_for_nothing_else() {
-        let mut outside = ManualOutside::default();
-        let mut host = Host::<Answering>::start(ME, &(), &(), &mut outside);
+        let mut env = ManualEnvironment::default();
+        let mut host = Host::<Answering>::start(ME, &(), &(), &mut env);
         let mut timers = Timers::default();
         (1..=3).for_each(|timer| timers.arm(timer, Some(at(100))));
         let mut delays = Delays::new(at(0), at(1));
@@ -177,7 +177,7 @@ mod tests {
         delays.begin_turn(at(50), vec![], 0, &host, &(), &mut timers);
         assert_eq!(due(&timers), [100, 100, 100]);
         assert_eq!(delays.next_notices(&host), None);
-        host.step(&(), Event::Command(()), &mut Effects::new(), &mut outside);
+        host.step(&(), Event::Command(()), &mut Effects::new(), &mut env);
         assert_eq!(delays.notices(at(50), &host), []);
         assert_eq!(delays.next_notices(&host), Some(at(75)));
 
@@ -197,7 +197,7 @@ mod tests {
 
         // The time until the sync was waited for, the time after it was not.
         delays.begin_turn(at(90), vec![], 1, &host, &(), &mut timers);
-        host.synced(1, &mut outside);
+        host.synced(1, &mut env);
         delays.begin_turn(at(95), vec![], 0, &host, &(), &mut timers);
         assert_eq!(due(&timers), [105, 135, 100]);
         assert_eq!(delays.notices(at(95), &host), []);

@@ -1,4 +1,4 @@
-//! A node without I/O. Its [`Exit`] is the only code that carries out a machine's effects.
+//! A node without I/O. Its [`EffectQueue`] is the only code that carries out a machine's effects.
 //!
 //! [`Gate`] knows when a promise may leave; this module knows in which order a step's effects do.
 
@@ -6,7 +6,7 @@ use crate::{Effects, Event, Gate, Machine, NodeId, Promise, Ticks, TimerEffect};
 use std::collections::VecDeque;
 
 /// The environment of a [`Host`]: clocks, disk, network and application. Every driver of a machine implements it.
-pub trait Outside<M: Machine> {
+pub trait Environment<M: Machine> {
     /// Observes the effects of a step before any is carried out. Event logs are written here.
     fn effects(&mut self, _effects: &Effects<M>) {}
 
@@ -35,19 +35,19 @@ pub trait Outside<M: Machine> {
 /// 3. the records of the step go to the disk together,
 /// 4. promises leave once the records before them are durable.
 ///
-/// A message of the node to itself does not leave: it waits in [`Exit::next_own`], and is the node's next event.
+/// A message of the node to itself does not leave: it waits in [`EffectQueue::next_own`], and is the node's next event.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Exit<M: Machine> {
+pub struct EffectQueue<M: Machine> {
     id: NodeId,
     gate: Gate<M>,
     /// Due messages to itself.
     own: VecDeque<M::Message>,
 }
 
-impl<M: Machine> Exit<M> {
+impl<M: Machine> EffectQueue<M> {
     /// The outgoing path of node `id`, which has just started.
     pub fn new(id: NodeId) -> Self {
-        Exit {
+        EffectQueue {
             id,
             gate: Gate::new(),
             own: VecDeque::new(),
@@ -55,25 +55,25 @@ impl<M: Machine> Exit<M> {
     }
 
     /// Carries out the effects of one step; `fx` is empty afterwards.
-    pub fn carry_out(&mut self, fx: &mut Effects<M>, outside: &mut impl Outside<M>) {
-        outside.effects(fx);
+    pub fn carry_out(&mut self, fx: &mut Effects<M>, env: &mut impl Environment<M>) {
+        env.effects(fx);
         if fx.is_empty() {
             return;
         }
         for effect in fx.drain_timers() {
             match effect {
-                TimerEffect::Arm(timer, ticks) => outside.arm(timer, ticks),
-                TimerEffect::Disarm(timer) => outside.disarm(timer),
+                TimerEffect::Arm(timer, ticks) => env.arm(timer, ticks),
+                TimerEffect::Disarm(timer) => env.disarm(timer),
             }
         }
         for immediate in fx.drain_immediate() {
-            self.leave(immediate, outside);
+            self.leave(immediate, env);
         }
         let records = self.gate.absorb(fx);
         if records.len() > 0 {
-            outside.write(records);
+            env.write(records);
         }
-        self.release(outside);
+        self.release(env);
     }
 
     /// Marks the oldest `records` outstanding records as durable, and releases the promises that waited for them.
@@ -81,9 +81,9 @@ impl<M: Machine> Exit<M> {
     /// # Panics
     ///
     /// As [`Gate::synced`].
-    pub fn synced(&mut self, records: u64, outside: &mut impl Outside<M>) {
+    pub fn synced(&mut self, records: u64, env: &mut impl Environment<M>) {
         self.gate.synced(records);
-        self.release(outside);
+        self.release(env);
     }
 
     /// Takes the node's oldest due message to itself, as an event.
@@ -103,29 +103,29 @@ impl<M: Machine> Exit<M> {
         &self.gate
     }
 
-    fn release(&mut self, outside: &mut impl Outside<M>) {
+    fn release(&mut self, env: &mut impl Environment<M>) {
         while let Some(promise) = self.gate.release() {
-            self.leave(promise, outside);
+            self.leave(promise, env);
         }
     }
 
-    fn leave(&mut self, promise: Promise<M>, outside: &mut impl Outside<M>) {
+    fn leave(&mut self, promise: Promise<M>, env: &mut impl Environment<M>) {
         match promise {
             Promise::Send { to, message } if to == self.id => self.own.push_back(message),
-            Promise::Send { to, message } => outside.send(to, message),
-            Promise::Output(output) => outside.output(output),
+            Promise::Send { to, message } => env.send(to, message),
+            Promise::Output(output) => env.output(output),
         }
     }
 }
 
-/// A running node without I/O: a machine and its [`Exit`].
+/// A running node without I/O: a machine and its [`EffectQueue`].
 ///
 /// Production, the model checker, the simulator and tests step machines through this type alone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Host<M: Machine> {
     /// The machine.
     pub machine: M,
-    exit: Exit<M>,
+    queue: EffectQueue<M>,
 }
 
 impl<M: Machine> Host<M> {
@@ -134,20 +134,20 @@ impl<M: Machine> Host<M> {
         id: NodeId,
         config: &M::Config,
         durable: &M::Durable,
-        outside: &mut impl Outside<M>,
+        env: &mut impl Environment<M>,
     ) -> Self {
         let mut fx = Effects::new();
         let mut host = Host {
             machine: M::start(config, durable, &mut fx),
-            exit: Exit::new(id),
+            queue: EffectQueue::new(id),
         };
-        host.exit.carry_out(&mut fx, outside);
+        host.queue.carry_out(&mut fx, env);
         host
     }
 
     /// The node's id.
     pub fn id(&self) -> NodeId {
-        self.exit.id
+        self.queue.id
     }
 
     /// Steps the machine through `event`. `fx` is empty before and after: a buffer that the caller keeps, so that a
@@ -157,47 +157,47 @@ impl<M: Machine> Host<M> {
         config: &M::Config,
         event: Event<M>,
         fx: &mut Effects<M>,
-        outside: &mut impl Outside<M>,
+        env: &mut impl Environment<M>,
     ) {
         self.machine.step(config, event, fx);
-        self.exit.carry_out(fx, outside);
+        self.queue.carry_out(fx, env);
     }
 
-    /// Writes the records that the machine [restates](Machine::restate) after `last`, and returns the last of them; `None`
-    /// once there are no more.
-    pub fn restate(
+    /// Writes the records that [`Machine::compact`] returns after `last`, and returns the last of them; `None` once
+    /// there are no more.
+    pub fn compact(
         &mut self,
         config: &M::Config,
         last: Option<&M::Record>,
         fx: &mut Effects<M>,
-        outside: &mut impl Outside<M>,
+        env: &mut impl Environment<M>,
     ) -> Option<M::Record> {
-        for record in self.machine.restate(config, last) {
+        for record in self.machine.compact(config, last) {
             fx.persist(record);
         }
         let last = fx.records().last().cloned();
-        self.exit.carry_out(fx, outside);
+        self.queue.carry_out(fx, env);
         last
     }
 
-    /// See [`Exit::synced`].
-    pub fn synced(&mut self, records: u64, outside: &mut impl Outside<M>) {
-        self.exit.synced(records, outside);
+    /// See [`EffectQueue::synced`].
+    pub fn synced(&mut self, records: u64, env: &mut impl Environment<M>) {
+        self.queue.synced(records, env);
     }
 
-    /// See [`Exit::next_own`].
+    /// See [`EffectQueue::next_own`].
     pub fn next_own(&mut self) -> Option<Event<M>> {
-        self.exit.next_own()
+        self.queue.next_own()
     }
 
-    /// See [`Exit::own`].
+    /// See [`EffectQueue::own`].
     pub fn own(&self) -> impl ExactSizeIterator<Item = &M::Message> {
-        self.exit.own()
+        self.queue.own()
     }
 
     /// The node's promises that wait for the disk.
     pub fn gate(&self) -> &Gate<M> {
-        self.exit.gate()
+        self.queue.gate()
     }
 }
 
@@ -213,7 +213,7 @@ mod tests {
     #[derive(Default)]
     struct Noted(Vec<String>);
 
-    impl Outside<Inert> for Noted {
+    impl Environment<Inert> for Noted {
         fn effects(&mut self, effects: &Effects<Inert>) {
             self.0.push(format!("{} records", effects.records().len()));
         }
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn effects_are_carried_out_in_their_order_and_promises_wait_for_the_disk() {
         let mut noted = Noted::default();
-        let mut exit = Exit::new(ME);
+        let mut queue = EffectQueue::new(ME);
         let mut fx = Effects::new();
         fx.persist(1);
         fx.send(PEER, 2);
@@ -248,7 +248,7 @@ mod tests {
         fx.output(6);
         fx.disarm(7);
         fx.arm(7, 8..=9);
-        exit.carry_out(&mut fx, &mut noted);
+        queue.carry_out(&mut fx, &mut noted);
         assert!(fx.is_empty());
         let expected = [
             "1 records",
@@ -259,16 +259,16 @@ mod tests {
             "write [1]",
         ];
         assert_eq!(noted.0, expected);
-        assert_eq!((exit.next_own(), exit.gate().waiting().len()), (None, 3));
+        assert_eq!((queue.next_own(), queue.gate().waiting().len()), (None, 3));
 
         noted.0.clear();
-        exit.synced(1, &mut noted);
+        queue.synced(1, &mut noted);
         assert_eq!(noted.0, ["send n2 2", "output 6"]);
-        assert_eq!(exit.own().copied().collect::<Vec<_>>(), [3]);
+        assert_eq!(queue.own().copied().collect::<Vec<_>>(), [3]);
         let own = Event::Receive {
             from: ME,
             message: 3,
         };
-        assert_eq!((exit.next_own(), exit.next_own()), (Some(own), None));
+        assert_eq!((queue.next_own(), queue.next_own()), (Some(own), None));
     }
 }

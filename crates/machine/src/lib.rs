@@ -100,6 +100,7 @@
 
 #![warn(missing_docs)]
 
+mod compat;
 mod delays;
 mod effects;
 mod gate;
@@ -111,11 +112,13 @@ mod node;
 mod quorum;
 mod timers;
 
+#[allow(deprecated)]
+pub use compat::{Exit, ManualOutside, Outside};
 pub use delays::Delays;
 pub use effects::{Effects, Promise, TimerEffect};
 pub use gate::Gate;
-pub use host::{Exit, Host, Outside};
-pub use manual::{ManualLog, ManualOutside};
+pub use host::{EffectQueue, Environment, Host};
+pub use manual::{ManualEnvironment, ManualLog};
 pub use node::{GroupId, NodeId};
 pub use quorum::{committed_by_majority, majority};
 pub use timers::{Timers, Turn};
@@ -153,7 +156,7 @@ pub enum Event<M: Machine> {
 /// [`Machine::apply`] must produce the same state with and without them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
-    /// The start of a checkpoint: the records from here on restate the whole durable state.
+    /// The start of a checkpoint: the records from here on describe the whole durable state.
     Begins,
     /// The end of a checkpoint: once this record is durable, those before the last one that
     /// [begins](Checkpoint::Begins) are released.
@@ -191,13 +194,20 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
-    /// The next few records that restate this node's durable state, after the batch that ended in `last`. Empty once
-    /// the whole state is restated; always empty by default.
+    /// Returns the next few records of a compacted log, which describes this node's whole durable state. `last` is the
+    /// final record of the previous batch. The result is empty once the state is complete, and always by default.
     ///
     /// When records that are not needed any more fill the disk, the driver asks for these, a few at a time and with the
     /// node's steps in between, and writes them. Once all are durable, the records before the first of them are
     /// released. So [`Machine::apply`] must produce the same state from all records and from those since the first of
     /// these. A machine with [checkpoints](Machine::checkpoint) of its own may do without.
+    fn compact(&self, config: &Self::Config, last: Option<&Self::Record>) -> Vec<Self::Record> {
+        #[allow(deprecated, reason = "existing machines override the former name")]
+        self.restate(config, last)
+    }
+
+    /// The former name of [`Machine::compact`], whose default calls this method.
+    #[deprecated(since = "0.3.0", note = "renamed to `compact`")]
     fn restate(&self, _config: &Self::Config, _last: Option<&Self::Record>) -> Vec<Self::Record> {
         Vec::new()
     }

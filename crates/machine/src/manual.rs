@@ -1,12 +1,12 @@
 //! A node's environment for tests, kept in plain lists.
 
-use crate::{Machine, NodeId, Outside, Promise, Ticks};
+use crate::{Environment, Machine, NodeId, Promise, Ticks};
 use std::collections::VecDeque;
 
-/// An [`Outside`] without clocks, disk or network, for tests that decide by hand what happens next: which timer fires,
+/// An [`Environment`] without clocks, disk or network, for tests that decide by hand what happens next: which timer fires,
 /// when records are durable, which message arrives.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ManualOutside<M: Machine> {
+pub struct ManualEnvironment<M: Machine> {
     /// The armed timers, in the order in which they were armed.
     pub timers: Vec<M::Timer>,
     /// The records of each step that are not durable yet, oldest first.
@@ -15,9 +15,9 @@ pub struct ManualOutside<M: Machine> {
     pub left: Vec<Promise<M>>,
 }
 
-impl<M: Machine> Default for ManualOutside<M> {
+impl<M: Machine> Default for ManualEnvironment<M> {
     fn default() -> Self {
-        ManualOutside {
+        ManualEnvironment {
             timers: Vec::new(),
             unsynced: VecDeque::new(),
             left: Vec::new(),
@@ -25,7 +25,7 @@ impl<M: Machine> Default for ManualOutside<M> {
     }
 }
 
-impl<M: Machine> ManualOutside<M> {
+impl<M: Machine> ManualEnvironment<M> {
     /// Disarms `timer`, which is about to fire; whether it was armed.
     pub fn take_timer(&mut self, timer: M::Timer) -> bool {
         let armed = self.timers.iter().position(|armed| *armed == timer);
@@ -43,7 +43,7 @@ impl<M: Machine> ManualOutside<M> {
     }
 }
 
-impl<M: Machine> Outside<M> for ManualOutside<M> {
+impl<M: Machine> Environment<M> for ManualEnvironment<M> {
     fn arm(&mut self, timer: M::Timer, _: Ticks) {
         self.take_timer(timer);
         self.timers.push(timer);
@@ -66,15 +66,15 @@ impl<M: Machine> Outside<M> for ManualOutside<M> {
     }
 }
 
-/// A log in memory that is compacted like a driver's, for tests of [`Machine::restate`].
+/// A log in memory that is compacted like a driver's, for tests of [`Machine::compact`].
 #[derive(Clone, Debug)]
 pub struct ManualLog<M: Machine> {
     records: Vec<M::Record>,
-    /// Where a start may find its first record: all was restated from there on. A crash can bring back what was released, so
-    /// earlier ones stay.
+    /// Where a start may find its first record: a complete compaction begins there. A crash can bring back
+    /// what was released, so earlier ones stay.
     beginnings: Vec<usize>,
-    /// Where the records begin that are being restated, and the last of them.
-    restated: Option<(usize, M::Record)>,
+    /// The position at which the compaction in progress begins, and its latest record.
+    compacted: Option<(usize, M::Record)>,
 }
 
 impl<M: Machine> Default for ManualLog<M> {
@@ -82,7 +82,7 @@ impl<M: Machine> Default for ManualLog<M> {
         ManualLog {
             records: Vec::new(),
             beginnings: vec![0],
-            restated: None,
+            compacted: None,
         }
     }
 }
@@ -93,23 +93,24 @@ impl<M: Machine> ManualLog<M> {
         self.records.extend(records);
     }
 
-    /// Adds the next records that `machine` restates; false once there are no more, and those before the first are released.
-    pub fn restate(&mut self, config: &M::Config, machine: &M) -> bool {
-        let last = self.restated.as_ref().map(|(_, last)| last);
-        let next = machine.restate(config, last);
-        let first = self.restated.take().map(|(first, _)| first);
+    /// Adds the next records of `machine`'s compaction. Returns false once it is complete, and releases the earlier
+    /// records.
+    pub fn compact(&mut self, config: &M::Config, machine: &M) -> bool {
+        let last = self.compacted.as_ref().map(|(_, last)| last);
+        let next = machine.compact(config, last);
+        let first = self.compacted.take().map(|(first, _)| first);
         let Some(last) = next.last().cloned() else {
             self.beginnings.extend(first);
             return false;
         };
-        self.restated = Some((first.unwrap_or(self.records.len()), last));
+        self.compacted = Some((first.unwrap_or(self.records.len()), last));
         self.records.extend(next);
         true
     }
 
-    /// Simulates a crash: a restatement in progress starts over.
+    /// Simulates a crash: a compaction in progress starts over.
     pub fn crash(&mut self) {
-        self.restated = None;
+        self.compacted = None;
     }
 
     /// The durable states that a restart may find, with and without the released records.

@@ -179,7 +179,7 @@ fn next_round<M: Machine, I: Copy + Ord>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Effects, NodeId, Outside, Ticks};
+    use crate::{Effects, Environment, NodeId, Ticks};
 
     #[test]
     fn due_timers_fire_once_and_in_the_order_of_their_moments() {
@@ -245,7 +245,7 @@ mod tests {
 
     struct Armed(Timers<u8, u32>);
 
-    impl Outside<Restless> for Armed {
+    impl Environment<Restless> for Armed {
         fn arm(&mut self, timer: u8, _: Ticks) {
             self.0.arm(timer, None);
         }

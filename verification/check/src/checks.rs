@@ -5,7 +5,7 @@ use crate::pace::Pace;
 use crate::safety::SafetyTask;
 use crate::simulation::SimulationTask;
 use crate::{CheckError, Engine, Run};
-use quorate_model::{Bound, Configuration, Counterexample, Lively, Protocol, Search};
+use quorate_model::{Bound, Configuration, Counterexample, LivenessCheck, Protocol, Search};
 use quorate_simulator::{Random, Runner, Subject};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -188,7 +188,7 @@ impl Checks {
     }
 
     /// Adds a liveness check: every fair behaviour of a configuration.
-    pub fn liveness(self, configuration: impl Lively + 'static) -> Self {
+    pub fn liveness(self, configuration: impl LivenessCheck + 'static) -> Self {
         self.task(LivenessTask(Box::new(configuration)))
     }
 
@@ -204,7 +204,7 @@ impl Checks {
     /// Adds the model that `make` returns to all engines: every state, every fair behaviour if it has liveness
     /// properties, and seeded runs in virtual time, in which clients draw from the requests that they may make.
     ///
-    /// [`Described`](crate::Described) has the parameters of a run.
+    /// [`SimulatedModel`](crate::SimulatedModel) has the parameters of a run.
     pub fn protocol<P: Protocol>(self, make: impl Fn() -> P + Send + Sync + 'static) -> Self {
         let model = make();
         let part = model.name().to_owned();

@@ -4,7 +4,7 @@ use crate::liveness::LivenessTask;
 use crate::safety::SafetyTask;
 use crate::simulation::SimulationTask;
 use crate::{Checks, Task};
-use quorate_model::{Configuration, Lively, Scope};
+use quorate_model::{Configuration, LivenessCheck, Scope};
 #[cfg(feature = "refinement")]
 use quorate_refinement::Compared;
 use quorate_simulator::Simulated;
@@ -23,8 +23,8 @@ pub struct Entry {
     pub tour: &'static str,
     /// The configurations in a scope, in the order in which they are checked.
     pub configurations: fn(Scope) -> Vec<Box<dyn Configuration>>,
-    /// The configurations whose liveness is decided, by [`Lively::check_liveness`].
-    pub liveness: fn(Scope) -> Vec<Box<dyn Lively>>,
+    /// The configurations whose liveness is decided, by [`LivenessCheck::check_liveness`].
+    pub liveness: fn(Scope) -> Vec<Box<dyn LivenessCheck>>,
     /// The protocol's simulation, and its mutants.
     pub simulations: &'static [Simulated],
     /// The comparison with the protocol's specification. It is slow to build, so it needs the feature `refinement`.

@@ -2,7 +2,7 @@
 
 use crate::write::{counterexample, slug};
 use crate::{Checks, Progress, Settings, Summary, passed, undecided};
-use quorate_model::{Counterexample, Misfit, Protocol, Replay, replay};
+use quorate_model::{Counterexample, Protocol, Replay, ReplayMismatch, replay};
 use std::env;
 use std::fs;
 use std::io;
@@ -119,15 +119,15 @@ fn check_in<P: Protocol>(
     let title = make().name().to_owned();
     for (file, kept) in kept(folder, &title)? {
         let name = file.display();
-        let replayed = replay(make(), &kept).map_err(|misfit| {
-            let advice = match misfit {
-                Misfit::Bounds { .. } => "Widen the bounds again, or remove the file.",
+        let replayed = replay(make(), &kept).map_err(|mismatch| {
+            let advice = match mismatch {
+                ReplayMismatch::Bounds { .. } => "Widen the bounds again, or remove the file.",
                 _ => {
                     "If the protocol was changed on purpose, remove the file. If it belongs to another protocol, \
                      give their configurations different names."
                 }
             };
-            format!("{name}: {misfit}\n{advice}")
+            format!("{name}: {mismatch}\n{advice}")
         })?;
         if let Replay::Violated(trace) = replayed {
             let violates = &kept.violates;
@@ -299,8 +299,8 @@ mod tests {
 
         // A step that cannot be is a failure, not a pass.
         fs::write(&file, text.replace("client 0 asks", "client 9 asks")).unwrap();
-        let misfit = test(&folder, false).unwrap_err();
-        assert!(misfit.contains("does not fit the protocol"), "{misfit}");
+        let mismatch = test(&folder, false).unwrap_err();
+        assert!(mismatch.contains("does not fit the protocol"), "{mismatch}");
     }
 
     #[test]

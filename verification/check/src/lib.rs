@@ -34,7 +34,7 @@
 //! use quorate_check::{Checks, Settings, Table, passed};
 //! use quorate_model::{Bounds, Scenario};
 //!
-//! // Described once: the model checker, the search for fair cycles and the simulator read it.
+//! // Defined once: the model checker, the search for fair cycles and the simulator read it.
 //! let two_nodes = || {
 //!     Scenario::<Echo>::new("two nodes", 2, |_me, _nodes| ())
 //!         .bounds(Bounds { crashes: 0, ..Bounds::default() })
@@ -52,8 +52,8 @@
 //! ```
 
 mod checks;
+mod compat;
 mod conclusion;
-mod described;
 mod entry;
 mod html;
 mod in_test;
@@ -64,6 +64,7 @@ mod matrix;
 mod pace;
 mod run;
 mod safety;
+mod simulated_model;
 mod simulation;
 mod table;
 mod undecided;
@@ -72,14 +73,16 @@ mod write;
 pub use checks::{
     Beginning, Checks, CounterexampleListener, Listener, Progress, Settings, Simulation, Task,
 };
+#[allow(deprecated)]
+pub use compat::Described;
 pub use conclusion::{Summary, conclusion};
-pub use described::{Described, IDLE, REQUESTS, RunEvent};
 pub use entry::Entry;
 pub use in_test::{check_in_test, check_in_test_within};
 pub use junit::junit;
 pub use markdown::Markdown;
 pub use quorate_model::CheckError;
 pub use run::{Count, Engine, Evidence, Finding, Run, passed};
+pub use simulated_model::{IDLE, REQUESTS, RunEvent, SimulatedModel};
 pub use table::Table;
 pub use undecided::undecided;
 pub use write::{write_diagrams, write_report};

@@ -2,10 +2,10 @@
 
 use crate::safety::{memory, options};
 use crate::{CheckError, Count, Engine, Evidence, Finding, Run, Settings, Task};
-use quorate_model::{Bound, Lively, LivenessFinding, LivenessReport, Progress, Verdict};
+use quorate_model::{Bound, LivenessCheck, LivenessFinding, LivenessReport, Progress, Verdict};
 
 /// A configuration whose fair behaviours are all judged.
-pub(crate) struct LivenessTask(pub(crate) Box<dyn Lively>);
+pub(crate) struct LivenessTask(pub(crate) Box<dyn LivenessCheck>);
 
 impl Task for LivenessTask {
     fn engine(&self) -> Engine {

@@ -1,6 +1,6 @@
 //! The pace of clients in simulations of a model: scripts are as short as a search wants them, and runs are long.
 
-use crate::described::{Described, REQUESTS};
+use crate::simulated_model::{REQUESTS, SimulatedModel};
 use crate::simulation::SECONDS;
 use quorate_model::Protocol;
 use quorate_simulator::{Plan, Random, Time, run};
@@ -21,11 +21,11 @@ impl Pace {
         &self,
         make: impl Fn() -> P,
         random: &mut Random,
-    ) -> Described<P> {
+    ) -> SimulatedModel<P> {
         let protocol = make();
         let requests = *self.0.get_or_init(|| requests(make()));
         let has_promises = !protocol.liveness().is_empty();
-        let run = Described::new(protocol);
+        let run = SimulatedModel::new(protocol);
         if requests > FEW || (has_promises && random.percent(50)) {
             return run;
         }
@@ -40,7 +40,7 @@ fn requests<P: Protocol>(protocol: P) -> u64 {
         only: Some(Vec::new()),
         ..Plan::new(0, SECONDS)
     };
-    let report = run(&without_faults, |_| Described::new(protocol));
+    let report = run(&without_faults, |_| SimulatedModel::new(protocol));
     let mut coverage = report.coverage.iter();
     let requests = coverage.find(|(name, _)| *name == REQUESTS);
     requests.map_or(0, |(_, requests)| *requests)

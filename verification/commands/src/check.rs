@@ -350,7 +350,7 @@ fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> {
     let counterexample: Counterexample = text.parse().map_err(|why| refused(&why))?;
     let name = &counterexample.configuration;
     // Several protocols may have a configuration of that name: the counterexample is of the one that it fits.
-    let (mut replays, mut misfits) = (Vec::new(), Vec::new());
+    let (mut replays, mut mismatches) = (Vec::new(), Vec::new());
     for checks in all {
         let protocol = checks.name().to_owned();
         let present = Counterexample {
@@ -362,18 +362,18 @@ fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> {
         replays.extend(configurations.find_map(|configuration| {
             let replayed = configuration.replay(&present);
             replayed
-                .map_err(|why| misfits.push(format!("{protocol}: {why}")))
+                .map_err(|why| mismatches.push(format!("{protocol}: {why}")))
                 .ok()
         }));
     }
     let replayed = match &replays[..] {
         [replayed] => replayed,
-        [] if misfits.is_empty() => {
+        [] if mismatches.is_empty() => {
             return Err(refused(&format!(
                 "no configuration in this scope is called {name:?}"
             )));
         }
-        [] => return Err(refused(&misfits.join("; "))),
+        [] => return Err(refused(&mismatches.join("; "))),
         _ => {
             return Err(refused(&format!(
                 "several protocols have a configuration {name:?}; name one: check PROTOCOL --replay FILE"

@@ -69,11 +69,11 @@ impl Node {
         })
     }
 
-    /// Seals what is ripe at `now`.
+    /// Seals what is due at `now`.
     fn seal(&self, now: Millis) {
-        for ripe in self.assembly.ripe(now, 10) {
+        for due in self.assembly.take_due(now, 10) {
             let base = self.base();
-            if let Judgement::Seal(sealing) = self.assembly.judge(ripe, base) {
+            if let Judgement::Seal(sealing) = self.assembly.judge(due, base) {
                 let spans = sealing.spans().iter().map(|span| span.span.id).collect();
                 let fragment = (sealing.revision, sealing.completeness.verdict, spans);
                 self.store.lock().expect("no panic").push(fragment);
@@ -186,8 +186,8 @@ fn a_store_refuses_while_a_span_arrives() {
         node.assembly.insert(Millis(0), span(1));
         let other = Arc::clone(&node);
         let inserter = thread::spawn(move || other.assembly.insert(LATER, span(2)));
-        for ripe in node.assembly.ripe(QUIET, 10) {
-            match node.assembly.judge(ripe, None) {
+        for due in node.assembly.take_due(QUIET, 10) {
+            match node.assembly.judge(due, None) {
                 Judgement::Seal(sealing) => node.assembly.failed(QUIET, sealing),
                 Judgement::Waits => {}
                 Judgement::Nothing { .. } => panic!("the store has nothing"),

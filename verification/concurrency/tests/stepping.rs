@@ -9,7 +9,7 @@ use loom::sync::mpsc::{Receiver, Sender, channel};
 use loom::thread::{self, JoinHandle};
 use quorate_concurrency::explore_up_to;
 use quorate_handoff::{Bell, InFlight, Signals, Syncs};
-use quorate_machine::{Effects, Event, Host, Machine, NodeId, Outside, Ticks};
+use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
 
 /// A machine whose every step persists a record and promises its number.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -49,18 +49,18 @@ type Disk = Arc<AtomicU64>;
 /// The stepping task, as the driver has it.
 struct Stepping {
     host: Host<Counting>,
-    around: Around,
+    env: NodeEnvironment,
 }
 
-/// What is around the machine.
-struct Around {
+/// The machine's environment.
+struct NodeEnvironment {
     syncs: Syncs,
     log: Sender<(u64, InFlight)>,
     disk: Disk,
     left: Vec<u64>,
 }
 
-impl Outside<Counting> for Around {
+impl Environment<Counting> for NodeEnvironment {
     fn arm(&mut self, (): (), _: Ticks) {}
 
     fn disarm(&mut self, (): ()) {}
@@ -87,14 +87,14 @@ impl Stepping {
     /// With a log in which `batches` wait: the thread that syncs has yet to begin.
     fn new(signals: &Arc<Signals>, batches: u64) -> (Stepping, Receiver<(u64, InFlight)>) {
         let (log, jobs) = channel();
-        let mut around = Around {
+        let mut env = NodeEnvironment {
             syncs: Syncs::new(signals.clone()),
             log,
             disk: Disk::default(),
             left: Vec::new(),
         };
-        let host = Host::start(NodeId(1), &(), &0, &mut around);
-        let mut stepping = Stepping { host, around };
+        let host = Host::start(NodeId(1), &(), &0, &mut env);
+        let mut stepping = Stepping { host, env };
         for _ in 0..batches {
             stepping.turn();
         }
@@ -104,15 +104,15 @@ impl Stepping {
     /// Steps once, and gives the record to the log.
     fn turn(&mut self) {
         let (event, mut fx) = (Event::Command(()), Effects::new());
-        self.host.step(&(), event, &mut fx, &mut self.around);
+        self.host.step(&(), event, &mut fx, &mut self.env);
     }
 
     fn synced(&mut self, records: u64) {
-        self.host.synced(records, &mut self.around);
+        self.host.synced(records, &mut self.env);
     }
 
     fn finish(&mut self) {
-        while let Some(records) = block_on(self.around.syncs.finish()) {
+        while let Some(records) = block_on(self.env.syncs.finish()) {
             self.synced(records);
         }
     }
@@ -134,18 +134,18 @@ fn promises_leave_when_the_disk_has_what_they_promise() {
     explore_up_to(3, || {
         let signals = Arc::new(Signals::default());
         let (mut stepping, jobs) = Stepping::new(&signals, 2);
-        let syncing = sync_thread(jobs, stepping.around.disk.clone(), 3);
+        let syncing = sync_thread(jobs, stepping.env.disk.clone(), 3);
         // A turn that nobody has called for looks too.
-        let records = stepping.around.syncs.collect();
+        let records = stepping.env.syncs.collect();
         stepping.synced(records);
         stepping.turn();
-        while stepping.around.left.len() < 3 {
+        while stepping.env.left.len() < 3 {
             block_on(signals.told());
-            let records = stepping.around.syncs.collect();
+            let records = stepping.env.syncs.collect();
             stepping.synced(records);
         }
-        assert_eq!(stepping.around.left, [1, 2, 3]);
-        assert_eq!(stepping.around.syncs.bytes_in_flight(), 0);
+        assert_eq!(stepping.env.left, [1, 2, 3]);
+        assert_eq!(stepping.env.syncs.bytes_in_flight(), 0);
         syncing.join().expect("no panic");
     });
 }
@@ -155,12 +155,12 @@ fn a_task_without_room_is_told_when_there_is_some() {
     explore_up_to(3, || {
         let signals = Arc::new(Signals::default());
         let (mut stepping, jobs) = Stepping::new(&signals, 2);
-        let syncing = sync_thread(jobs, stepping.around.disk.clone(), 2);
-        while stepping.around.syncs.bytes_in_flight() > 0 {
+        let syncing = sync_thread(jobs, stepping.env.disk.clone(), 2);
+        while stepping.env.syncs.bytes_in_flight() > 0 {
             block_on(signals.told());
         }
         stepping.finish();
-        assert_eq!(stepping.around.left, [1, 2]);
+        assert_eq!(stepping.env.left, [1, 2]);
         syncing.join().expect("no panic");
     });
 }
@@ -170,16 +170,16 @@ fn a_stop_waits_for_every_sync_in_flight() {
     explore_up_to(2, || {
         let signals = Arc::new(Signals::default());
         let (mut stepping, jobs) = Stepping::new(&signals, 2);
-        let syncing = sync_thread(jobs, stepping.around.disk.clone(), 2);
+        let syncing = sync_thread(jobs, stepping.env.disk.clone(), 2);
         let other = signals.clone();
         let stopper = thread::spawn(move || other.stop());
         while !signals.is_stopping() {
-            let records = stepping.around.syncs.collect();
+            let records = stepping.env.syncs.collect();
             stepping.synced(records);
             block_on(signals.told());
         }
         stepping.finish();
-        assert_eq!(stepping.around.left, [1, 2]);
+        assert_eq!(stepping.env.left, [1, 2]);
         assert!(!signals.has_failed());
         stopper.join().expect("no panic");
         syncing.join().expect("no panic");
@@ -192,9 +192,9 @@ fn nothing_that_a_log_gave_up_ever_leaves() {
         let signals = Arc::new(Signals::default());
         let (mut stepping, jobs) = Stepping::new(&signals, 2);
         // The first is synced; the second is given up.
-        let syncing = sync_thread(jobs, stepping.around.disk.clone(), 1);
+        let syncing = sync_thread(jobs, stepping.env.disk.clone(), 1);
         while !signals.is_stopping() {
-            let records = stepping.around.syncs.collect();
+            let records = stepping.env.syncs.collect();
             stepping.synced(records);
             block_on(signals.told());
         }
@@ -202,7 +202,7 @@ fn nothing_that_a_log_gave_up_ever_leaves() {
         stepping.turn();
         stepping.finish();
         syncing.join().expect("no panic");
-        assert_eq!(stepping.around.left, [1]);
+        assert_eq!(stepping.env.left, [1]);
     });
 }
 
@@ -212,9 +212,9 @@ fn a_stop_ends_although_the_log_gives_up() {
         let signals = Arc::new(Signals::default());
         let (mut stepping, jobs) = Stepping::new(&signals, 1);
         signals.stop();
-        let syncing = sync_thread(jobs, stepping.around.disk.clone(), 0);
+        let syncing = sync_thread(jobs, stepping.env.disk.clone(), 0);
         stepping.finish();
-        assert!(stepping.around.left.is_empty());
+        assert!(stepping.env.left.is_empty());
         syncing.join().expect("no panic");
     });
 }
@@ -233,7 +233,7 @@ fn a_log_that_goes_on_after_a_failure_is_not_believed() {
             second.durable();
         });
         stepping.finish();
-        assert!(stepping.around.left.is_empty());
+        assert!(stepping.env.left.is_empty());
         syncing.join().expect("no panic");
     });
 }

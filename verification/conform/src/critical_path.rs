@@ -15,7 +15,7 @@ use quorate_commit::{
     Command, Commit, Message, Mode, Outcome, Output, RequestId, Timer, TxnId, Work,
 };
 use quorate_driver::{Divergence, Moment, Replayer};
-use quorate_machine::{Effects, Event, Exit, NodeId, Outside, Promise, Ticks};
+use quorate_machine::{EffectQueue, Effects, Environment, Event, NodeId, Promise, Ticks};
 use quorate_transport::Wire;
 use quorate_views::{self as views, Views};
 use serde::Serialize;
@@ -144,7 +144,7 @@ type Key = (NodeId, NodeId, u64);
 #[derive(Debug)]
 enum Cause {
     /// A caller, or the start of the process.
-    Outside,
+    Environment,
     Message(Key, String),
     /// An output of the member to its own resource.
     Resource(Release),
@@ -201,7 +201,7 @@ struct Reader<'a, W: Work> {
     recorded: &'a mut Recorded,
     slot: usize,
     id: NodeId,
-    exit: Exit<Member<W>>,
+    queue: EffectQueue<Member<W>>,
     /// For others, and for the member itself.
     due: [Due; 2],
     /// Whether what leaves has waited for a sync.
@@ -225,7 +225,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
             recorded,
             slot,
             id: life.config.id,
-            exit: Exit::new(life.config.id),
+            queue: EffectQueue::new(life.config.id),
             due: Default::default(),
             synced: false,
             durable: 0,
@@ -247,7 +247,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
                     let synced = records - self.durable;
                     self.durable = records;
                     self.synced = true;
-                    self.leave(|exit, reader| exit.synced(synced, reader));
+                    self.leave(|queue, reader| queue.synced(synced, reader));
                     self.synced = false;
                 }
             }
@@ -257,7 +257,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
 
     /// What was not released before will not be.
     fn start(&mut self, found: u64) {
-        self.exit = Exit::new(self.id);
+        self.queue = EffectQueue::new(self.id);
         self.due = Default::default();
         self.durable = found;
         self.prepare.clear();
@@ -268,7 +268,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
 
     fn step(&mut self, event: Option<Event<Member<W>>>, mut fx: Effects<Member<W>>) {
         let (what, cause) = match event {
-            None => ("starts".to_owned(), Cause::Outside),
+            None => ("starts".to_owned(), Cause::Environment),
             Some(Event::Command(views::Command::Part(command))) => self.commanded(command),
             Some(Event::Receive {
                 from,
@@ -278,11 +278,11 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
                 (String::new(), Cause::Message(key, said(&message)))
             }
             // The members change.
-            Some(Event::Command(_) | Event::Receive { .. }) => (String::new(), Cause::Outside),
+            Some(Event::Command(_) | Event::Receive { .. }) => (String::new(), Cause::Environment),
             Some(Event::Timeout(timer)) => {
                 let cause = match self.armed.remove(&timer) {
                     Some(step) => Cause::Timer((self.slot, step), format!("{timer:?}")),
-                    None => Cause::Outside,
+                    None => Cause::Environment,
                 };
                 (String::new(), cause)
             }
@@ -292,7 +292,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
             cause,
             writes: !fx.records().is_empty(),
         });
-        self.leave(|exit, reader| exit.carry_out(&mut fx, reader));
+        self.leave(|queue, reader| queue.carry_out(&mut fx, reader));
     }
 
     /// The latest step.
@@ -300,16 +300,16 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
         self.recorded.steps[self.slot].len().saturating_sub(1)
     }
 
-    fn leave(&mut self, act: impl FnOnce(&mut Exit<Member<W>>, &mut Self)) {
-        let mut exit = std::mem::replace(&mut self.exit, Exit::new(self.id));
-        act(&mut exit, self);
-        while let Some(Event::Receive { message, .. }) = exit.next_own() {
+    fn leave(&mut self, act: impl FnOnce(&mut EffectQueue<Member<W>>, &mut Self)) {
+        let mut queue = std::mem::replace(&mut self.queue, EffectQueue::new(self.id));
+        act(&mut queue, self);
+        while let Some(Event::Receive { message, .. }) = queue.next_own() {
             let release = self.left(true);
             if let views::Message::Part { message, .. } = message {
                 self.sent(self.id, &message, release);
             }
         }
-        self.exit = exit;
+        self.queue = queue;
     }
 
     /// When the next thing left, to the member itself or to others.
@@ -334,14 +334,14 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
         let because = |release: Option<&Release>| match release {
             Some(release) => Cause::Resource(*release),
             // Said again after a restart.
-            None => Cause::Outside,
+            None => Cause::Environment,
         };
         match command {
             Command::Begin { request, mode, .. } => {
                 self.modes.insert(request, mode);
-                ("a caller begins it".to_owned(), Cause::Outside)
+                ("a caller begins it".to_owned(), Cause::Environment)
             }
-            Command::Ask { .. } => ("a caller asks".to_owned(), Cause::Outside),
+            Command::Ask { .. } => ("a caller asks".to_owned(), Cause::Environment),
             Command::Prepared { txn, vote } => {
                 let what = format!("the resource has prepared: {vote:?}");
                 (what, because(self.prepare.get(&txn)))
@@ -412,7 +412,7 @@ impl<'a, W: Work + Wire> Reader<'a, W> {
     }
 }
 
-impl<W: Work + Wire> Outside<Member<W>> for Reader<'_, W> {
+impl<W: Work + Wire> Environment<Member<W>> for Reader<'_, W> {
     fn effects(&mut self, effects: &Effects<Member<W>>) {
         let (id, latest) = (self.id, self.latest());
         let place = |promise: &Promise<_>| {
@@ -527,7 +527,7 @@ impl Recorded {
                 });
             }
             next = match &step.cause {
-                Cause::Outside => None,
+                Cause::Environment => None,
                 Cause::Resource(release) => Some(*release),
                 Cause::Timer(armed, what) => {
                     let what = what.clone();

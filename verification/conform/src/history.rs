@@ -74,7 +74,7 @@ impl<C: Clone + Eq + std::fmt::Debug> History<C> {
         if let Some(before) = before {
             let begins = |record: &Record<C>| matches!(record, Record::SnapshotBegun { .. });
             // Entries that are written anew stay what they were: the log matches the others'.
-            let anew = matches!(step.action, Action::Restate) || batch.iter().any(begins);
+            let anew = matches!(step.action, Action::Compact) || batch.iter().any(begins);
             let cuts = |upto| {
                 batch
                     .iter()

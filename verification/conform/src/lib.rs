@@ -22,6 +22,7 @@
 //! Like the specification, the validation leaves out outputs to clients, timers, and the limit on the bytes of a
 //! message. A leader that cut an append short because of that limit would be found to differ.
 
+mod causal_replay;
 mod critical_path;
 mod history;
 mod member;
@@ -30,7 +31,6 @@ mod raft;
 mod report;
 mod run;
 mod tlc;
-mod together;
 mod validation;
 mod windows;
 

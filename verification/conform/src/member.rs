@@ -2,7 +2,7 @@
 //!
 //! An event log says which events were stepped, and how many records were known to be durable when. A specification
 //! needs more: when which batch became durable, when the process crashed, what was released by which step. All of it
-//! follows from the log, the machine and its [`Exit`]:
+//! follows from the log, the machine and its [`EffectQueue`]:
 //!
 //! - Each batch of records that a step persisted becomes durable in a step of its own, [`Action::Sync`].
 //! - A message to itself that a sync makes due is handled in that step, as in the specification. The driver first
@@ -15,7 +15,7 @@
 
 use crate::Fault;
 use quorate_driver::{DrivenMachine, Moment, ReplayReport, Replayer};
-use quorate_machine::{Effects, Event, Exit, Gate, NodeId, Outside, Promise, Ticks};
+use quorate_machine::{EffectQueue, Effects, Environment, Event, Gate, NodeId, Promise, Ticks};
 use std::collections::VecDeque;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ pub(crate) enum Action<M: DrivenMachine> {
     /// Started again.
     Recover,
     /// The machine rewrote the contents of its disk.
-    Restate,
+    Compact,
     /// The machine was handed an event.
     Event(Event<M>),
     /// The oldest batch became durable, and with it these messages of the member to itself were handled.
@@ -42,7 +42,7 @@ impl<M: DrivenMachine> fmt::Display for Action<M> {
         match self {
             Action::Start => f.write_str("start"),
             Action::Recover => f.write_str("start after a crash"),
-            Action::Restate => f.write_str("rewrite of the durable state"),
+            Action::Compact => f.write_str("rewrite of the durable state"),
             Action::Event(Event::Command(command)) => write!(f, "command {command:?}"),
             Action::Event(Event::Receive { from, message }) => {
                 write!(f, "receive {message:?} from {from}")
@@ -67,14 +67,14 @@ pub(crate) struct Step<M: DrivenMachine> {
     pub(crate) wrote: bool,
 }
 
-/// What a step does to what is around the member.
+/// The effects of a step on the member's environment.
 struct Done<M: DrivenMachine> {
     sent: Vec<(NodeId, M::Message)>,
     said: Vec<M::Output>,
     batch: Vec<M::Record>,
 }
 
-impl<M: DrivenMachine> Outside<M> for Done<M> {
+impl<M: DrivenMachine> Environment<M> for Done<M> {
     /// Outputs count when they are promised.
     fn effects(&mut self, effects: &Effects<M>) {
         let promises = effects.immediate().iter().chain(effects.promises());
@@ -102,17 +102,17 @@ impl<M: DrivenMachine> Outside<M> for Done<M> {
 
 /// Does something with the way out of a member; returns what it did, and the messages to itself that are due.
 fn carry_out<M: DrivenMachine>(
-    exit: &mut Exit<M>,
-    act: impl FnOnce(&mut Exit<M>, &mut Done<M>),
+    queue: &mut EffectQueue<M>,
+    act: impl FnOnce(&mut EffectQueue<M>, &mut Done<M>),
 ) -> (Done<M>, Vec<M::Message>) {
     let mut done = Done {
         sent: Vec::new(),
         said: Vec::new(),
         batch: Vec::new(),
     };
-    act(exit, &mut done);
-    let own = exit.own().cloned().collect();
-    while exit.next_own().is_some() {}
+    act(queue, &mut done);
+    let own = queue.own().cloned().collect();
+    while queue.next_own().is_some() {}
     (done, own)
 }
 
@@ -127,8 +127,8 @@ pub(crate) struct Member<'a, M: DrivenMachine> {
     /// Whether the next step is a machine's start.
     starting: bool,
     /// Whether it has written its log anew.
-    pub(crate) restated: bool,
-    exit: Exit<M>,
+    pub(crate) compacted: bool,
+    queue: EffectQueue<M>,
     disk: M::Durable,
     /// Records on the disk, in all the member's life.
     on_disk: u64,
@@ -152,8 +152,8 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
             apart: Some(M::start(config, &disk, &mut Effects::new())),
             up: true,
             starting: false,
-            restated: false,
-            exit: Exit::new(id),
+            compacted: false,
+            queue: EffectQueue::new(id),
             disk,
             on_disk: 0,
             known: 0,
@@ -183,7 +183,7 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
     }
 
     pub(crate) fn gate(&self) -> &Gate<M> {
-        self.exit.gate()
+        self.queue.gate()
     }
 
     /// The batches that are not durable, oldest first.
@@ -226,8 +226,8 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
                     effects,
                 } => {
                     if !std::mem::take(&mut self.starting) {
-                        self.restated = true;
-                        return Ok(Some(self.absorb(Action::Restate, effects)));
+                        self.compacted = true;
+                        return Ok(Some(self.absorb(Action::Compact, effects)));
                     }
                     let action = if self.up {
                         Action::Start
@@ -258,12 +258,12 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
         if records == 0 || self.on_disk + records > self.known {
             return Err(self.fault("the records of one step are not durable together"));
         }
-        let mut exit = self.exit.clone();
-        let (done, own) = carry_out(&mut exit, |exit, done| exit.synced(records, done));
+        let mut queue = self.queue.clone();
+        let (done, own) = carry_out(&mut queue, |queue, done| queue.synced(records, done));
         if !own.is_empty() && !self.ending {
             return Ok(None);
         }
-        self.land(exit);
+        self.land(queue);
         let mut step = Step {
             action: Action::Sync(own.clone()),
             sent: done.sent,
@@ -290,14 +290,14 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
         }
         let next = self.unsynced.front().filter(|_| self.on_disk < self.known);
         let records = next.map_or(0, |batch| batch.len() as u64);
-        let mut exit = self.exit.clone();
-        let (done, mut own) = carry_out(&mut exit, |exit, done| exit.synced(records, done));
+        let mut queue = self.queue.clone();
+        let (done, mut own) = carry_out(&mut queue, |queue, done| queue.synced(records, done));
         if own.first() != Some(&message) {
             return Err(self.fault(format_args!(
                 "the member receives {message:?} from itself, which is not due"
             )));
         }
-        self.land(exit);
+        self.land(queue);
         self.own.extend(own.split_off(1));
         let mut step = Step {
             action: Action::Sync(own),
@@ -310,12 +310,12 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
     }
 
     /// The oldest batch is on the disk.
-    fn land(&mut self, exit: Exit<M>) {
+    fn land(&mut self, queue: EffectQueue<M>) {
         for record in self.unsynced.pop_front().into_iter().flatten() {
             M::apply(&mut self.disk, &record);
             self.on_disk += 1;
         }
-        self.exit = exit;
+        self.queue = queue;
     }
 
     fn absorb(&mut self, action: Action<M>, fx: Effects<M>) -> Step<M> {
@@ -331,7 +331,9 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
 
     /// Takes the effects of a step apart.
     fn take(&mut self, mut fx: Effects<M>, step: &mut Step<M>) {
-        let (done, own) = carry_out(&mut self.exit, |exit, done| exit.carry_out(&mut fx, done));
+        let (done, own) = carry_out(&mut self.queue, |queue, done| {
+            queue.carry_out(&mut fx, done)
+        });
         self.own.extend(own);
         step.sent.extend(done.sent);
         step.said.extend(done.said);
@@ -345,7 +347,7 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
         self.ending = false;
         self.apart = None;
         self.up = false;
-        self.exit = Exit::new(self.id);
+        self.queue = EffectQueue::new(self.id);
         self.unsynced.clear();
         self.own.clear();
         Step {

@@ -104,7 +104,7 @@ pub(crate) fn specified<'a, M: RaftLike>(
         }
     };
     match &step.action {
-        Action::Start | Action::Restate => Specified::Stutter,
+        Action::Start | Action::Compact => Specified::Stutter,
         Action::Recover => Specified::Plain("Recover"),
         Action::Crash => Specified::Plain("Crash"),
         Action::Sync(_) => Specified::Plain("Sync"),

@@ -4,12 +4,12 @@
 //! that comes the order. The second pass replays all of them together in that order, so that at each step the state of
 //! the whole cluster is at hand.
 
+use crate::causal_replay::CausalReplay;
 use crate::member::{Action, Member, Step};
 use crate::order::{Disorder, Key, Order, Seen, order};
 use crate::raft::{RaftLike, TraceNames};
 use crate::report::{Finding, MemberReport, Part, Report, Specification};
 use crate::tlc::Tools;
-use crate::together::Second;
 use crate::windows::Base;
 use crate::{ConformError, Fault};
 use quorate_driver::{Divergence, DrivenMachine, around_difference, shortened};
@@ -88,7 +88,7 @@ pub fn conform<M: RaftLike>(
         ..options.clone()
     });
     let options = unspecified.as_ref().unwrap_or(options);
-    Second::new(&cluster, &order, options, replayed.base)?.run(&mut report, progress)?;
+    CausalReplay::new(&cluster, &order, options, replayed.base)?.run(&mut report, progress)?;
     Ok(report)
 }
 
@@ -184,7 +184,7 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
             if let Some(fault) = ended {
                 report.findings.push(finding_of(&member, fault)?);
             }
-            is_cut |= member.restated || member.disk().saved != Saved::default();
+            is_cut |= member.compacted || member.disk().saved != Saved::default();
             let log = &member.disk().log;
             if log.last().index.0 as usize > longest.len() {
                 let names = Abstraction::new(TraceNames::default());

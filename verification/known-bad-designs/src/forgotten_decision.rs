@@ -33,7 +33,7 @@ pub struct Manner {
     /// It writes its decision down before it tells anybody.
     durable: bool,
     /// It does not take silence in the commit round for a failure.
-    patient: bool,
+    never_gives_up: bool,
 }
 
 /// The state of the coordinator or of a participant in the only transaction.
@@ -128,7 +128,7 @@ impl Machine for Node {
                 self.coordinate(manner, from, &message, fx);
             }
             Event::Receive { message, .. } => self.take_part(&message, fx),
-            Event::Timeout(AnswerOverdue) if coordinates => self.lose_patience(manner, fx),
+            Event::Timeout(AnswerOverdue) if coordinates => self.on_answer_overdue(manner, fx),
             Event::Timeout(AnswerOverdue) => {
                 if self.stage == Stage::Voting {
                     fx.send(COORDINATOR, Message::VoteYes);
@@ -167,7 +167,7 @@ impl Node {
                     for node in PARTICIPANTS {
                         fx.send(node, Message::Commit);
                     }
-                    if manner.patient {
+                    if manner.never_gives_up {
                         fx.disarm(AnswerOverdue);
                     } else {
                         fx.arm(AnswerOverdue, 1..=1);
@@ -185,7 +185,7 @@ impl Node {
             // One who has done it is enough to know, and all are wanted by those who take the others for lost.
             (Message::Committed, Stage::Committed) => {
                 self.answered.insert(from);
-                let enough = if manner.patient {
+                let enough = if manner.never_gives_up {
                     1
                 } else {
                     PARTICIPANTS.len()
@@ -222,7 +222,7 @@ impl Node {
         fx.disarm(AnswerOverdue);
     }
 
-    fn lose_patience(&mut self, manner: &Manner, fx: &mut Effects<Self>) {
+    fn on_answer_overdue(&mut self, manner: &Manner, fx: &mut Effects<Self>) {
         match self.stage {
             Stage::Voting => {
                 self.stage = Stage::Aborted;
@@ -231,7 +231,7 @@ impl Node {
                     fx.send(node, Message::Abort);
                 }
             }
-            Stage::Committed if !manner.patient => fx.output(Report::Failed),
+            Stage::Committed if !manner.never_gives_up => fx.output(Report::Failed),
             _ => {}
         }
     }
@@ -244,10 +244,10 @@ fn at(state: &State<Scenario<Node>>, stage: Stage) -> bool {
     disks.any(|disk| disk == stage)
 }
 
-/// A transaction of two participants. With `durable`, the coordinator persists its decision; with `patient`, it never
+/// A transaction of two participants. With `durable`, the coordinator persists its decision; with `never_gives_up`, it never
 /// reports a commit round as failed.
-pub fn scenario(durable: bool, patient: bool) -> Scenario<Node> {
-    let name = match (durable, patient) {
+pub fn scenario(durable: bool, never_gives_up: bool) -> Scenario<Node> {
+    let name = match (durable, never_gives_up) {
         (true, true) => "a durable decision that is reported correctly",
         (false, _) => "a decision in memory",
         (true, false) => "a commit timeout reported as a failure",
@@ -255,7 +255,7 @@ pub fn scenario(durable: bool, patient: bool) -> Scenario<Node> {
     let manner = move |id, _: &[NodeId]| Manner {
         id,
         durable,
-        patient,
+        never_gives_up,
     };
     Scenario::new(name, 3, manner)
         .bounds(Bounds {

@@ -5,8 +5,8 @@
 
 use crate::protocol::Bound;
 use crate::{
-    CheckError, Counterexample, Explorable, LivenessReport, Misfit, Options, Protocol, Replay,
-    Report,
+    CheckError, Counterexample, Explorable, LivenessReport, Options, Protocol, Replay,
+    ReplayMismatch, Report,
 };
 use crate::{check, check_liveness, explore_all, replay};
 use std::io;
@@ -47,8 +47,8 @@ pub trait Configuration {
     ///
     /// # Errors
     ///
-    /// See [`Misfit`].
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, Misfit>;
+    /// See [`ReplayMismatch`].
+    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch>;
 }
 
 impl<P: Protocol> Configuration for P {
@@ -72,7 +72,7 @@ impl<P: Protocol> Configuration for P {
         Explorable::new(*self)
     }
 
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, Misfit> {
+    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
         replay(*self, counterexample)
     }
 }
@@ -107,13 +107,13 @@ impl<C: Configuration> Configuration for Explained<C> {
         explorable.described(self.description)
     }
 
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, Misfit> {
+    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
         Box::new(self.configuration).replay(counterexample)
     }
 }
 
 /// A [`Protocol`] whose liveness is decided, without its types.
-pub trait Lively {
+pub trait LivenessCheck {
     /// See [`Protocol::name`].
     fn title(&self) -> &str;
     /// The bounds, as in [`LivenessReport::bounds`].
@@ -126,7 +126,7 @@ pub trait Lively {
     fn check_liveness(self: Box<Self>, options: Options) -> Result<LivenessReport, CheckError>;
 }
 
-impl<P: Protocol> Lively for P {
+impl<P: Protocol> LivenessCheck for P {
     fn title(&self) -> &str {
         Protocol::name(self)
     }
@@ -147,7 +147,7 @@ pub fn boxed<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn Configuration>>
 }
 
 /// Configurations of one protocol, for the engine that decides liveness.
-pub fn lively<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn Lively>> {
-    let boxed = |one| Box::new(one) as Box<dyn Lively>;
+pub fn liveness_checks<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn LivenessCheck>> {
+    let boxed = |one| Box::new(one) as Box<dyn LivenessCheck>;
     configurations.into_iter().map(boxed).collect()
 }

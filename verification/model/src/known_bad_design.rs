@@ -4,8 +4,8 @@ use crate::check::check_few;
 use crate::protocol::Bound;
 use crate::replay;
 use crate::{
-    CheckError, Configuration, Counterexample, Explorable, Misfit, Options, Protocol, Replay,
-    Report, Verdict,
+    CheckError, Configuration, Counterexample, Explorable, Options, Protocol, Replay,
+    ReplayMismatch, Report, Verdict,
 };
 
 /// A protocol that must break a property.
@@ -41,7 +41,7 @@ impl<P: Protocol> Configuration for KnownBadDesign<P> {
         Explorable::new(self.protocol).refuted_by(self.breaks)
     }
 
-    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, Misfit> {
+    fn replay(self: Box<Self>, counterexample: &Counterexample) -> Result<Replay, ReplayMismatch> {
         replay(self.protocol, counterexample)
     }
 }

@@ -58,14 +58,15 @@
 
 mod cached;
 mod check;
+mod compat;
 mod configuration;
 mod counterexample;
 mod erased;
 mod explore;
-mod hunt;
 mod known_bad_design;
 mod linearizable;
 pub mod liveness;
+mod mutant_search;
 mod pool;
 mod properties;
 mod protocol;
@@ -83,18 +84,20 @@ mod xml;
 
 pub use cached::Cached;
 pub use check::{CheckError, Options, Progress, ProgressFn, Search, ViolationFn, check};
-pub use configuration::{Configuration, Explained, Lively, boxed, lively};
+#[allow(deprecated)]
+pub use compat::{Lively, Misfit, hunt, hunt_with_liveness, lively};
+pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};
 pub use counterexample::{Counterexample, NoCounterexample};
 pub use explore::{Explorable, explore, explore_all};
-pub use hunt::{hunt, hunt_with_liveness};
 pub use known_bad_design::{KnownBadDesign, Specimen};
 pub use liveness::{
     Liveness, LivenessError, LivenessFinding, LivenessReport, Pattern, check_liveness,
 };
+pub use mutant_search::{search_mutant, search_mutant_with_liveness};
 pub use properties::{BACKED, CRASH_LOSES, NO_FAILURE, RECOVERS, RESTORED};
 pub use protocol::{Bound, Bounds, Expectation, Property, Protocol, Request, ensure};
 pub use quorate_fair::Fairness;
-pub use replay::{Misfit, Replay, replay};
+pub use replay::{Replay, ReplayMismatch, replay};
 pub use report::{PropertyReport, Report, Stop, Verdict};
 pub use scenario::{ClientView, History, Scenario, Seen};
 pub use scope::Scope;

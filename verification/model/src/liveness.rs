@@ -300,18 +300,18 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// Treats states with the same `essence` as one state. This has to be a bisimulation: two such states must offer
+    /// Treats states with the same `canonical_state` as one state. This has to be a bisimulation: two such states must offer
     /// the same actions by class, leading to states that are the same again, and no property may tell them apart.
     /// `but_for` names what is ignored.
     #[must_use]
     pub fn modulo<E: Hash>(
         mut self,
         but_for: &'static str,
-        essence: impl Fn(&P, &State<P>) -> E + Send + Sync + 'static,
+        canonical_state: impl Fn(&P, &State<P>) -> E + Send + Sync + 'static,
     ) -> Self {
         self.same = Some(Same {
             but_for,
-            digest: Arc::new(move |protocol, state| digest(&essence(protocol, state))),
+            digest: Arc::new(move |protocol, state| digest(&canonical_state(protocol, state))),
         });
         self
     }

@@ -34,7 +34,7 @@ pub enum Replay {
 
 /// The reason why a counterexample does not fit a protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misfit {
+pub enum ReplayMismatch {
     /// Another configuration.
     #[error("the counterexample is of configuration `{0}`, not of `{1}`")]
     Configuration(String, String),
@@ -139,15 +139,18 @@ impl fmt::Display for Replay {
 ///
 /// # Errors
 ///
-/// A [`Misfit`] if the counterexample does not apply to this protocol, or no longer does.
+/// A [`ReplayMismatch`] if the counterexample does not apply to this protocol, or no longer does.
 ///
 /// # Panics
 ///
 /// As [`System::new`].
-pub fn replay<P: Protocol>(protocol: P, counterexample: &Counterexample) -> Result<Replay, Misfit> {
+pub fn replay<P: Protocol>(
+    protocol: P,
+    counterexample: &Counterexample,
+) -> Result<Replay, ReplayMismatch> {
     let name = line(protocol.name());
     if name != counterexample.configuration {
-        return Err(Misfit::Configuration(
+        return Err(ReplayMismatch::Configuration(
             counterexample.configuration.clone(),
             name,
         ));
@@ -158,7 +161,7 @@ pub fn replay<P: Protocol>(protocol: P, counterexample: &Counterexample) -> Resu
         *expectation == Expectation::Always && line(name) == counterexample.violates
     };
     let Some(slot) = system.listed().iter().position(is_violated) else {
-        return Err(Misfit::Property(counterexample.violates.clone()));
+        return Err(ReplayMismatch::Property(counterexample.violates.clone()));
     };
     let walk = Walk {
         system,
@@ -198,7 +201,7 @@ enum End {
 }
 
 impl Walk {
-    fn judge(mut self, steps: &[String]) -> Result<Replay, Misfit> {
+    fn judge(mut self, steps: &[String]) -> Result<Replay, ReplayMismatch> {
         let end = self.follow(steps);
         if let Some(at) = self.search() {
             return Ok(Replay::Violated(self.trace(at)));
@@ -207,9 +210,9 @@ impl Walk {
         let (End::Here(taken) | End::Bounds(taken)) = end;
         let number = taken + 1;
         match (end, steps.get(taken).cloned()) {
-            (End::Bounds(_), Some(step)) => Err(Misfit::Bounds { number, step }),
+            (End::Bounds(_), Some(step)) => Err(ReplayMismatch::Bounds { number, step }),
             (_, Some(step)) if !self.kinds.contains(&kind(&step, &self.nodes)) => {
-                Err(Misfit::Step {
+                Err(ReplayMismatch::Step {
                     number,
                     step,
                     states,

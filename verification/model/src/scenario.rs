@@ -375,7 +375,7 @@ impl<M: Machine> Scenario<M> {
         name: &'static str,
         condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.lively(|liveness| liveness.eventually(name, move |state, _| condition(state)))
+        self.with_liveness(|liveness| liveness.eventually(name, move |state, _| condition(state)))
     }
 
     /// In every behaviour, `condition` must be true infinitely often.
@@ -384,7 +384,9 @@ impl<M: Machine> Scenario<M> {
         name: &'static str,
         condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.lively(|liveness| liveness.always_eventually(name, move |state, _| condition(state)))
+        self.with_liveness(|liveness| {
+            liveness.always_eventually(name, move |state, _| condition(state))
+        })
     }
 
     /// In every behaviour, `condition` must be true for ever from some state on.
@@ -393,7 +395,9 @@ impl<M: Machine> Scenario<M> {
         name: &'static str,
         condition: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.lively(|liveness| liveness.eventually_always(name, move |state, _| condition(state)))
+        self.with_liveness(|liveness| {
+            liveness.eventually_always(name, move |state, _| condition(state))
+        })
     }
 
     /// Whenever `cause` is true, `effect` must be true in the same state or a later one.
@@ -403,7 +407,7 @@ impl<M: Machine> Scenario<M> {
         cause: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
         effect: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.lively(|liveness| {
+        self.with_liveness(|liveness| {
             liveness.leads_to(
                 name,
                 move |state, _| cause(state),
@@ -414,16 +418,16 @@ impl<M: Machine> Scenario<M> {
 
     /// Assumes this fairness for the classes that `pattern` matches; see [`Liveness`] for the defaults.
     pub fn fair(self, pattern: Pattern, fairness: Fairness) -> Self {
-        self.lively(|liveness| liveness.fair(pattern, fairness))
+        self.with_liveness(|liveness| liveness.fair(pattern, fairness))
     }
 
     /// The maximum number of messages lost in a run of the liveness check.
     pub fn losses(self, losses: u8) -> Self {
-        self.lively(|liveness| liveness.losses(losses))
+        self.with_liveness(|liveness| liveness.losses(losses))
     }
 
     /// Applies any other change to the liveness properties and their assumptions.
-    pub fn lively(self, change: impl FnOnce(Liveness<Self>) -> Liveness<Self>) -> Self {
+    pub fn with_liveness(self, change: impl FnOnce(Liveness<Self>) -> Liveness<Self>) -> Self {
         Scenario {
             liveness: change(self.liveness),
             ..self
@@ -514,7 +518,7 @@ impl<M: Machine> Protocol for Scenario<M> {
         Ok(None)
     }
 
-    fn glance_clients(&self, clients: &History<M>) -> String {
+    fn display_clients(&self, clients: &History<M>) -> String {
         let latest = clients.seen.len().saturating_sub(SEEN_SHOWN_MAX);
         let omitted = (latest > 0).then(|| "…".to_owned());
         let seen = clients.seen[latest..].iter().map(|seen| match seen {
@@ -530,6 +534,11 @@ impl<M: Machine> Protocol for Scenario<M> {
             .chain(seen)
             .collect::<Vec<_>>()
             .join(" · ")
+    }
+
+    // The deprecated name of `display_clients`, for existing callers.
+    fn glance_clients(&self, clients: &History<M>) -> String {
+        self.display_clients(clients)
     }
 
     fn is_busy(&self, node: &Up<M>) -> bool {

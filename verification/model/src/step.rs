@@ -5,7 +5,7 @@ use crate::pool::Parts;
 use crate::recent::{Played, Recent};
 use crate::state::{Envelope, Node, State, Up};
 use crate::{Cached, Protocol, Request};
-use quorate_machine::{Effects, Event, Host, Machine, NodeId, Outside, Ticks};
+use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
 use std::any::Any;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -358,9 +358,9 @@ impl<'a, P: Protocol> Turn<'a, P> {
             let (mut timers, mut unsynced) = (Vec::new(), VecDeque::new());
             let config = turn.protocol.config(turn.id);
             let id = turn.id;
-            let mut around = turn.around(&mut timers, &mut unsynced);
+            let mut env = turn.environment(&mut timers, &mut unsynced);
             let up = Up {
-                host: Host::start(id, config, &*durable, &mut around),
+                host: Host::start(id, config, &*durable, &mut env),
                 unsynced,
                 timers,
                 durable,
@@ -429,8 +429,8 @@ impl<'a, P: Protocol> Turn<'a, P> {
                 turn.observer.durable(record);
             }
             up.durable = turn.parts.durables.share(durable);
-            let mut around = turn.around(&mut up.timers, &mut up.unsynced);
-            up.host.synced(records.len() as u64, &mut around);
+            let mut env = turn.environment(&mut up.timers, &mut up.unsynced);
+            up.host.synced(records.len() as u64, &mut env);
             turn.rest(up, None)
         })
     }
@@ -482,19 +482,19 @@ impl<'a, P: Protocol> Turn<'a, P> {
             {
                 self.observer.received_own(message);
             }
-            let mut around = self.around(&mut up.timers, &mut up.unsynced);
-            up.host.step(config, event, &mut fx, &mut around);
+            let mut env = self.environment(&mut up.timers, &mut up.unsynced);
+            up.host.step(config, event, &mut fx, &mut env);
             next = up.host.next_own();
         }
         Ok(up)
     }
 
-    fn around<'b>(
+    fn environment<'b>(
         &'b mut self,
         timers: &'b mut Vec<<P::Machine as Machine>::Timer>,
         unsynced: &'b mut VecDeque<Vec<<P::Machine as Machine>::Record>>,
-    ) -> Around<'a, 'b, P> {
-        Around {
+    ) -> NodeEnvironment<'a, 'b, P> {
+        NodeEnvironment {
             turn: self,
             timers,
             unsynced,
@@ -502,14 +502,14 @@ impl<'a, P: Protocol> Turn<'a, P> {
     }
 }
 
-/// What is around a node during a step.
-struct Around<'a, 'b, P: Protocol> {
+/// A node's environment during a step.
+struct NodeEnvironment<'a, 'b, P: Protocol> {
     turn: &'b mut Turn<'a, P>,
     timers: &'b mut Vec<<P::Machine as Machine>::Timer>,
     unsynced: &'b mut VecDeque<Vec<<P::Machine as Machine>::Record>>,
 }
 
-impl<P: Protocol> Outside<P::Machine> for Around<'_, '_, P> {
+impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
     fn arm(&mut self, timer: <P::Machine as Machine>::Timer, _: Ticks) {
         self.turn.observer.armed(&timer);
         if !self.timers.contains(&timer) {

@@ -74,6 +74,7 @@
 //! the record log, and its node does not restart from it.
 
 mod campaign;
+mod compat;
 pub mod fault;
 mod journal;
 mod minimise;

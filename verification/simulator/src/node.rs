@@ -2,7 +2,7 @@
 
 use crate::journal::{Consequence, Journal};
 use crate::{Random, Time};
-use quorate_machine::{Event, Host, Machine, NodeId, Outside, Ticks, Timers};
+use quorate_machine::{Environment, Event, Host, Machine, NodeId, Ticks, Timers};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Events that a node may have before it; what comes beyond is lost.
@@ -73,8 +73,8 @@ impl<M: Machine> Default for Collected<M> {
     }
 }
 
-/// What is around a node during a step.
-pub(crate) struct Around<'a, M: Machine> {
+/// A node's environment during a step.
+pub(crate) struct NodeEnvironment<'a, M: Machine> {
     pub(crate) id: NodeId,
     pub(crate) now: Time,
     pub(crate) tick: Time,
@@ -86,7 +86,7 @@ pub(crate) struct Around<'a, M: Machine> {
     pub(crate) turn: &'a mut Collected<M>,
 }
 
-impl<M: Machine> Outside<M> for Around<'_, M> {
+impl<M: Machine> Environment<M> for NodeEnvironment<'_, M> {
     fn arm(&mut self, timer: M::Timer, ticks: Ticks) {
         let (least, most) = (*ticks.start(), *ticks.end());
         let drawn = self

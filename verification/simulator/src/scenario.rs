@@ -19,7 +19,7 @@ pub struct Scenario<M: Machine> {
     configs: Vec<M::Config>,
     clients: Vec<Chooser<M>>,
     think: Time,
-    patience: Time,
+    liveness_timeout: Time,
     always: Vec<(&'static str, Reasoned<M>)>,
     eventually: Vec<(&'static str, Condition<M>)>,
     told: Vec<(usize, M::Output)>,
@@ -38,7 +38,7 @@ impl<M: Machine> Scenario<M> {
             ids,
             clients: Vec::new(),
             think: Time::millis(100),
-            patience: Time::seconds(60),
+            liveness_timeout: Time::seconds(60),
             always: Vec::new(),
             eventually: Vec::new(),
             told: Vec::new(),
@@ -71,8 +71,8 @@ impl<M: Machine> Scenario<M> {
     }
 
     /// The time after the last fault within which all conditions of [`Scenario::eventually`] must hold.
-    pub fn patience(mut self, time: Time) -> Self {
-        self.patience = time;
+    pub fn liveness_timeout(mut self, time: Time) -> Self {
+        self.liveness_timeout = time;
         self
     }
 
@@ -174,8 +174,13 @@ impl<M: Machine> Subject for Scenario<M> {
         self.calm = true;
     }
 
+    fn liveness_timeout(&self) -> Time {
+        self.liveness_timeout
+    }
+
+    // The deprecated name of `liveness_timeout`, for existing callers.
     fn patience(&self) -> Time {
-        self.patience
+        Subject::liveness_timeout(self)
     }
 
     fn settled(&self, view: View<'_, M>) -> Result<(), String> {

@@ -88,8 +88,17 @@ pub trait Subject {
     /// Called when faults are over: from now on the clients should finish their work.
     fn calm(&mut self, now: Time);
 
-    /// The time after the end of faults within which `settled` must succeed.
-    fn patience(&self) -> Time;
+    /// The time after the end of faults within which `settled` must succeed; 60 seconds by default.
+    fn liveness_timeout(&self) -> Time {
+        #[allow(deprecated, reason = "existing subjects implement the former name")]
+        self.patience()
+    }
+
+    /// The former name of [`Subject::liveness_timeout`], whose default calls this method.
+    #[deprecated(since = "0.3.0", note = "renamed to `liveness_timeout`")]
+    fn patience(&self) -> Time {
+        Time::seconds(60)
+    }
 
     /// Checks that all requests are done and the nodes of the core agree.
     ///

@@ -7,7 +7,7 @@
 
 use crate::fault::{Fault, Injected};
 use crate::journal::{Cause, Consequence, Journal};
-use crate::node::{Around, Collected, Disk, INBOX_MAX, Node, Returning, UNSYNCED_MAX, Up};
+use crate::node::{Collected, Disk, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNCED_MAX, Up};
 use crate::queue::{Delivery, Queue, What};
 use crate::report::Counts;
 use crate::subject::{Happened, Subject, View, Violation};
@@ -174,7 +174,7 @@ impl<S: Subject> World<S> {
         self.nodes[node].paused = None;
         let mut turn = Collected::default();
         let state = &mut self.nodes[node];
-        let mut around = Around {
+        let mut env = NodeEnvironment {
             id,
             now: self.now,
             tick: self.subject.tick(),
@@ -184,7 +184,7 @@ impl<S: Subject> World<S> {
             disk: &mut state.disk,
             turn: &mut turn,
         };
-        let host = Host::start(id, self.subject.config(node), &durable, &mut around);
+        let host = Host::start(id, self.subject.config(node), &durable, &mut env);
         state.up = Some(Up::new(host, turn));
         self.schedule_turn(node);
         self.check(node, Happened::Started)?;
@@ -351,7 +351,7 @@ impl<S: Subject> World<S> {
         }
         let synced = std::mem::take(&mut up.synced);
         if synced > 0 {
-            self.with(node, |host, _, _, around| host.synced(synced, around));
+            self.with(node, |host, _, _, env| host.synced(synced, env));
             self.release(node)?;
         }
         let events = if room {
@@ -410,8 +410,8 @@ impl<S: Subject> World<S> {
             },
             Event::Timeout(timer) => Cause::Timeout(format!("{timer:?}")),
         });
-        self.with(node, |host, config, fx, around| {
-            host.step(config, event, fx, around);
+        self.with(node, |host, config, fx, env| {
+            host.step(config, event, fx, env);
         });
         self.check(node, Happened::Stepped)?;
         self.release(node)
@@ -452,7 +452,7 @@ impl<S: Subject> World<S> {
         self.subject.event_ended(View(&self.nodes), node)
     }
 
-    /// Does something with a running node and what is around it. Nothing leaves the node here.
+    /// Does something with a running node and its environment. Nothing leaves the node here.
     fn with(
         &mut self,
         node: usize,
@@ -460,12 +460,12 @@ impl<S: Subject> World<S> {
             &mut Host<S::Machine>,
             &<S::Machine as Machine>::Config,
             &mut Effects<S::Machine>,
-            &mut Around<'_, S::Machine>,
+            &mut NodeEnvironment<'_, S::Machine>,
         ),
     ) {
         let state = &mut self.nodes[node];
         let Some(up) = &mut state.up else { return };
-        let mut around = Around {
+        let mut env = NodeEnvironment {
             id: state.id,
             now: self.now,
             tick: self.subject.tick(),
@@ -476,7 +476,7 @@ impl<S: Subject> World<S> {
             turn: &mut up.turn,
         };
         let config = self.subject.config(node);
-        act(&mut up.host, config, &mut self.fx, &mut around);
+        act(&mut up.host, config, &mut self.fx, &mut env);
     }
 
     /// The end of a turn: the disk gets the records, others what is due.
@@ -756,7 +756,7 @@ impl<S: Subject> World<S> {
                 self.counts.settled = since;
                 Ok(())
             }
-            Err(missing) if since > self.subject.patience() => {
+            Err(missing) if since > self.subject.liveness_timeout() => {
                 let reason = format!("{since:?} after the last fault: {missing}");
                 Err(Violation::new(
                     "progress resumes after the last fault",

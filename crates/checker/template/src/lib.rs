@@ -1,7 +1,7 @@
 //! A protocol to start from: two nodes keep the highest number that clients have given to either of them.
 //!
-//! [`Keeper`] is the protocol: one deterministic state machine, which every node runs. [`checks`] says what clients ask
-//! and what must hold, whatever crashes, is lost or comes late. Change both until they are yours.
+//! [`MaxRegister`] is the protocol: one deterministic state machine, which every node runs. [`checks`] says what
+//! clients ask and what must hold, whatever crashes, is lost or comes late. Change both until they are yours.
 
 use quorate::{Bounds, Checks, Effects, Event, Machine, NodeId, Scenario, Scope, State};
 
@@ -11,7 +11,7 @@ use quorate::{Bounds, Checks, Effects, Event, Machine, NodeId, Scenario, Scope, 
 /// for it, which `start` takes from the configuration. An example is `verification/known-bad-designs/src/expiring_lock.rs` in
 /// Quorate's repository.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Keeper {
+pub struct MaxRegister {
     /// The highest number that this node has received.
     highest: u8,
     /// Whether the other node has confirmed that number.
@@ -31,7 +31,7 @@ pub enum Message {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Resend;
 
-impl Machine for Keeper {
+impl Machine for MaxRegister {
     /// The configuration of a node: the other node.
     type Config = NodeId;
     /// A client's request: keep this number.
@@ -54,7 +54,7 @@ impl Machine for Keeper {
         if *durable > 0 {
             fx.arm(Resend, 20..=30); // The crash may have come before the other node had the number.
         }
-        Keeper {
+        MaxRegister {
             highest: *durable,
             is_confirmed: false,
         }
@@ -98,7 +98,7 @@ impl Machine for Keeper {
     }
 }
 
-impl Keeper {
+impl MaxRegister {
     fn keep(&mut self, number: u8, fx: &mut Effects<Self>) {
         if number > self.highest {
             self.highest = number;
@@ -124,9 +124,9 @@ pub fn checks(scope: Scope) -> Checks {
 }
 
 /// Two nodes and two clients, each of which gives a number to either node, at any moment.
-pub fn two_nodes(crashes: u8) -> Scenario<Keeper> {
+pub fn two_nodes(crashes: u8) -> Scenario<MaxRegister> {
     let other = |me: NodeId, nodes: &[NodeId]| if me == nodes[0] { nodes[1] } else { nodes[0] };
-    Scenario::<Keeper>::new("two nodes", 2, other)
+    Scenario::<MaxRegister>::new("two nodes", 2, other)
         .bounds(Bounds {
             crashes,
             ..Bounds::default()
@@ -148,7 +148,7 @@ pub fn two_nodes(crashes: u8) -> Scenario<Keeper> {
         .leads_to("the disks agree in the end", |state| !agree(state), agree)
 }
 
-fn agree(state: &State<Scenario<Keeper>>) -> bool {
+fn agree(state: &State<Scenario<MaxRegister>>) -> bool {
     let mut disks = state.nodes().map(|node| node.durable());
     let first = disks.next();
     disks.all(|disk| Some(disk) == first)

@@ -6,7 +6,7 @@
 use divan::Bencher;
 use divan::counter::ItemsCount;
 use quorate_broadcast::{Batch, Broadcast, Clock, Command, Config, Ledger, Message, Output, Timer};
-use quorate_machine::{Effects, Event, Host, ManualOutside, NodeId, Promise};
+use quorate_machine::{Effects, Event, Host, ManualEnvironment, NodeId, Promise};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ struct Member {
     config: Config,
     host: Host<Broadcast<Payload>>,
     disk: Ledger<Payload>,
-    around: ManualOutside<Broadcast<Payload>>,
+    env: ManualEnvironment<Broadcast<Payload>>,
     fx: Effects<Broadcast<Payload>>,
 }
 
@@ -35,12 +35,12 @@ impl Group {
         let ids = (1..=size).map(NodeId);
         let members = ids.clone().map(|id| {
             let config = Config::new(id, ids.clone());
-            let (disk, mut around) = (Ledger::default(), ManualOutside::default());
+            let (disk, mut env) = (Ledger::default(), ManualEnvironment::default());
             Member {
-                host: Host::start(id, &config, &disk, &mut around),
+                host: Host::start(id, &config, &disk, &mut env),
                 config,
                 disk,
-                around,
+                env,
                 fx: Effects::new(),
             }
         });
@@ -56,15 +56,15 @@ impl Group {
             config,
             host,
             disk,
-            around,
+            env,
             fx,
         } = &mut self.members[at];
-        host.step(config, event, fx, around);
-        while let Some(records) = around.write_oldest(disk) {
-            host.synced(records.len() as u64, around);
+        host.step(config, event, fx, env);
+        while let Some(records) = env.write_oldest(disk) {
+            host.synced(records.len() as u64, env);
         }
         let mut consumed = None;
-        for promise in around.left.drain(..) {
+        for promise in env.left.drain(..) {
             match promise {
                 Promise::Send { to, message } => {
                     self.network.push_back((config.id, to, message));

@@ -102,12 +102,12 @@ pub fn stable_is_durable<'a, P: Payload>(
 /// The earlier name of [`stable_is_durable`].
 pub use stable_is_durable as floor_is_held;
 
-/// Retention: a sender of which `other` lacks a message that `keeper` has received and can no longer supply, if there is one.
-pub fn dropped_too_early<P: Payload>(keeper: &Ledger<P>, other: &Ledger<P>) -> Option<NodeId> {
-    keeper.received().iter().find_map(|(sender, number)| {
+/// Retention: a sender of which `other` lacks a message that `holder` has received and can no longer supply, if there is one.
+pub fn dropped_too_early<P: Payload>(holder: &Ledger<P>, other: &Ledger<P>) -> Option<NodeId> {
+    holder.received().iter().find_map(|(sender, number)| {
         let received = other.received().get(sender);
         let supplies = || {
-            let next = keeper.kept_after(sender, received).next();
+            let next = holder.kept_after(sender, received).next();
             next.is_some_and(|batch| batch.first == received + 1)
         };
         (received < number && !supplies()).then_some(sender)

@@ -38,12 +38,12 @@
 //! them.
 
 mod batch;
+mod compact;
 mod config;
 pub mod invariants;
 mod ledger;
 mod message;
 mod repair;
-mod restate;
 mod restore;
 mod spread;
 #[cfg(feature = "wire")]
@@ -200,8 +200,13 @@ impl<P: Payload> Machine for Broadcast<P> {
         debug_assert_eq!(invariants::node(config, self), Ok(()));
     }
 
-    fn restate(&self, _config: &Config, last: Option<&Record<P>>) -> Vec<Record<P>> {
-        self.ledger.restated_after(last)
+    fn compact(&self, _config: &Config, last: Option<&Record<P>>) -> Vec<Record<P>> {
+        self.ledger.compacted_after(last)
+    }
+
+    // The deprecated name of `compact`, for existing callers.
+    fn restate(&self, config: &Config, last: Option<&Record<P>>) -> Vec<Record<P>> {
+        self.compact(config, last)
     }
 
     fn backed(_: NodeId, message: &Message<P>, sender: &Ledger<P>) -> bool {

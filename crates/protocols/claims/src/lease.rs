@@ -97,13 +97,13 @@ impl Claims {
     }
 
     /// The index of the entry with which the current leader began to track lease deadlines.
-    pub fn reign(&self) -> u64 {
-        self.reign
+    pub fn leader_epoch(&self) -> u64 {
+        self.leader_epoch
     }
 
-    /// Whether there is no lease and no reign, so that a log without leases pays nothing for this state.
+    /// Whether there is no lease and no leader epoch, so that a log without leases pays nothing for this state.
     pub fn is_empty(&self) -> bool {
-        self.leases.is_empty() && self.reign == 0
+        self.leases.is_empty() && self.leader_epoch == 0
     }
 
     /// Attaches a key to `lease`, or detaches it for `None`. False, with no change, if there is no such lease.

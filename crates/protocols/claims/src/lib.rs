@@ -1,7 +1,7 @@
 //! Leases, and what is held by them: locks, permits, leaderships, places at a barrier, keys.
 //!
 //! [`Claims`] is replicated state: it changes by the commands of a log, each with its index, and is the same on every
-//! member. Time is not in it. The leader tracks the deadlines ([`Keeper`]) and appends expiries to the log.
+//! member. Time is not in it. The leader tracks the deadlines ([`LeaseTracker`]) and appends expiries to the log.
 //!
 //! - A **lease** ends when its client closes it, or when the leader has received no keep-alive for its time to live.
 //!   All that was held by it ends in the same entry.
@@ -14,20 +14,23 @@
 //! holder: [`Claims::is_held`] where the resource is in the same log, [`Fence`] anywhere else.
 
 mod barrier;
+mod compat;
 pub mod counter;
 mod fence;
 mod invariants;
-mod keeper;
 mod lease;
 mod parts;
 mod queue;
+mod tracker;
 
 pub use barrier::{Outcome, Place};
+#[allow(deprecated)]
+pub use compat::{Keeper, Standing};
 pub use fence::{Fence, Outdated, Protected};
-pub use keeper::Keeper;
 pub use lease::TTL_MIN_MS;
 pub use parts::Part;
-pub use queue::{ALONE, Holder, Standing, TOGETHER};
+pub use queue::{ALONE, ClaimStatus, Holder, TOGETHER};
+pub use tracker::LeaseTracker;
 
 use barrier::Barrier;
 use bytes::Bytes;
@@ -78,7 +81,7 @@ pub enum Command {
     /// Ends a lease that was not renewed in time.
     Expire {
         lease: LeaseId,
-        /// The entry with which the leader's reign began. An expiry of an earlier leader, which comes late, is void:
+        /// The leader's [epoch](Claims::leader_epoch). An expiry of an earlier leader, which comes late, is void:
         /// its successor has given every lease its full time to live again.
         reign: u64,
     },
@@ -135,7 +138,7 @@ pub enum Answer {
     /// A lease was opened.
     Opened(LeaseId),
     /// The status of a claim.
-    Claim(Standing),
+    Claim(ClaimStatus),
     /// The status of a party at a barrier.
     Place(Place),
     /// The command was carried out, now or earlier.
@@ -174,7 +177,7 @@ pub struct Claims {
     barriers: Map<Bytes, Barrier>,
     /// The leases of keys.
     owners: Map<Bytes, LeaseId>,
-    reign: u64,
+    leader_epoch: u64,
 }
 
 impl Claims {
@@ -192,11 +195,11 @@ impl Claims {
                 Answer::Done
             }
             Command::Reign => {
-                self.reign = index;
+                self.leader_epoch = index;
                 Answer::Done
             }
             Command::Expire { lease, reign } => {
-                if *reign == self.reign {
+                if *reign == self.leader_epoch {
                     self.end(index, *lease, &mut applied);
                 }
                 Answer::Done

@@ -88,7 +88,7 @@ impl Claims {
                 left: round.left,
             })
         });
-        std::iter::once(Part::Reign(self.reign))
+        std::iter::once(Part::Reign(self.leader_epoch))
             .chain(leases)
             .chain(claims)
             .chain(rounds)
@@ -97,7 +97,7 @@ impl Claims {
     /// Restores a saved part. False if it belongs to a lease that does not exist.
     pub fn restore(&mut self, part: Part) -> bool {
         match part {
-            Part::Reign(reign) => self.reign = reign,
+            Part::Reign(epoch) => self.leader_epoch = epoch,
             Part::Lease {
                 id,
                 ttl_ms,

@@ -11,7 +11,7 @@ pub const TOGETHER: u32 = u32::MAX;
 
 /// The status of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Standing {
+pub enum ClaimStatus {
     /// The claim is granted.
     Held {
         /// The fencing token: the index of the granting entry, greater than that of each earlier holder. Claims that
@@ -76,8 +76,8 @@ impl Claims {
         notices: &mut Vec<Notice>,
     ) -> Answer {
         let id = asked.id;
-        if self.standing(id) != Standing::None {
-            return Answer::Claim(self.standing(id));
+        if self.claim_status(id) != ClaimStatus::None {
+            return Answer::Claim(self.claim_status(id));
         }
         let Some(lease) = self.leases.get_mut(&id.lease) else {
             return Answer::NoLease;
@@ -86,19 +86,19 @@ impl Claims {
             return Answer::TooMany;
         }
         if !lease.numbers.take(id.number) {
-            return Answer::Claim(Standing::None);
+            return Answer::Claim(ClaimStatus::None);
         }
         lease.claims.insert_mut(id.number, (name.clone(), index));
         let mut queue = self.queues.get(name).cloned().unwrap_or_default();
         queue.waiting.insert_mut(index, asked);
         self.queues.insert_mut(name.clone(), queue);
         self.grant(index, name, notices);
-        let standing = self.standing(id);
-        if !waits && matches!(standing, Standing::Waiting { .. }) {
+        let status = self.claim_status(id);
+        if !waits && matches!(status, ClaimStatus::Waiting { .. }) {
             self.release(index, id, notices);
-            return Answer::Claim(Standing::None);
+            return Answer::Claim(ClaimStatus::None);
         }
-        Answer::Claim(standing)
+        Answer::Claim(status)
     }
 
     pub(crate) fn release(&mut self, index: u64, id: ClaimId, notices: &mut Vec<Notice>) -> Answer {
@@ -131,7 +131,7 @@ impl Claims {
             holder.value = value.clone();
             notices.push(Notice::Changed(name));
         }
-        Answer::Claim(self.standing(id))
+        Answer::Claim(self.claim_status(id))
     }
 
     /// Takes a claim out of its queue; [`Claims::grant`] then looks who comes next.
@@ -169,19 +169,19 @@ impl Claims {
     }
 
     /// The status of a claim.
-    pub fn standing(&self, id: ClaimId) -> Standing {
+    pub fn claim_status(&self, id: ClaimId) -> ClaimStatus {
         let lease = self.leases.get(&id.lease);
         let Some(&(ref name, asked)) = lease.and_then(|lease| lease.claims.get(&id.number)) else {
-            return Standing::None;
+            return ClaimStatus::None;
         };
         let Some(queue) = self.queues.get(name) else {
-            return Standing::None;
+            return ClaimStatus::None;
         };
         match queue.held.get(&asked) {
-            Some(holder) => Standing::Held {
+            Some(holder) => ClaimStatus::Held {
                 token: holder.token,
             },
-            None => Standing::Waiting {
+            None => ClaimStatus::Waiting {
                 ahead: queue.waiting.range::<u64, _>(..asked).count() as u32,
             },
         }

@@ -49,8 +49,8 @@ impl Told {
         self.tell(Command::Release { id })
     }
 
-    fn standing(&self, lease: LeaseId) -> Standing {
-        self.claims.standing(ClaimId { lease, number: 1 })
+    fn claim_status(&self, lease: LeaseId) -> ClaimStatus {
+        self.claims.claim_status(ClaimId { lease, number: 1 })
     }
 
     fn arrive(&mut self, lease: LeaseId, after: u64) -> Answer {
@@ -79,11 +79,11 @@ fn claim(lease: LeaseId, number: u64, holders: u32, waits: bool) -> Command {
 }
 
 fn held(token: u64) -> Answer {
-    Answer::Claim(Standing::Held { token })
+    Answer::Claim(ClaimStatus::Held { token })
 }
 
 fn waiting(ahead: u32) -> Answer {
-    Answer::Claim(Standing::Waiting { ahead })
+    Answer::Claim(ClaimStatus::Waiting { ahead })
 }
 
 fn ended(round: u64, outcome: Outcome) -> Answer {
@@ -103,10 +103,10 @@ fn a_lock_goes_from_one_to_the_next_and_its_token_grows() {
     );
     assert!(told.claims.is_held(&name(), 4));
     told.release(A);
-    assert_eq!(told.standing(B), Standing::Held { token: 8 });
+    assert_eq!(told.claim_status(B), ClaimStatus::Held { token: 8 });
     assert!(!told.claims.is_held(&name(), 4));
     told.tell(Command::Close { lease: B });
-    assert_eq!(told.standing(C), Standing::Held { token: 9 });
+    assert_eq!(told.claim_status(C), ClaimStatus::Held { token: 9 });
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn readers_share_and_do_not_overtake_a_writer() {
     assert_eq!(told.claim(B, ALONE), waiting(0));
     assert_eq!(told.claim(C, TOGETHER), waiting(1));
     told.release(A);
-    assert_eq!(told.standing(B), Standing::Held { token: 7 });
+    assert_eq!(told.claim_status(B), ClaimStatus::Held { token: 7 });
     told.release(B);
-    assert_eq!(told.standing(C), Standing::Held { token: 8 });
+    assert_eq!(told.claim_status(C), ClaimStatus::Held { token: 8 });
 }
 
 #[test]
@@ -129,11 +129,11 @@ fn a_claim_that_comes_late_takes_nothing_that_was_given_back() {
         let id = ClaimId { lease: A, number };
         told.tell(Command::Release { id });
         let late = told.tell(claim(A, number, ALONE, true));
-        assert_eq!(late, Answer::Claim(Standing::None));
+        assert_eq!(late, Answer::Claim(ClaimStatus::None));
     }
     assert!(matches!(
         told.tell(claim(A, 3, ALONE, true)),
-        Answer::Claim(Standing::Held { .. })
+        Answer::Claim(ClaimStatus::Held { .. })
     ));
 }
 
@@ -153,7 +153,7 @@ fn a_session_may_hold_one_thing_for_long_and_take_any_number_of_others() {
             .claims
             .apply(number, &other(number, "small".to_owned()));
         assert!(
-            matches!(held.answer, Answer::Claim(Standing::Held { .. })),
+            matches!(held.answer, Answer::Claim(ClaimStatus::Held { .. })),
             "{number}"
         );
         let id = ClaimId { lease: A, number };
@@ -177,7 +177,7 @@ fn permits_are_as_many_as_were_named() {
     assert_eq!(told.claim(B, 2), held(5));
     assert_eq!(told.claim(C, 2), waiting(0));
     told.release(B);
-    assert_eq!(told.standing(C), Standing::Held { token: 7 });
+    assert_eq!(told.claim_status(C), ClaimStatus::Held { token: 7 });
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn one_who_does_not_wait_leaves_nothing_behind() {
     let mut told = Told::new();
     told.claim(A, ALONE);
     let refused = told.tell(claim(B, 1, ALONE, false));
-    assert_eq!(refused, Answer::Claim(Standing::None));
+    assert_eq!(refused, Answer::Claim(ClaimStatus::None));
     told.release(A);
     assert_eq!(told.claims.queues.size(), 0);
 }
@@ -205,7 +205,7 @@ fn a_lease_that_ends_gets_nothing_that_it_has_waited_for() {
         applied.notices.contains(&Notice::Granted(id)),
         "{applied:?}"
     );
-    assert_eq!(told.standing(B), Standing::Held { token: 7 });
+    assert_eq!(told.claim_status(B), ClaimStatus::Held { token: 7 });
     assert_eq!(told.claim(A, ALONE), Answer::NoLease);
 }
 
@@ -341,15 +341,15 @@ fn an_earlier_holder_is_refused_elsewhere() {
 #[test]
 fn a_leader_ends_what_it_has_not_heard_of() {
     let told = Told::new();
-    let mut keeper = Keeper::default();
-    keeper.follow(100, &told.claims);
-    assert!(keeper.renew(600, B));
-    assert_eq!(keeper.take_due(1099), []);
-    assert_eq!(keeper.take_due(1100), [A, C]);
-    assert_eq!(keeper.take_due(1100), [], "named once");
-    assert!(!keeper.renew(1101, A), "too late");
-    keeper.put_back(A);
-    assert_eq!(keeper.take_due(1600), [A, B]);
+    let mut tracker = LeaseTracker::default();
+    tracker.follow(100, &told.claims);
+    assert!(tracker.renew(600, B));
+    assert_eq!(tracker.take_due(1099), []);
+    assert_eq!(tracker.take_due(1100), [A, C]);
+    assert_eq!(tracker.take_due(1100), [], "named once");
+    assert!(!tracker.renew(1101, A), "too late");
+    tracker.put_back(A);
+    assert_eq!(tracker.take_due(1600), [A, B]);
 }
 
 fn commands() -> impl Strategy<Value = Command> {

@@ -90,7 +90,7 @@
 //!
 //! The machine of `crates/protocols/views` changes the members; for this one that is a crash of all at once. Each goes on with its own records,
 //! and all [take over](take_over) what any majority knew of the consensus. A participant that has left counts as one that has acknowledged, and
-//! participants whose coordinator has left come to a decision by themselves (`alone.rs`).
+//! participants whose coordinator has left come to a decision by themselves (`termination.rs`).
 //!
 //! # What is assumed of others
 //!
@@ -100,7 +100,7 @@
 //!   in a crash is refused then, for good: the resource undoes it, and the prepare request may come a second time.
 //! - Members do not lie. Invalid messages are ignored, and nothing panics.
 
-mod alone;
+mod compact;
 mod config;
 mod consensus;
 mod coordinator;
@@ -109,7 +109,7 @@ mod id;
 pub mod invariants;
 mod message;
 mod participant;
-mod restate;
+mod termination;
 #[cfg(feature = "wire")]
 mod wire;
 
@@ -247,8 +247,13 @@ impl<W: Work> Machine for Commit<W> {
         debug_assert_eq!(invariants::node(self), Ok(()));
     }
 
-    fn restate(&self, _config: &Config, last: Option<&Record>) -> Vec<Record> {
-        self.restated_after(last)
+    fn compact(&self, _config: &Config, last: Option<&Record>) -> Vec<Record> {
+        self.compacted_after(last)
+    }
+
+    // The deprecated name of `compact`, for existing callers.
+    fn restate(&self, config: &Config, last: Option<&Record>) -> Vec<Record> {
+        self.compact(config, last)
     }
 
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {

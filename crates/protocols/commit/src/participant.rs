@@ -117,7 +117,7 @@ impl<W: Work> Commit<W> {
             if let Phase::Decided { decision, .. } = part.phase {
                 instruct(txn, decision, fx);
             }
-            fx.arm(Timer::Waiting(txn), part.patience(config));
+            fx.arm(Timer::Waiting(txn), part.timeout_ticks(config));
         }
     }
 
@@ -174,7 +174,7 @@ impl<W: Work> Commit<W> {
             (Phase::Preparing, Vote::Yes) => {
                 part.phase = Phase::Uncertain;
                 let participants = part.participants.clone();
-                let (mode, patience) = (part.mode, part.patience(config));
+                let (mode, timeout) = (part.mode, part.timeout_ticks(config));
                 raise(&mut self.participant.latest, txn);
                 fx.persist(Record::Voted {
                     txn,
@@ -182,7 +182,7 @@ impl<W: Work> Commit<W> {
                     participants,
                 });
                 fx.send(txn.coordinator, Message::Voted { txn, vote });
-                fx.arm(Timer::Waiting(txn), patience);
+                fx.arm(Timer::Waiting(txn), timeout);
             }
             (Phase::Preparing, Vote::No) => {
                 self.participant.joined.remove(&txn);
@@ -292,7 +292,7 @@ impl<W: Work> Commit<W> {
     /// Has waited long enough: asks again.
     pub(crate) fn on_waiting(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         if !config.is_member(txn.coordinator) {
-            self.on_waiting_alone(config, txn, fx);
+            self.on_termination_timeout(config, txn, fx);
             return self.wait(config, txn, fx);
         }
         let Some(part) = self.participant.joined.get(&txn) else {
@@ -325,7 +325,7 @@ impl<W: Work> Commit<W> {
 
     fn wait(&self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         if let Some(part) = self.participant.joined.get(&txn) {
-            fx.arm(Timer::Waiting(txn), part.patience(config));
+            fx.arm(Timer::Waiting(txn), part.timeout_ticks(config));
         }
     }
 
@@ -339,8 +339,8 @@ impl<W: Work> Commit<W> {
 }
 
 impl Part {
-    /// For how long this node waits before it asks again, or takes matters in its own hands.
-    fn patience(&self, config: &Config) -> Ticks {
+    /// How long this node waits before it asks again or starts the termination protocol.
+    fn timeout_ticks(&self, config: &Config) -> Ticks {
         match self.phase {
             Phase::Preparing | Phase::Uncertain => config.patience_ticks.clone(),
             Phase::Decided { .. } => config.repeat_ticks.clone(),

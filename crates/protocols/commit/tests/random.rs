@@ -6,7 +6,7 @@ use quorate_commit::{
     Command, Commit, Config, Decision, Durable, Message, Mode, RequestId, Timer, TxnId, Vote,
     invariants,
 };
-use quorate_machine::{Effects, Event, Host, Machine, ManualLog, ManualOutside, NodeId};
+use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, ManualLog, NodeId};
 
 type Node = Commit<()>;
 
@@ -94,18 +94,18 @@ struct Quick {
     config: Config,
     disk: Durable,
     host: Host<Node>,
-    around: ManualOutside<Node>,
+    env: ManualEnvironment<Node>,
 }
 
 impl Quick {
     fn start(config: Config, disk: Durable) -> Self {
-        let mut around = ManualOutside::default();
-        let host = Host::start(config.id, &config, &disk, &mut around);
+        let mut env = ManualEnvironment::default();
+        let host = Host::start(config.id, &config, &disk, &mut env);
         let mut quick = Quick {
             config,
             disk,
             host,
-            around,
+            env,
         };
         quick.sync();
         while let Some(event) = quick.host.next_own() {
@@ -120,7 +120,7 @@ impl Quick {
         while let Some(event) = next {
             let before = self.host.machine.clone();
             let (config, fx) = (&self.config, &mut Effects::new());
-            self.host.step(config, event, fx, &mut self.around);
+            self.host.step(config, event, fx, &mut self.env);
             invariants::step(&before, &self.host.machine)?;
             self.sync();
             next = self.host.next_own();
@@ -132,17 +132,17 @@ impl Quick {
     }
 
     fn sync(&mut self) {
-        while let Some(records) = self.around.write_oldest(&mut self.disk) {
-            self.host.synced(records.len() as u64, &mut self.around);
+        while let Some(records) = self.env.write_oldest(&mut self.disk) {
+            self.host.synced(records.len() as u64, &mut self.env);
         }
-        self.around.left.clear();
+        self.env.left.clear();
     }
 }
 
 proptest! {
-    /// `None` restates the next records, so that each stands between any steps.
+    /// `None` writes the next records of a compaction, so that they are interleaved with any steps.
     #[test]
-    fn what_is_restated_takes_the_place_of_all_before(
+    fn compacted_records_replace_all_earlier_records(
         said in proptest::collection::vec(proptest::option::weighted(0.6, events().boxed()), 0..120),
     ) {
         let config = Config {
@@ -158,7 +158,10 @@ proptest! {
                 log.append(fx.records().iter().cloned());
                 fx = Effects::new();
             } else {
-                log.restate(&config, &node);
+                log.compact(&config, &node);
+                #[allow(deprecated, reason = "the former name must give the same records")]
+                let former = node.restate(&config, None);
+                prop_assert_eq!(former, node.compact(&config, None));
             }
             for durable in log.found() {
                 prop_assert!(invariants::memory_is_disk(&node, &durable), "{:?}, {:?}", node, durable);

@@ -56,21 +56,24 @@
 
 mod acceptor;
 mod ballot;
+mod compact;
+mod compat;
 mod config;
 pub mod invariants;
 mod learner;
 mod message;
 mod proposer;
-mod restate;
 mod restore;
 mod slots;
 #[cfg(feature = "wire")]
 mod wire;
 
 pub use ballot::{Acceptor, Ballot, Instance, Proposal};
+#[allow(deprecated)]
+pub use compat::Wish;
 pub use config::{Config, ConfigError};
 pub use message::{Command, Durable, Message, Output, Record, Refusal, Slot, Timer};
-pub use proposer::{Attempt, Phase, Waiting, Wish};
+pub use proposer::{Attempt, Phase, RequestKind, Waiting};
 
 use quorate_machine::{Effects, Event, Machine, NodeId, Value};
 use slots::Slots;
@@ -235,8 +238,13 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
         }
     }
 
-    fn restate(&self, _config: &Config, last: Option<&Self::Record>) -> Vec<Self::Record> {
-        self.state.restate(last)
+    fn compact(&self, _config: &Config, last: Option<&Self::Record>) -> Vec<Self::Record> {
+        self.state.compact(last)
+    }
+
+    // The deprecated name of `compact`, for existing callers.
+    fn restate(&self, config: &Config, last: Option<&Self::Record>) -> Vec<Self::Record> {
+        self.compact(config, last)
     }
 
     fn restore(

@@ -50,12 +50,12 @@ pub enum Phase<V> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Waiting {
     pub(crate) request: u64,
-    pub(crate) wish: Wish,
+    pub(crate) kind: RequestKind,
 }
 
 /// The result that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Wish {
+pub enum RequestKind {
     /// The decision.
     Decision,
     /// The decision, or that there was none.
@@ -87,8 +87,8 @@ impl<V> Attempt<V> {
     }
 
     /// The requests that wait for it, oldest first, and for what.
-    pub fn requests(&self) -> impl Iterator<Item = (u64, Wish)> {
-        self.waiting.iter().map(|one| (one.request, one.wish))
+    pub fn requests(&self) -> impl Iterator<Item = (u64, RequestKind)> {
+        self.waiting.iter().map(|one| (one.request, one.kind))
     }
 
     /// How many requests wait for it.
@@ -122,9 +122,9 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         if self.state.is_released(&key) {
             return refuse(fx, Refusal::Released);
         }
-        let wish = match value {
-            Some(_) => Wish::Decision,
-            None => Wish::Answer { covered: false },
+        let kind = match value {
+            Some(_) => RequestKind::Decision,
+            None => RequestKind::Answer { covered: false },
         };
         if let Some(attempt) = self.attempts.get_mut(&key) {
             if attempt.waiting.iter().any(|one| one.request == request) {
@@ -133,7 +133,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             if attempt.waiting.len() >= config.waiting_max {
                 return refuse(fx, Refusal::Busy);
             }
-            attempt.waiting.push(Waiting { request, wish });
+            attempt.waiting.push(Waiting { request, kind });
             attempt.value = attempt.value.take().or(value);
             return;
         }
@@ -146,7 +146,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         let attempt = Attempt {
             slot,
             value,
-            waiting: vec![Waiting { request, wish }],
+            waiting: vec![Waiting { request, kind }],
             setbacks: 0,
             phase: Phase::SetBack { above: 0 },
         };
@@ -180,7 +180,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
             uncovered: None,
         };
         for waiting in &mut attempt.waiting {
-            if let Wish::Answer { covered } = &mut waiting.wish {
+            if let RequestKind::Answer { covered } = &mut waiting.kind {
                 *covered = true;
             }
         }
@@ -260,7 +260,7 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
         if uncovered.is_none() {
             // Nothing was decided when phase 1 began.
             attempt.waiting.retain(|waiting| {
-                let answered = waiting.wish == Wish::Answer { covered: true };
+                let answered = waiting.kind == RequestKind::Answer { covered: true };
                 if answered {
                     let request = waiting.request;
                     fx.output(Output::Undecided { request });

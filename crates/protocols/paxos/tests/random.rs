@@ -2,7 +2,9 @@
 //! accepted and learned stands. The model checker's peers are of good faith; these are not.
 
 use proptest::prelude::*;
-use quorate_machine::{Effects, Event, Host, Machine, ManualLog, ManualOutside, NodeId, Promise};
+use quorate_machine::{
+    Effects, Event, Host, Machine, ManualEnvironment, ManualLog, NodeId, Promise,
+};
 use quorate_paxos::{
     Ballot, Command, Config, Durable, Message, Paxos, Proposal, Slot, Timer, invariants,
 };
@@ -73,22 +75,22 @@ proptest! {
             ..Config::new(NodeId(1), (1..=3).map(NodeId))
         };
         let mut disk = Durable::default();
-        let mut outside = ManualOutside::default();
-        let mut host = Host::<Member>::start(config.id, &config, &disk, &mut outside);
+        let mut env = ManualEnvironment::default();
+        let mut host = Host::<Member>::start(config.id, &config, &disk, &mut env);
         for event in events {
             let mut next = Some(event);
             while let Some(event) = next {
                 let before = host.machine.clone();
-                host.step(&config, event, &mut Effects::new(), &mut outside);
-                while let Some(records) = outside.write_oldest(&mut disk) {
-                    host.synced(records.len() as u64, &mut outside);
+                host.step(&config, event, &mut Effects::new(), &mut env);
+                while let Some(records) = env.write_oldest(&mut disk) {
+                    host.synced(records.len() as u64, &mut env);
                 }
                 let node = &host.machine;
                 prop_assert_eq!(invariants::step(&before, node), Ok(()));
                 prop_assert_eq!(invariants::node(&config, node), Ok(()));
                 prop_assert!(node.state().instances.len() <= config.keys_max);
                 prop_assert_eq!(node.state(), &disk);
-                for promise in outside.left.drain(..) {
+                for promise in env.left.drain(..) {
                     if let Promise::Send { to, message } = promise {
                         prop_assert!(Member::backed(to, &message, &disk), "{:?}", message);
                     }
@@ -106,9 +108,9 @@ proptest! {
 }
 
 proptest! {
-    /// `None` restates the next records, so that each stands between any steps.
+    /// `None` writes the next records of a compaction, so that they are interleaved with any steps.
     #[test]
-    fn what_is_restated_takes_the_place_of_all_before(
+    fn compacted_records_replace_all_earlier_records(
         events in prop::collection::vec(proptest::option::weighted(0.6, events()), 0..80),
     ) {
         let config = Config::new(NodeId(1), (1..=3).map(NodeId));
@@ -121,7 +123,10 @@ proptest! {
                 log.append(fx.records().iter().cloned());
                 fx = Effects::new();
             } else {
-                log.restate(&config, &node);
+                log.compact(&config, &node);
+                #[allow(deprecated, reason = "the former name must give the same records")]
+                let former = node.restate(&config, None);
+                prop_assert_eq!(former, node.compact(&config, None));
             }
             for durable in log.found() {
                 prop_assert_eq!(&durable, node.state());

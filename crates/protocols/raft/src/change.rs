@@ -24,7 +24,7 @@ use quorate_machine::Effects;
 use std::sync::Arc;
 
 /// How many election timeouts a leader waits for an answer of a learner, which may be reading a large snapshot.
-const PATIENCE: u32 = 30;
+const LEARNER_ELECTION_TIMEOUTS: u32 = 30;
 
 impl<S: StateMachine> Raft<S> {
     /// The current members: those of the latest configuration in the log, committed or not.
@@ -137,8 +137,11 @@ impl<S: StateMachine> Raft<S> {
     /// Each answer of a learner gives it time for the next one.
     pub(crate) fn expect_learners(&self, config: &Config<S>, fx: &mut Effects<Self>) {
         if self.is_leader() && !self.members().next.is_empty() {
-            let patience = config.election_ticks.end().saturating_mul(PATIENCE);
-            fx.arm(Timer::Learners, patience..=patience);
+            let timeout = config
+                .election_ticks
+                .end()
+                .saturating_mul(LEARNER_ELECTION_TIMEOUTS);
+            fx.arm(Timer::Learners, timeout..=timeout);
         }
     }
 

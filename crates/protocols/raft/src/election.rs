@@ -56,8 +56,8 @@ impl<S: StateMachine> Raft<S> {
         self.leader = None;
         self.enter(self.term.next(), Some(config.id), fx);
         let (least, most) = (config.election_ticks.start(), config.election_ticks.end());
-        let patience = least.saturating_mul(CANDIDACY)..=most.saturating_mul(CANDIDACY);
-        fx.arm(Timer::Election, patience);
+        let timeout = least.saturating_mul(CANDIDACY)..=most.saturating_mul(CANDIDACY);
+        fx.arm(Timer::Election, timeout);
         for peer in self.voters_to_ask(config) {
             let message = Message::RequestVote {
                 term: self.term,
@@ -105,8 +105,8 @@ impl<S: StateMachine> Raft<S> {
             Self::resign(deposed, leader, fx);
         }
         if leader.is_some() {
-            let patience = *config.election_ticks.start();
-            fx.arm(Timer::Election, patience..=patience);
+            let timeout = *config.election_ticks.start();
+            fx.arm(Timer::Election, timeout..=timeout);
         } else {
             fx.arm(Timer::Election, config.election_ticks.clone());
         }
@@ -146,9 +146,9 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
-    /// Whether this node believes that its term's leader is well. It does not help to depose it
+    /// Whether this node believes that its term's leader is alive. If so, it does not help to depose the leader
     /// (dissertation, section 4.2.3).
-    fn content(&self) -> bool {
+    fn has_live_leader(&self) -> bool {
         self.leader.is_some()
     }
 
@@ -164,7 +164,7 @@ impl<S: StateMachine> Raft<S> {
         last: Position,
         fx: &mut Effects<Self>,
     ) {
-        let granted = term > self.term && !self.content() && self.up_to_date(last);
+        let granted = term > self.term && !self.has_live_leader() && self.up_to_date(last);
         // A refusal carries the voter's own term, so that a candidate left behind can catch up with
         // it and ask again: otherwise a later term at a node with a shorter log would block elections.
         let term = if granted { term } else { self.term };
@@ -210,7 +210,7 @@ impl<S: StateMachine> Raft<S> {
             Role::Leader(leader) => leader.successor,
             _ => None,
         };
-        if undisturbed && self.content() && successor != Some(from) && term > self.term {
+        if undisturbed && self.has_live_leader() && successor != Some(from) && term > self.term {
             return;
         }
         let ahead = term > self.term;
@@ -292,8 +292,8 @@ impl<S: StateMachine> Raft<S> {
     /// Followers answer when their disks have what they were sent before, so a leader that hears nobody waits for the
     /// longest election timeout.
     fn expect_quorum(config: &Config<S>, fx: &mut Effects<Self>) {
-        let patience = *config.election_ticks.end();
-        fx.arm(Timer::Quorum, patience..=patience);
+        let timeout = *config.election_ticks.end();
+        fx.arm(Timer::Quorum, timeout..=timeout);
     }
 }
 

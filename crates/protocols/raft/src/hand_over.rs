@@ -58,8 +58,8 @@ impl<S: StateMachine> Raft<S> {
         if let Role::Leader(leader) = &mut self.role {
             leader.successor = Some(successor);
         }
-        let patience = *config.election_ticks.end();
-        fx.arm(Timer::HandOver, patience..=patience);
+        let timeout = *config.election_ticks.end();
+        fx.arm(Timer::HandOver, timeout..=timeout);
         self.release(config, fx);
     }
 

@@ -47,6 +47,7 @@
 //! members: a member that returns without its disk must be [restored](Machine::restore), or removed and added again.
 
 mod change;
+mod compact;
 mod config;
 mod election;
 mod hand_over;
@@ -59,7 +60,6 @@ mod message;
 mod parts;
 mod read;
 mod replication;
-mod restate;
 mod restore;
 mod salvage;
 mod session;
@@ -364,11 +364,16 @@ impl<S: StateMachine> Machine for Raft<S> {
         debug_assert!(invariants::node(self).is_ok());
     }
 
-    fn restate(&self, config: &Config<S>, last: Option<&Self::Record>) -> Vec<Self::Record> {
+    fn compact(&self, config: &Config<S>, last: Option<&Self::Record>) -> Vec<Self::Record> {
         match last {
-            None => self.restated(config),
+            None => self.compacted(config),
             Some(_) => Vec::new(),
         }
+    }
+
+    // The deprecated name of `compact`, for existing callers.
+    fn restate(&self, config: &Config<S>, last: Option<&Self::Record>) -> Vec<Self::Record> {
+        self.compact(config, last)
     }
 
     fn waits_for(&self, config: &Config<S>, timer: Timer, delayed: &[NodeId]) -> bool {

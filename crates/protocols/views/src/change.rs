@@ -106,7 +106,7 @@ impl<M: Machine> Views<M> {
         };
         let mut last: Option<M::Record> = None;
         loop {
-            let records = part.machine.restate(&part.config, last.as_ref());
+            let records = part.machine.compact(&part.config, last.as_ref());
             for record in &records {
                 M::apply(&mut durable, record);
             }

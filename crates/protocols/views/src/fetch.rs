@@ -132,7 +132,7 @@ impl<M: Machine> Views<M> {
         let (mut records, mut is_last) = (Vec::new(), false);
         while !is_last && records.len() < config.piece_records {
             let last = records.last().or(after.as_ref());
-            let more = part.machine.restate(&part.config, last);
+            let more = part.machine.compact(&part.config, last);
             is_last = more.is_empty();
             records.extend(more);
         }

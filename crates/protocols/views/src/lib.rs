@@ -27,17 +27,17 @@
 //! - A view is followed by another one only when it has [settled](Output::Settled), and so many of its members are in the next one, too, that
 //!   they can [stop](View::is_stopped_by) it. Otherwise nothing wrong happens, but nobody could enter the next one.
 //! - The protocol's machine can [learn](Config::learn) from the disks of others, also from one that goes on meanwhile,
-//!   and can [restate its records](Machine::restate). Its configuration follows from the [view](View).
+//!   and can [compact its log](Machine::compact). Its configuration follows from the [view](View).
 //! - A member that rejoins after it had left has another [name](View::name). The earlier incarnation's state is
 //!   forgotten (`names.rs`).
 //! - Requests of clients end with a view. [`Output::Entered`] says that they are to be made again.
 
 mod change;
+mod compact;
 mod fetch;
 pub mod invariants;
 mod message;
 mod names;
-mod restate;
 mod settle;
 #[cfg(feature = "wire")]
 mod wire;
@@ -247,8 +247,13 @@ impl<M: Machine> Machine for Views<M> {
         debug_assert_eq!(invariants::node(config, self), Ok(()));
     }
 
-    fn restate(&self, _config: &Config<M>, last: Option<&Record<M>>) -> Vec<Record<M>> {
-        self.restated_after(last)
+    fn compact(&self, _config: &Config<M>, last: Option<&Record<M>>) -> Vec<Record<M>> {
+        self.compacted_after(last)
+    }
+
+    // The deprecated name of `compact`, for existing callers.
+    fn restate(&self, config: &Config<M>, last: Option<&Record<M>>) -> Vec<Record<M>> {
+        self.compact(config, last)
     }
 
     fn waits_for(&self, _config: &Config<M>, timer: Timer<M::Timer>, delayed: &[NodeId]) -> bool {
@@ -297,6 +302,6 @@ impl<M: Machine> Machine for Views<M> {
         durable: &Durable<M>,
         peer: &Durable<M>,
     ) -> Option<Vec<Record<M>>> {
-        restate::restored(config, durable, peer)
+        compact::restored(config, durable, peer)
     }
 }

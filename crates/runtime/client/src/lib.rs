@@ -5,11 +5,14 @@
 //! [`Members::call`] goes to the member that it names. Whether a failed attempt may have had an effect is
 //! kept apart from everything else: [`Failed::unknown`].
 
+mod compat;
 mod error;
 mod members;
 
+#[allow(deprecated)]
+pub use compat::words;
 pub use error::{ClientError, Failed, Tried};
-pub use members::{Members, address, silence, words};
+pub use members::{Members, address, describe, silence};
 pub use quorate_tls::{ClientConfig, KeyPair, Tls, TlsError};
 
 use std::time::Duration;

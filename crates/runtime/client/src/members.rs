@@ -100,11 +100,11 @@ impl<S: Clone> Members<S> {
         self.0.lock().members.clone()
     }
 
-    /// Sends a request to each known member in turn, each with the timeout `patience`. Returns their responses or
+    /// Sends a request to each known member in turn, each with `attempt_timeout`. Returns their responses or
     /// errors.
     pub async fn each<T, F>(
         &self,
-        patience: Duration,
+        attempt_timeout: Duration,
         mut ask: impl FnMut(S) -> F,
     ) -> Vec<(String, Result<T, String>)>
     where
@@ -112,10 +112,10 @@ impl<S: Clone> Members<S> {
     {
         let mut answers = Vec::new();
         for (address, stub) in self.all() {
-            let answer = match timeout(patience, ask(stub)).await {
+            let answer = match timeout(attempt_timeout, ask(stub)).await {
                 Ok(Ok(response)) => Ok(response.into_inner()),
-                Ok(Err(status)) => Err(words(&status)),
-                Err(_) => Err(silence(patience)),
+                Ok(Err(status)) => Err(describe(&status)),
+                Err(_) => Err(silence(attempt_timeout)),
             };
             answers.push((address, answer));
         }
@@ -123,7 +123,7 @@ impl<S: Clone> Members<S> {
     }
 
     /// Makes `attempt` at the member that answered last, and then at others, until one succeeds, an answer is final or
-    /// the deadline has passed. An attempt times out after `patience`.
+    /// the deadline has passed. An attempt times out after `attempt_timeout`.
     ///
     /// # Errors
     ///
@@ -131,7 +131,7 @@ impl<S: Clone> Members<S> {
     pub async fn call<T, F>(
         &self,
         deadline: Instant,
-        patience: Duration,
+        attempt_timeout: Duration,
         mut attempt: impl FnMut(S) -> F,
     ) -> Result<T, Failed>
     where
@@ -140,14 +140,14 @@ impl<S: Clone> Members<S> {
         let mut journey = Journey::default();
         loop {
             let (member, stub) = self.next();
-            let until = deadline.min(Instant::now() + patience);
+            let until = deadline.min(Instant::now() + attempt_timeout);
             let status = match timeout_at(until, attempt(stub)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => Some(status),
                 Err(_) => None,
             };
             let is_last = until >= deadline;
-            match self.judge(&mut journey, &member, status, patience, is_last) {
+            match self.judge(&mut journey, &member, status, attempt_timeout, is_last) {
                 Ok(hinted) if journey.rest(hinted, deadline).await => {}
                 verdict => return Err(journey.end(verdict.err())),
             }
@@ -161,14 +161,14 @@ impl<S: Clone> Members<S> {
         journey: &mut Journey,
         member: &str,
         status: Option<Status>,
-        patience: Duration,
+        attempt_timeout: Duration,
         is_last: bool,
     ) -> Result<bool, Code> {
         match &status {
-            Some(status) => journey.note(member, words(status)),
+            Some(status) => journey.note(member, describe(status)),
             // The last attempt may have had no time for an answer: what the member said before tells more.
             None if is_last && journey.has_heard(member) => {}
-            None => journey.note(member, silence(patience)),
+            None => journey.note(member, silence(attempt_timeout)),
         }
         let verdict = status.as_ref().map_or(Verdict::UNKNOWN, Verdict::of);
         journey.unknown |= verdict.unknown;
@@ -415,32 +415,32 @@ fn stranger(status: &Status) -> Option<&'static str> {
 /// Whether client and member do not agree on TLS, which another attempt does not change.
 fn insecure(status: &Status) -> bool {
     let told = status.source().map(|cause| root_cause(cause).to_string());
-    let told = told.as_deref().and_then(farewell);
+    let told = told.as_deref().and_then(close_reason);
     told.is_some_and(|said| said.starts_with(SPEAKS_TLS))
         || HandshakeError::behind(status).is_some_and(HandshakeError::is_lasting)
 }
 
 /// A human-readable message for `status`.
-pub fn words(status: &Status) -> String {
+pub fn describe(status: &Status) -> String {
     match (stranger(status), status.source()) {
         (Some(stranger), _) => stranger.to_owned(),
         (None, Some(cause)) => {
             let cause = root_cause(cause).to_string();
-            farewell(&cause).map_or_else(|| cause.clone(), str::to_owned)
+            close_reason(&cause).map_or_else(|| cause.clone(), str::to_owned)
         }
         (None, None) => status.message().to_owned(),
     }
 }
 
 /// Why a member has ended the connection, if it said so: h2 puts that at the end, as a byte string.
-fn farewell(cause: &str) -> Option<&str> {
+fn close_reason(cause: &str) -> Option<&str> {
     let (_, said) = cause.split_once("(b\"")?;
     said.strip_suffix("\")")
 }
 
-/// A human-readable message for a timeout after `patience`.
-pub fn silence(patience: Duration) -> String {
-    format!("no answer within {patience:?}")
+/// A human-readable message for a request that timed out after `timeout`.
+pub fn silence(timeout: Duration) -> String {
+    format!("no answer within {timeout:?}")
 }
 
 #[cfg(test)]

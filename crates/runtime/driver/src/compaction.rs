@@ -1,4 +1,4 @@
-//! Log compaction: when to rewrite the log of a machine that [restates](quorate_machine::Machine::restate) its records.
+//! Log compaction: when to rewrite the log of a machine that implements [`compact`](quorate_machine::Machine::compact).
 //!
 //! All groups of a node share the files of its log, and a file is deleted when nobody needs anything in it. So what counts
 //! is not how much a group has written, but how much cannot be deleted because of it: a group with a single old record may
@@ -10,32 +10,32 @@ use tokio::time::Instant;
 /// How often a driver looks how much its group holds back.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// Nothing is restated for less: one file of the log.
+/// A group that holds back less than this, one file of the log, is not compacted.
 pub(crate) const HELD_BACK_BYTES_MIN: u64 = 64 << 20;
 
 /// A group may hold back so many times the bytes that it needs: a higher number writes less, a lower one keeps less.
 const HELD_BACK_PER_NEEDED: u64 = 4;
 
-/// Bytes of records that are restated at once, to which the last ones may add: the node's other records wait for no more.
+/// Bytes of records that are written at once, to which the last ones may add: the node's other records wait for no more.
 /// Tests see every record apart.
 pub(crate) const PART_BYTES: u64 = if cfg!(test) { 1 } else { 1 << 20 };
 
-/// Records that can only be restated together have at most so many bytes: less than the log takes in a batch.
+/// The limit on the first records of a compaction, which are written together: less than the log takes in a batch.
 pub(crate) const FIRST_BYTES_MAX: usize = 56 << 20;
 
-/// Restating waits until it would leave this many times its own size free on the disk.
-const FREE_PER_RESTATED: u64 = 3;
+/// Compaction waits until it would leave this many times its own size free on the disk.
+const FREE_PER_COMPACTED: u64 = 3;
 
-/// When to restate, and how far it is.
+/// The schedule and the progress of log compaction.
 pub(crate) struct Compaction<R> {
     look_at: Instant,
-    /// A group that holds back so much restates what it needs.
+    /// A group that holds back this many bytes is compacted.
     due_bytes: u64,
-    pub(crate) restated: Option<Restated<R>>,
+    pub(crate) progress: Option<Progress<R>>,
 }
 
-/// Progress of restating a machine's records.
-pub(crate) struct Restated<R> {
+/// The progress of one compaction.
+pub(crate) struct Progress<R> {
     /// The batch with which it begins.
     pub(crate) first: Option<u64>,
     /// The latest record.
@@ -46,9 +46,9 @@ pub(crate) struct Restated<R> {
     pub(crate) appended: u64,
 }
 
-impl<R> Default for Restated<R> {
+impl<R> Default for Progress<R> {
     fn default() -> Self {
-        Restated {
+        Progress {
             first: None,
             last: None,
             bytes: 0,
@@ -57,10 +57,10 @@ impl<R> Default for Restated<R> {
     }
 }
 
-impl<R> Restated<R> {
+impl<R> Progress<R> {
     /// Whether a disk with so much space takes more.
     pub(crate) fn fits(&self, free_bytes: u64) -> bool {
-        free_bytes / FREE_PER_RESTATED >= self.bytes
+        free_bytes / FREE_PER_COMPACTED >= self.bytes
     }
 }
 
@@ -69,7 +69,7 @@ impl<R> Compaction<R> {
         Compaction {
             look_at: now + LOOK_EVERY,
             due_bytes: HELD_BACK_BYTES_MIN,
-            restated: None,
+            progress: None,
         }
     }
 
@@ -87,7 +87,7 @@ impl<R> Compaction<R> {
         looks
     }
 
-    /// Whether a group that holds back so much restates what it needs.
+    /// Whether a group that holds back this many bytes should be compacted.
     pub(crate) fn is_due(&self, held_back_bytes: u64) -> bool {
         held_back_bytes >= self.due_bytes
     }
@@ -97,7 +97,7 @@ impl<R> Compaction<R> {
         self.due_bytes = self.due_bytes.saturating_mul(2);
     }
 
-    /// Everything is restated, in so many bytes.
+    /// Records that a compaction is complete and has written `bytes`.
     pub(crate) fn complete(&mut self, bytes: u64) {
         self.due_bytes = HELD_BACK_BYTES_MIN.max(HELD_BACK_PER_NEEDED.saturating_mul(bytes));
     }

@@ -1,6 +1,6 @@
 //! The task that drives one machine.
 
-use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Restated};
+use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Progress};
 use crate::edge::{DrivenMachine, Inbox, Log, Network, Waiting};
 use crate::event_log::Recorder;
 use crate::handle::DriverConfig;
@@ -8,7 +8,7 @@ use crate::suspension::Suspension;
 use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
 use quorate_machine::{
-    Checkpoint, Delays, Effects, Event, Host, NodeId, Outside, Ticks, Timers, Turn,
+    Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Ticks, Timers, Turn,
 };
 use quorate_transport::Wire;
 use rand::rngs::StdRng;
@@ -97,7 +97,7 @@ struct Collected<M: DrivenMachine> {
     block: BytesMut,
 }
 
-impl<M: DrivenMachine> Outside<M> for Collected<M> {
+impl<M: DrivenMachine> Environment<M> for Collected<M> {
     fn effects(&mut self, effects: &Effects<M>) {
         if let Some(recorder) = &mut self.recorder {
             recorder.effects(effects);
@@ -343,52 +343,52 @@ where
         }
     }
 
-    /// Has the machine restate its records if the group holds back too much of the log: some of them now, and more once
+    /// Compacts the machine's log if the group holds back too much of it: writes some records now, and more once
     /// these are durable.
     fn compact(&mut self) {
         let looks = self.compaction.looks(self.turn.now);
-        let under_way = self.compaction.restated.take();
-        let begin = || looks.then(|| self.begin_to_restate()).flatten();
-        let Some(mut restated) = under_way.or_else(begin) else {
+        let under_way = self.compaction.progress.take();
+        let begin = || looks.then(|| self.begin_compaction()).flatten();
+        let Some(mut progress) = under_way.or_else(begin) else {
             return;
         };
-        let waits = restated.appended > self.syncs.collected();
-        if waits || !restated.fits(self.log.free_bytes()) {
-            self.compaction.restated = Some(restated);
+        let waits = progress.appended > self.syncs.collected();
+        if waits || !progress.fits(self.log.free_bytes()) {
+            self.compaction.progress = Some(progress);
             return;
         }
         let before = self.turn.record_bytes;
         let mut complete = false;
         while !complete && self.turn.record_bytes - before < PART_BYTES {
             if let Some(recorder) = &mut self.turn.recorder {
-                recorder.restate();
+                recorder.compact();
             }
             let (config, fx, turn) = (&self.machine_config, &mut self.fx, &mut self.turn);
-            let last = self.host.restate(config, restated.last.as_ref(), fx, turn);
+            let last = self.host.compact(config, progress.last.as_ref(), fx, turn);
             complete = last.is_none();
-            restated.last = last.or(restated.last);
+            progress.last = last.or(progress.last);
         }
-        restated.bytes += self.turn.record_bytes - before;
+        progress.bytes += self.turn.record_bytes - before;
         self.append();
-        restated.first = restated.first.or(self.batch);
-        restated.appended = self.appended;
+        progress.first = progress.first.or(self.batch);
+        progress.appended = self.appended;
         if !complete {
-            self.compaction.restated = Some(restated);
+            self.compaction.progress = Some(progress);
             return;
         }
-        self.compaction.complete(restated.bytes);
-        if let Some(first) = restated.first {
+        self.compaction.complete(progress.bytes);
+        if let Some(first) = progress.first {
             self.release = Some((self.appended, first - 1));
             self.release();
         }
     }
 
-    fn begin_to_restate(&mut self) -> Option<Restated<M::Record>> {
+    fn begin_compaction(&mut self) -> Option<Progress<M::Record>> {
         let held_back = self.log.held_back_bytes(self.config.group);
         if !self.compaction.is_due(held_back) {
             return None;
         }
-        let first = self.host.machine.restate(&self.machine_config, None);
+        let first = self.host.machine.compact(&self.machine_config, None);
         let mut encoded = BytesMut::new();
         let bytes = first.iter().map(|record| {
             encoded.clear();
@@ -401,7 +401,7 @@ where
         }
         // The log is released by batches, so the first of these records begins one.
         self.append();
-        Some(Restated::default())
+        Some(Progress::default())
     }
 
     /// Steps the machine. Nothing leaves the node here.

@@ -18,7 +18,7 @@
 //! | | `fingerprint` | hash of these records |
 //! | | `sample` | digest of a fixed value, see below |
 //! | `step` | `index` | counts the steps of this start, from zero: the machine's own start |
-//! | | `event` | `"start"`, `command`, `receive`, `timeout`, or `"restate"`: the next restated records |
+//! | | `event` | `"start"`, `command`, `receive`, `timeout`, or `"restate"`: the next records of a compaction |
 //! | | `effects` | the effects of the step |
 //! | `durable` | | records that are known to be on disk, since the first start of the node |
 //!
@@ -120,9 +120,13 @@ pub(crate) struct Step {
 pub(crate) enum LoggedEvent {
     Start,
     Command(String),
-    Receive { from: u32, message: String },
+    Receive {
+        from: u32,
+        message: String,
+    },
     Timeout(String),
-    Restate,
+    #[serde(rename = "restate")]
+    Compact,
 }
 
 /// The number of records and an order-dependent hash of them. Equal for equal sequences; different for others, except
@@ -231,9 +235,9 @@ impl Recorder {
         };
     }
 
-    /// The next step has no event: the machine [restates](quorate_machine::Machine::restate) records.
-    pub fn restate(&mut self) {
-        self.event = LoggedEvent::Restate;
+    /// The next step has no event: the machine [compacts](quorate_machine::Machine::compact) its log.
+    pub fn compact(&mut self) {
+        self.event = LoggedEvent::Compact;
     }
 
     /// Records the effects of the current step, which completes it.

@@ -33,7 +33,7 @@
 //! # The log
 //!
 //! Records are released when the machine says that they are not needed any more ([`Machine::checkpoint`]), or when it has
-//! [restated](quorate_machine::Machine::restate) them: the driver asks for that when the group holds back much more of the log than it needs, a
+//! [compacted](quorate_machine::Machine::compact) them: the driver asks for that when the group holds back much more of the log than it needs, a
 //! mebibyte at a time.
 //!
 //! [`Machine::checkpoint`]: quorate_machine::Machine::checkpoint
@@ -58,6 +58,7 @@
 //! no network: the events are all there is.
 
 mod compaction;
+mod compat;
 mod driver;
 mod edge;
 mod event_log;

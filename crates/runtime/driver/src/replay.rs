@@ -159,7 +159,7 @@ pub enum Moment<M: DrivenMachine> {
     },
     /// The machine took a step, with the recorded effects.
     Stepped {
-        /// The event; none if this is the machine's start, or if it [restates](quorate_machine::Machine::restate) records.
+        /// The event; none if this is the machine's start, or if it [compacts](quorate_machine::Machine::compact) its log.
         event: Option<Event<M>>,
         /// The effects of the step.
         effects: Effects<M>,
@@ -292,8 +292,8 @@ struct Life<'a, M: DrivenMachine> {
     digests: bool,
     names: Names,
     next_step: u64,
-    /// The last record that was restated, as long as there are more.
-    restated: Option<M::Record>,
+    /// The latest record of the compaction in progress.
+    compacted: Option<M::Record>,
     /// The effects of the start, until they are compared.
     fx: Effects<M>,
     /// All records written and not lost.
@@ -320,18 +320,18 @@ struct Beginning {
     first: u64,
     /// Of the records from the first one up to each.
     fingerprints: Vec<Fingerprint>,
-    /// Whether they were restated, and not a checkpoint of the machine's own: one does not end the other.
-    restated: bool,
+    /// Whether this is a compaction rather than a checkpoint of the machine's own: one does not end the other.
+    compacted: bool,
     /// Whether the records before may be released.
     complete: bool,
 }
 
 impl Beginning {
-    fn at(first: u64, restated: bool) -> Self {
+    fn at(first: u64, compacted: bool) -> Self {
         Beginning {
             first,
             fingerprints: Vec::new(),
-            restated,
+            compacted,
             complete: false,
         }
     }
@@ -362,7 +362,7 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
             digests: true,
             names: Names::default(),
             next_step: 0,
-            restated: None,
+            compacted: None,
             fx: Effects::new(),
             written: Vec::new(),
             beginnings: vec![Beginning {
@@ -451,7 +451,7 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
         }
         self.identity = Some((start.node, start.group, start.number));
         self.durable = found;
-        self.restated = None;
+        self.compacted = None;
         self.next_step = 0;
         self.starts += 1;
         Ok(Moment::Started { before, found })
@@ -514,9 +514,9 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
         if let Some(event) = &event {
             machine.step(self.config, event.clone(), &mut self.fx);
         }
-        let restates = step.event == LoggedEvent::Restate;
-        if restates {
-            let records = machine.restate(self.config, self.restated.as_ref());
+        let compacts = step.event == LoggedEvent::Compact;
+        if compacts {
+            let records = machine.compact(self.config, self.compacted.as_ref());
             records
                 .into_iter()
                 .for_each(|record| self.fx.persist(record));
@@ -538,27 +538,27 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
             FORMAT_OF_TEXTS => text,
             _ => step.effects,
         };
-        let restated = restates.then(|| effects.records().last().cloned());
+        let compacted = compacts.then(|| effects.records().last().cloned());
         let says = |what| {
             let mut records = effects.records().iter();
             records.any(|record| M::checkpoint(record) == Some(what))
         };
-        let begins = match restates {
-            true => self.restated.is_none(),
+        let begins = match compacts {
+            true => self.compacted.is_none(),
             false => says(Checkpoint::Begins),
         };
         if begins {
             // The log begins with a whole batch, which begins with the step.
             let first = self.written.len() as u64;
             self.beginnings
-                .retain(|beginning| beginning.complete || beginning.restated != restates);
-            self.beginnings.push(Beginning::at(first, restates));
+                .retain(|beginning| beginning.complete || beginning.compacted != compacts);
+            self.beginnings.push(Beginning::at(first, compacts));
         }
         self.write(&effects, &written);
-        if says(Checkpoint::Completes) || restated == Some(None) {
-            self.complete(restates);
+        if says(Checkpoint::Completes) || compacted == Some(None) {
+            self.complete(compacts);
         }
-        self.restated = restated.unwrap_or(self.restated.take());
+        self.compacted = compacted.unwrap_or(self.compacted.take());
         self.next_step += 1;
         self.steps += 1;
         Ok(Moment::Stepped { event, effects })
@@ -596,10 +596,10 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
         }
     }
 
-    /// The log may begin with the latest checkpoint, or with what was restated.
-    fn complete(&mut self, restated: bool) {
+    /// The log may begin with the latest checkpoint, or with the latest compaction.
+    fn complete(&mut self, compacted: bool) {
         let mut latest = self.beginnings.iter_mut().rev();
-        if let Some(latest) = latest.find(|beginning| beginning.restated == restated) {
+        if let Some(latest) = latest.find(|beginning| beginning.compacted == compacted) {
             latest.complete = true;
             let superfluous = self.beginnings.len().saturating_sub(BEGINNINGS_MAX);
             self.beginnings.drain(..superfluous);
@@ -610,7 +610,7 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
 /// The event of a recorded step; none for a start.
 fn event<M: DrivenMachine>(event: &LoggedEvent) -> Result<Option<Event<M>>, Malformed> {
     Ok(Some(match event {
-        LoggedEvent::Start | LoggedEvent::Restate => return Ok(None),
+        LoggedEvent::Start | LoggedEvent::Compact => return Ok(None),
         LoggedEvent::Command(command) => Event::Command(decode(command)?),
         LoggedEvent::Timeout(timer) => Event::Timeout(decode(timer)?),
         LoggedEvent::Receive { from, message } => Event::Receive {

@@ -1,9 +1,9 @@
 //! Drivers of a toy machine, on a disk and a network that the test controls.
 
+mod compacting;
 mod formats;
 mod network;
 mod replaying;
-mod restating;
 mod storing;
 mod toy;
 mod turns;

@@ -3,8 +3,8 @@
 //! A production build without the `check` feature has none of them, and does not compile the engines.
 
 pub use quorate_check::{
-    CheckError, Checks, Described, Engine, Evidence, Finding, Markdown, Run, Settings, Table, Task,
-    check_in_test, check_in_test_within, junit, passed, write_diagrams, write_report,
+    CheckError, Checks, Engine, Evidence, Finding, Markdown, Run, Settings, SimulatedModel, Table,
+    Task, check_in_test, check_in_test_within, junit, passed, write_diagrams, write_report,
 };
 pub use quorate_commands as commands;
 pub use quorate_commands::command_line;

@@ -17,6 +17,7 @@
 
 #[cfg(feature = "check")]
 mod check;
+mod compat;
 pub mod node;
 mod pending;
 pub mod replica;
@@ -32,10 +33,15 @@ pub use quorate_views as views;
 
 #[cfg(feature = "check")]
 pub use check::*;
+#[cfg(feature = "check")]
+#[allow(deprecated)]
+pub use compat::Described;
+#[allow(deprecated)]
+pub use compat::Standing;
 pub use machine::{Effects, Event, GroupId, Machine, NodeId, majority};
 pub use node::{
-    DiskFull, FoundingError, GroupError, Member, MemoryFull, MemoryUse, Network, NoRoom, Node,
-    NodeError, NodeOptions, RestoreError, Running, Standing, serve_clients, serve_clients_by,
+    DiskFull, FoundingError, GroupError, Member, MembershipStatus, MemoryFull, MemoryUse, Network,
+    NoRoom, Node, NodeError, NodeOptions, RestoreError, Running, serve_clients, serve_clients_by,
 };
 pub use pending::{Entered, Pending, Rejected};
 pub use raft::{Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term};

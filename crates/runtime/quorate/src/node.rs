@@ -21,12 +21,14 @@ mod restore;
 mod running;
 mod space;
 
+#[allow(deprecated)]
+pub use crate::compat::{Applicant, Standing};
 pub use error::{GroupError, NodeError};
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
 pub use quorate_transport::tls::{KeyPair, Tls, TlsError};
 pub use quorate_transport::{
-    Address, Applicant, FoundingError, Incarnation, Missing, PeerTls, ReadmitError, Standing,
+    Address, FoundingError, Incarnation, Joiner, MembershipStatus, Missing, PeerTls, ReadmitError,
 };
 pub use restore::RestoreError;
 pub use running::Running;
@@ -350,10 +352,10 @@ impl Node {
     ///
     /// If this node cannot take part with its data directory, see [`FoundingError`].
     pub async fn founded(&self) -> Result<(), FoundingError> {
-        let mut standing = self.standing();
-        let decided = standing.wait_for(|standing| !matches!(standing, Standing::Waiting(_)));
+        let mut status = self.membership_status();
+        let decided = status.wait_for(|status| !matches!(status, MembershipStatus::Waiting(_)));
         match decided.await.as_deref() {
-            Ok(Standing::Refused(error)) => Err(error.clone()),
+            Ok(MembershipStatus::Refused(error)) => Err(error.clone()),
             // `self` has the sender, so there is no error.
             _ => Ok(()),
         }
@@ -365,17 +367,17 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// The node's standing, which names the members that it waits for or the reason why it cannot take part.
-    pub fn check_founded(&self) -> Result<(), Standing> {
-        match &*self.standing().borrow() {
-            Standing::Founded | Standing::Upgrading(_) => Ok(()),
+    /// The node's status, which names the members that it waits for or the reason why it cannot take part.
+    pub fn check_founded(&self) -> Result<(), MembershipStatus> {
+        match &*self.membership_status().borrow() {
+            MembershipStatus::Founded | MembershipStatus::Upgrading(_) => Ok(()),
             missing => Err(missing.clone()),
         }
     }
 
     /// A watch of whether this node takes part in its cluster, and of the members that it waits for.
-    pub fn standing(&self) -> watch::Receiver<Standing> {
-        self.0.transport.standing()
+    pub fn membership_status(&self) -> watch::Receiver<MembershipStatus> {
+        self.0.transport.membership_status()
     }
 
     /// Founds the cluster without `members`, so that it does not wait for them. They then count as members that have
@@ -399,7 +401,7 @@ impl Node {
     ///
     /// See [`ReadmitError`].
     pub async fn exclude(&self, member: NodeId) -> Result<(), ReadmitError> {
-        self.seat(member, None).await
+        self.set_incarnation(member, None).await
     }
 
     /// Lets `member` take part again, with the data directory `incarnation`. Durable when it returns; a call on one
@@ -415,18 +417,19 @@ impl Node {
         member: NodeId,
         incarnation: Incarnation,
     ) -> Result<(), ReadmitError> {
-        self.seat(member, Some(incarnation)).await
+        self.set_incarnation(member, Some(incarnation)).await
     }
 
-    async fn seat(
+    async fn set_incarnation(
         &self,
         member: NodeId,
         incarnation: Option<Incarnation>,
     ) -> Result<(), ReadmitError> {
         let transport = self.0.transport.clone();
-        let seated = tokio::task::spawn_blocking(move || transport.seat(member, incarnation));
+        let changed =
+            tokio::task::spawn_blocking(move || transport.set_incarnation(member, incarnation));
         let stopped = |_| Err(ReadmitError::NotDurable("the node has stopped".to_owned()));
-        seated.await.unwrap_or_else(stopped)
+        changed.await.unwrap_or_else(stopped)
     }
 
     /// This node.

@@ -248,8 +248,8 @@ where
         let (growth, snapshots) = Growth::new();
         let founders = Known::founders(raft.members.clone());
         let transport = node.transport().clone();
-        let seats = Box::new(move |seats| transport.decide(seats));
-        let mut outputs = Outputs::new(node.id(), &tuning, growth, founders, seats);
+        let update_roster = Box::new(move |entries| transport.decide(entries));
+        let mut outputs = Outputs::new(node.id(), &tuning, growth, founders, update_roster);
         outputs.measure(length::<_, S>);
         let shared = outputs.shared();
         let take = move |output| outputs.take(output);
@@ -257,7 +257,12 @@ where
         let handle = node.spawn::<Raft<S>>(group, raft, take)?;
         let held_back = node.held_back_bytes(group);
         let is_short = node.is_short_of_memory();
-        tokio::spawn(snapshots.run(handle.clone(), node.standing(), held_back, is_short));
+        tokio::spawn(snapshots.run(
+            handle.clone(),
+            node.membership_status(),
+            held_back,
+            is_short,
+        ));
         let node = node.clone();
         let tick = node.options().tick;
         let least_timeout = tick * *tuning.election_ticks.start();

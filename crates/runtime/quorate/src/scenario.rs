@@ -283,7 +283,7 @@ impl<S: StateMachine> ReplicaScenario<S> {
     }
 
     /// A command in counterexamples: with its number if its client has several, which may be equal.
-    fn words(&self, client: usize, number: usize, command: &S::Command) -> String {
+    fn describe_command(&self, client: usize, number: usize, command: &S::Command) -> String {
         match self.scripts.get(client) {
             Some(script) if script.len() > 1 => format!("{command:?} (command {})", number + 1),
             _ => format!("{command:?}"),
@@ -476,10 +476,10 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
             };
             let is_first = earlier.insert((client, number));
             if index > before.commit().0 {
-                let words = self.words(client, number, command);
+                let text = self.describe_command(client, number, command);
                 applied.push(match is_first {
-                    true => format!("{words} of client {client}"),
-                    false => format!("nothing: it has applied {words} of client {client} before"),
+                    true => format!("{text} of client {client}"),
+                    false => format!("nothing: it has applied {text} of client {client} before"),
                 });
             }
         }
@@ -495,7 +495,7 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
         is_new.then(|| format!("client {client} is told: {response:?}"))
     }
 
-    fn glance(&self, raft: &Raft<S>) -> String {
+    fn display_machine(&self, raft: &Raft<S>) -> String {
         let role = match raft.role() {
             Role::Leader(_) => "leader",
             Role::Candidate(_) | Role::PreCandidate(_) => "candidate",
@@ -505,7 +505,12 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
         format!("{role} in term {term}, {commit} of {last} log entries committed")
     }
 
-    fn glance_clients(&self, callers: &Callers) -> String {
+    // The deprecated name of `display_machine`, for existing callers.
+    fn glance(&self, raft: &Raft<S>) -> String {
+        self.display_machine(raft)
+    }
+
+    fn display_clients(&self, callers: &Callers) -> String {
         let clients = callers.progress.iter().zip(&self.scripts).enumerate();
         let clients = clients.map(|(client, ((_, answered), script))| {
             let all = script.len();
@@ -514,11 +519,16 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
         clients.collect::<Vec<_>>().join(" · ")
     }
 
+    // The deprecated name of `display_clients`, for existing callers.
+    fn glance_clients(&self, callers: &Callers) -> String {
+        self.display_clients(callers)
+    }
+
     fn label(&self, request: &Request<Raft<S>>) -> String {
         let named = named(request.command.request());
         match (&request.command, named) {
             (Command::Write { command, .. }, Some((client, number))) => {
-                self.words(client, number, command)
+                self.describe_command(client, number, command)
             }
             (command, _) => format!("{command:?}"),
         }

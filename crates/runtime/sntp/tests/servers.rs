@@ -14,7 +14,7 @@ use tokio::net::UdpSocket;
 const MS: i64 = 1_000_000;
 
 /// Waits as long as a busy machine may need.
-const PATIENT: Options = Options {
+const LONG_TIMEOUT: Options = Options {
     timeout: Duration::from_secs(20),
     distance_max: Duration::from_secs(30),
 };
@@ -22,7 +22,7 @@ const PATIENT: Options = Options {
 /// For answers that never come.
 const HASTY: Options = Options {
     timeout: Duration::from_millis(300),
-    ..PATIENT
+    ..LONG_TIMEOUT
 };
 
 type Datagram = Vec<u8>;
@@ -93,7 +93,7 @@ async fn the_offset_is_that_of_a_majority() {
         ahead(-90_000 * MS).await,
         ahead(250 * MS).await,
     ];
-    let survey = asked(&servers, PATIENT).await;
+    let survey = asked(&servers, LONG_TIMEOUT).await;
     let estimate = survey.estimate.unwrap();
     assert!(
         (estimate.low_ns..=estimate.high_ns).contains(&(250 * MS)),
@@ -116,7 +116,7 @@ async fn the_offset_is_that_of_a_majority() {
 #[tokio::test]
 async fn two_that_disagree_give_no_offset() {
     let servers = [ahead(0).await, ahead(3_600_000 * MS).await];
-    let survey = asked(&servers, PATIENT).await;
+    let survey = asked(&servers, LONG_TIMEOUT).await;
     assert_eq!(survey.estimate, None);
     let mut said = survey.servers.iter();
     assert!(said.all(|said| matches!(said.rejection, Some(Rejection::Outvoted))));
@@ -144,7 +144,7 @@ async fn what_is_not_the_answer_does_not_keep_it_from_being_heard() {
             reply(question, 70 * MS),
         ]
     });
-    let survey = asked(&[noisy.await], PATIENT).await;
+    let survey = asked(&[noisy.await], LONG_TIMEOUT).await;
     let estimate = survey.estimate.unwrap();
     assert!((estimate.low_ns..=estimate.high_ns).contains(&(70 * MS)));
 }
@@ -176,7 +176,7 @@ async fn who_floods_is_given_up_before_the_time_is_over() {
             tokio::task::yield_now().await;
         }
     });
-    let error = failure(address.into(), PATIENT).await;
+    let error = failure(address.into(), LONG_TIMEOUT).await;
     assert!(
         matches!(
             error,
@@ -191,7 +191,7 @@ async fn who_floods_is_given_up_before_the_time_is_over() {
 
 #[tokio::test]
 async fn who_has_no_time_to_tell_is_named_with_the_reason() {
-    let refusal = async |server: Server| match failure(server, PATIENT).await {
+    let refusal = async |server: Server| match failure(server, LONG_TIMEOUT).await {
         QueryError::Refused(refusal) => refusal,
         other => panic!("{other}"),
     };
@@ -212,7 +212,7 @@ async fn who_has_no_time_to_tell_is_named_with_the_reason() {
 #[tokio::test]
 async fn who_contradicts_himself_has_no_vote() {
     let backwards = altered(|reply| reply[32..40].copy_from_slice(&[0xFF; 8])).await;
-    let error = failure(backwards, PATIENT).await;
+    let error = failure(backwards, LONG_TIMEOUT).await;
     assert!(matches!(error, QueryError::Absurd(_)), "{error}");
 }
 
@@ -220,7 +220,7 @@ async fn who_contradicts_himself_has_no_vote() {
 async fn who_is_too_distant_has_no_vote() {
     let distant = altered(|reply| reply[8] = 1).await;
     let servers = [ahead(0).await, distant];
-    let survey = asked(&servers, PATIENT).await;
+    let survey = asked(&servers, LONG_TIMEOUT).await;
     assert!(survey.estimate.is_some());
     let distant = survey.servers[1].rejection.as_ref().unwrap();
     let Rejection::TooDistant { distance_ns } = distant else {
@@ -234,7 +234,7 @@ async fn an_address_has_one_vote_however_many_names_it_has() {
     let server = ahead(0).await;
     let port = server.to_string().rsplit_once(':').unwrap().1.to_owned();
     let by_name: Server = format!("localhost:{port}").parse().unwrap();
-    let survey = asked(&[server.clone(), by_name], PATIENT).await;
+    let survey = asked(&[server.clone(), by_name], LONG_TIMEOUT).await;
     let twin = survey.servers[1].rejection.as_ref().unwrap();
     assert!(
         matches!(twin, Rejection::SameAs(other) if *other == server),
@@ -246,7 +246,7 @@ async fn an_address_has_one_vote_however_many_names_it_has() {
 async fn no_timeout_is_too_long_to_be_reckoned_with() {
     let options = Options {
         timeout: Duration::MAX,
-        ..PATIENT
+        ..LONG_TIMEOUT
     };
     assert!(asked(&[ahead(0).await], options).await.estimate.is_some());
 }
@@ -256,7 +256,7 @@ async fn nobody_listens() {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = socket.local_addr().unwrap();
     drop(socket);
-    let error = failure(address.into(), PATIENT).await;
+    let error = failure(address.into(), LONG_TIMEOUT).await;
     assert!(matches!(error, QueryError::Unreachable(_)), "{error}");
 }
 

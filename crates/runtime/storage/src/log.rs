@@ -128,7 +128,7 @@ impl RecordLog {
         writer
             .write_empty_round()
             .map_err(|error| io_error(dir, "writing", &error))?;
-        shared.space.set_patient(true);
+        shared.space.set_waits_for_space(true);
         let writer = std::thread::Builder::new()
             .name("record-log".to_owned())
             .spawn(move || writer.run())
@@ -395,7 +395,7 @@ impl std::fmt::Debug for RecordLog {
 impl Running {
     fn stop(&self) {
         self.shared.queue.close();
-        self.shared.space.set_patient(false);
+        self.shared.space.set_waits_for_space(false);
         if let Some(writer) = self.writer.lock().take() {
             // The last handle may be dropped by a `done`, on the writer's own thread: it ends by itself.
             if writer.thread().id() != std::thread::current().id() {

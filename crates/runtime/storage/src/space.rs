@@ -62,7 +62,7 @@ pub(crate) struct Space {
     is_filling: AtomicBool,
     reserve: Mutex<Reserve>,
     /// Whether a write may wait for space.
-    is_patient: AtomicBool,
+    waits_for_space: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -81,7 +81,7 @@ impl Space {
             shortage: Mutex::default(),
             is_filling: AtomicBool::new(false),
             reserve: Mutex::default(),
-            is_patient: AtomicBool::new(false),
+            waits_for_space: AtomicBool::new(false),
         };
         if space.spare_bytes > 0 {
             space.reserve.lock().open(dir);
@@ -96,8 +96,8 @@ impl Space {
     }
 
     /// Whether writes on a full disk wait until there is space; otherwise they fail after a second.
-    pub(crate) fn set_patient(&self, patient: bool) {
-        self.is_patient.store(patient, Ordering::Relaxed);
+    pub(crate) fn set_waits_for_space(&self, waits: bool) {
+        self.waits_for_space.store(waits, Ordering::Relaxed);
     }
 
     /// Looks how much space is left. To be called every [`LOOK_EVERY`].
@@ -165,7 +165,7 @@ impl Space {
                 continue;
             }
             attempts += 1;
-            if attempts > ATTEMPTS && !self.is_patient.load(Ordering::Relaxed) {
+            if attempts > ATTEMPTS && !self.waits_for_space.load(Ordering::Relaxed) {
                 return Err(error);
             }
             if attempts > ATTEMPTS && warned.is_none_or(|then| then.elapsed() > WARN_EVERY) {

@@ -21,7 +21,8 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 impl Tls {
     /// Connects to `endpoint`, an `http://` address, by TLS. The server's certificate has to be for `name`, or else for
-    /// the host of the address. `patience` is the connect timeout; the endpoint's own connect timeout must not be set.
+    /// the host of the address. `connect_timeout` limits the time to connect; the endpoint's own connect timeout must
+    /// not be set.
     ///
     /// # Errors
     ///
@@ -30,9 +31,9 @@ impl Tls {
         &self,
         endpoint: Endpoint,
         name: Option<&str>,
-        patience: Duration,
+        connect_timeout: Duration,
     ) -> Result<Channel, Error> {
-        let connector = self.connector(&endpoint, name, patience);
+        let connector = self.connector(&endpoint, name, connect_timeout);
         secured(endpoint).connect_with_connector(connector).await
     }
 
@@ -41,9 +42,9 @@ impl Tls {
         &self,
         endpoint: Endpoint,
         name: Option<&str>,
-        patience: Duration,
+        connect_timeout: Duration,
     ) -> Channel {
-        let connector = self.connector(&endpoint, name, patience);
+        let connector = self.connector(&endpoint, name, connect_timeout);
         secured(endpoint).connect_with_connector_lazy(connector)
     }
 
@@ -57,17 +58,22 @@ impl Tls {
         Some(config)
     }
 
-    fn connector(&self, endpoint: &Endpoint, name: Option<&str>, patience: Duration) -> Connector {
+    fn connector(
+        &self,
+        endpoint: &Endpoint,
+        name: Option<&str>,
+        connect_timeout: Duration,
+    ) -> Connector {
         let host = endpoint.uri().host().unwrap_or_default();
         let name = name.unwrap_or(without_brackets(host));
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(patience));
+        tcp.set_connect_timeout(Some(connect_timeout));
         Connector {
             tls: self.clone(),
             name: name.to_owned(),
             tcp,
-            patience,
+            connect_timeout,
         }
     }
 }
@@ -101,7 +107,7 @@ struct Connector {
     tls: Tls,
     name: String,
     tcp: HttpConnector,
-    patience: Duration,
+    connect_timeout: Duration,
 }
 
 impl Connector {
@@ -115,7 +121,7 @@ impl Connector {
         // In TLS 1.3 the client is done before the server has seen its certificate. A refusal comes in place of the
         // server's first frame; met later, it would look like a connection that broke with requests on it. Members send
         // that frame at once, but a proxy may wait for the client.
-        if let Ok(greeting) = timeout(self.patience / 2, stream.fill_buf()).await
+        if let Ok(greeting) = timeout(self.connect_timeout / 2, stream.fill_buf()).await
             && greeting.map_err(failed)?.is_empty()
         {
             return Err(HandshakeError::Ended);
@@ -138,7 +144,7 @@ impl Service<Uri> for Connector {
         let connector = self.clone();
         Box::pin(async move {
             let stream = connecting.await?.into_inner();
-            let handshake = timeout(connector.patience, connector.handshake(stream)).await;
+            let handshake = timeout(connector.connect_timeout, connector.handshake(stream)).await;
             let stream = handshake.unwrap_or(Err(HandshakeError::Silent))?;
             Ok(TokioIo::new(stream))
         })

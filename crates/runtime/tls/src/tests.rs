@@ -21,7 +21,7 @@ use tokio_rustls::rustls::version::TLS12;
 use tonic::transport::Endpoint;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-const PATIENCE: Duration = Duration::from_secs(180);
+const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The first frame of every HTTP/2 server: empty settings.
 const GREETING: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
@@ -56,7 +56,7 @@ async fn meet(server: Tls, client: Tls) -> (Ended, Ended) {
         Ok(())
     });
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-    let connected = client.connect(endpoint, None, PATIENCE).await;
+    let connected = client.connect(endpoint, None, TEST_TIMEOUT).await;
     let connected = connected.map(drop).map_err(|error| {
         let handshake = HandshakeError::behind(&error);
         handshake.cloned().unwrap_or_else(|| panic!("{error:?}"))
@@ -148,7 +148,10 @@ async fn a_server_that_makes_no_handshake_is_understood() {
             let _ = stream.read_to_end(&mut Vec::new()).await;
         });
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-        let error = client.connect(endpoint, None, PATIENCE).await.unwrap_err();
+        let error = client
+            .connect(endpoint, None, TEST_TIMEOUT)
+            .await
+            .unwrap_err();
         assert_eq!(HandshakeError::behind(&error), Some(&expected));
     }
 }

@@ -19,7 +19,7 @@ const PLAIN_TEXT: &[u8] =
     this port speaks TLS: use https://\n";
 
 /// The time that such a client may take to read it.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time between two warnings: clients that fail try again and again.
 const WARN_EVERY: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ impl Tls {
         match timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await {
             Ok(Ok(1)) if first[0] == HANDSHAKE => self.accept(stream).await,
             Ok(Ok(1)) => {
-                farewell(&mut stream).await;
+                reject_plain_text(&mut stream).await;
                 Err(HandshakeError::PlainText)
             }
             Ok(_) => Err(HandshakeError::Ended),
@@ -61,7 +61,7 @@ impl Tls {
     }
 }
 
-async fn farewell(stream: &mut TcpStream) {
+async fn reject_plain_text(stream: &mut TcpStream) {
     let told = async {
         stream.write_all(PLAIN_TEXT).await?;
         stream.shutdown().await?;
@@ -69,5 +69,5 @@ async fn farewell(stream: &mut TcpStream) {
         copy(stream, &mut sink()).await
     };
     // An error means that the client has gone.
-    let _ = timeout(FAREWELL_TIMEOUT, told).await;
+    let _ = timeout(REJECT_TIMEOUT, told).await;
 }

@@ -10,13 +10,13 @@
 //! ```
 //!
 //! Data directories of release 0.1 go the same way among themselves, from `Existing`. Members that join later go from `Fresh`
-//! to `Founded` once the others have given them a seat.
+//! to `Founded` once the others have added them to the roster.
 //!
 //! A member binds itself once. So two rosters that were ever founded have no data directory in common: a second
 //! founding takes new directories of *all* members. One that lost its directory meets a member that remembers,
 //! or waits for it.
 
-use crate::identity::{Address, Identity, Incarnation, Roster, Seat, Stage};
+use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
 use quorate_machine::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -225,9 +225,9 @@ impl View<'_> {
             return None;
         }
         let (member, incarnation) = (self.own.member, self.own.incarnation);
-        if let Some(seat) = theirs.seats.get(&member)
-            && seat.incarnation == Some(incarnation)
-            && self.own.start().is_outdated(seat.start)
+        if let Some(entry) = theirs.seats.get(&member)
+            && entry.incarnation == Some(incarnation)
+            && self.own.start().is_outdated(entry.start)
         {
             return Some(Next::Refuse(FoundingError::Outdated { member, peer }));
         }
@@ -247,7 +247,7 @@ impl View<'_> {
         (merged != *own).then_some(Next::Become(Stage::Founded(merged)))
     }
 
-    /// Waits for a seat.
+    /// Waits to be added to the roster.
     fn apply(&self) -> Next {
         let others = self.listed.iter().copied();
         let others = others.filter(|member| *member != self.own.member);
@@ -267,26 +267,26 @@ impl View<'_> {
 
     /// Proposes a roster once all members are there, all of them new or all of release 0.1.
     fn bind(&self) -> Next {
-        let seat = |incarnation: Option<Incarnation>, address: Option<&Address>| Seat {
+        let entry = |incarnation: Option<Incarnation>, address: Option<&Address>| RosterEntry {
             incarnation,
             address: address.cloned(),
-            ..Seat::default()
+            ..RosterEntry::default()
         };
-        let own = seat(Some(self.own.incarnation), Some(self.address));
-        let mut seats = BTreeMap::from([(self.own.member, own)]);
+        let own = entry(Some(self.own.incarnation), Some(self.address));
+        let mut entries = BTreeMap::from([(self.own.member, own)]);
         let mut missing = Vec::new();
         for &member in self.listed {
             if member == self.own.member {
                 continue;
             }
             if self.without.contains(&member) {
-                seats.insert(member, seat(None, None));
+                entries.insert(member, entry(None, None));
                 continue;
             }
             match self.candidate(member) {
                 Ok(theirs) => {
                     let incarnation = Some(theirs.identity.incarnation);
-                    seats.insert(member, seat(incarnation, Some(&theirs.address)));
+                    entries.insert(member, entry(incarnation, Some(&theirs.address)));
                 }
                 Err(reason) => missing.push(Missing { member, reason }),
             }
@@ -294,10 +294,10 @@ impl View<'_> {
         if !missing.is_empty() {
             return Next::Wait(missing);
         }
-        let first = seats.values().find_map(|seat| seat.incarnation);
+        let first = entries.values().find_map(|entry| entry.incarnation);
         Next::Become(self.bound(Roster {
             cluster_id: first.map_or(0, Incarnation::get),
-            seats,
+            seats: entries,
         }))
     }
 
@@ -325,8 +325,8 @@ impl View<'_> {
     /// Founds the cluster once all members of `roster` have accepted it.
     fn found(&self, roster: &Roster) -> Next {
         let mut missing = Vec::new();
-        for (&member, seat) in &roster.seats {
-            let Some(incarnation) = seat.incarnation.filter(|_| member != self.own.member) else {
+        for (&member, entry) in &roster.seats {
+            let Some(incarnation) = entry.incarnation.filter(|_| member != self.own.member) else {
                 continue;
             };
             if let Err(reason) = self.accepted(roster, member, incarnation) {

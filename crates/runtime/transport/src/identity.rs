@@ -46,16 +46,16 @@ pub struct Roster {
     /// The cluster's unique id: the first incarnation of its first member.
     pub cluster_id: u64,
     /// All members.
-    pub seats: BTreeMap<NodeId, Seat>,
+    pub seats: BTreeMap<NodeId, RosterEntry>,
 }
 
-/// A member's place in a [`Roster`].
+/// A member's entry in a [`Roster`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Seat {
+pub struct RosterEntry {
     /// The incarnation that may act as the member, or the last one that could before it left. `None` for a member that
     /// the cluster was founded without, or that was excluded.
     pub incarnation: Option<Incarnation>,
-    /// How often the seat has changed since the founding. When two rosters differ, the seat with the higher count wins.
+    /// How often the entry has changed since the founding. When two rosters differ, the entry with the higher count wins.
     pub changes: u32,
     /// The latest start with this incarnation that is known.
     pub start: Start,
@@ -95,7 +95,7 @@ pub struct Address {
 
 /// A node that asks to become a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applicant {
+pub struct Joiner {
     /// The member number that the node asks for.
     pub member: NodeId,
     /// The incarnation of the data directory.
@@ -133,131 +133,139 @@ impl Start {
 impl Roster {
     /// The incarnation that may act as `member`.
     pub fn incarnation(&self, member: NodeId) -> Option<Incarnation> {
-        let seat = self.seats.get(&member).filter(|seat| !seat.left);
-        seat.and_then(|seat| seat.incarnation)
+        let entry = self.seats.get(&member).filter(|entry| !entry.left);
+        entry.and_then(|entry| entry.incarnation)
     }
 
     /// The members that have founded the cluster, also those that have left.
     pub fn founders(&self) -> impl Iterator<Item = NodeId> {
-        let seats = self.seats.iter();
-        let founders = seats.filter(|(_, seat)| seat.origin != Origin::Newcomer);
+        let entries = self.seats.iter();
+        let founders = entries.filter(|(_, entry)| entry.origin != Origin::Newcomer);
         founders.map(|(member, _)| *member)
     }
 
     /// The current members.
-    pub fn present(&self) -> impl Iterator<Item = (NodeId, &Seat)> {
-        let seats = self.seats.iter();
-        seats
-            .filter(|(_, seat)| !seat.left)
-            .map(|(member, seat)| (*member, seat))
+    pub fn present(&self) -> impl Iterator<Item = (NodeId, &RosterEntry)> {
+        let entries = self.seats.iter();
+        entries
+            .filter(|(_, entry)| !entry.left)
+            .map(|(member, entry)| (*member, entry))
     }
 
     /// Whether `member` is a current member, with any data directory.
     pub fn has(&self, member: NodeId) -> bool {
-        self.seats.get(&member).is_some_and(|seat| !seat.left)
+        self.seats.get(&member).is_some_and(|entry| !entry.left)
     }
 
     /// Whether `other` has the same members with the same data directories: starts and addresses may differ.
     pub(crate) fn agrees_with(&self, other: &Roster) -> bool {
-        let seats = |roster: &Roster| {
-            let seats = roster.seats.clone().into_iter();
-            seats
-                .map(|(member, seat)| (member, seat.incarnation, seat.changes))
+        let entries = |roster: &Roster| {
+            let entries = roster.seats.clone().into_iter();
+            entries
+                .map(|(member, entry)| (member, entry.incarnation, entry.changes))
                 .collect::<Vec<_>>()
         };
-        self.cluster_id == other.cluster_id && seats(self) == seats(other)
+        self.cluster_id == other.cluster_id && entries(self) == entries(other)
     }
 
     /// This roster with every later change and start that `other` has.
     pub fn merged(&self, other: &Roster) -> Roster {
         let mut merged = self.clone();
-        let version = |seat: &Seat| (seat.changes, seat.start.number);
-        for (member, seat) in &other.seats {
+        let version = |entry: &RosterEntry| (entry.changes, entry.start.number);
+        for (member, entry) in &other.seats {
             let known = merged.seats.get(member);
-            if known.is_none_or(|known| version(seat) > version(known)) {
-                merged.seats.insert(*member, seat.clone());
+            if known.is_none_or(|known| version(entry) > version(known)) {
+                merged.seats.insert(*member, entry.clone());
             }
         }
         merged
     }
 
-    /// This roster with what the replicated log says. Two leaders may each have changed a seat once: the log has one of them.
-    pub(crate) fn with_decided(mut self, decided: &BTreeMap<NodeId, Seat>) -> Roster {
-        for (member, seat) in decided {
+    /// This roster with what the replicated log says. Two leaders may each have changed an entry once: the log has one of them.
+    pub(crate) fn with_decided(mut self, decided: &BTreeMap<NodeId, RosterEntry>) -> Roster {
+        for (member, entry) in decided {
             let is_newer = self.seats.get(member).is_none_or(|known| {
-                let part = |seat: &Seat| (seat.incarnation, seat.left);
-                let differs = part(seat) != part(known);
-                seat.changes > known.changes || (seat.changes == known.changes && differs)
+                let part = |entry: &RosterEntry| (entry.incarnation, entry.left);
+                let differs = part(entry) != part(known);
+                entry.changes > known.changes || (entry.changes == known.changes && differs)
             });
             if is_newer {
-                self.seats.insert(*member, seat.clone());
+                self.seats.insert(*member, entry.clone());
             }
         }
         self
     }
 
-    /// Gives `applicant` a seat, under a new number or that of a member that has left. A member that rejoins with its
+    /// Adds `joiner`, under a new number or that of a member that has left. A member that rejoins with its
     /// previous data directory keeps its origin and start count, but gets a new `name`.
-    pub fn admit(&mut self, applicant: Applicant) {
-        let Applicant {
+    pub fn admit(&mut self, joiner: Joiner) {
+        let Joiner {
             member,
             incarnation,
             address,
-        } = applicant;
+        } = joiner;
         let earlier = self.seats.remove(&member);
-        let name = earlier.as_ref().map(|seat| {
-            let name = seat.name.unwrap_or(member);
+        let name = earlier.as_ref().map(|entry| {
+            let name = entry.name.unwrap_or(member);
             NodeId(name.0.saturating_add(NAMES_APART))
         });
-        let returns = |seat: &Seat| seat.incarnation == Some(incarnation);
-        let seat = match earlier {
-            Some(seat) if returns(&seat) => seat,
-            earlier => Seat {
+        let returns = |entry: &RosterEntry| entry.incarnation == Some(incarnation);
+        let entry = match earlier {
+            Some(entry) if returns(&entry) => entry,
+            earlier => RosterEntry {
                 incarnation: Some(incarnation),
-                changes: earlier.as_ref().map_or(0, |seat| seat.changes),
-                origin: match earlier.map(|seat| seat.origin) {
+                changes: earlier.as_ref().map_or(0, |entry| entry.changes),
+                origin: match earlier.map(|entry| entry.origin) {
                     None | Some(Origin::Newcomer) => Origin::Newcomer,
                     Some(Origin::Founder | Origin::Successor) => Origin::Successor,
                 },
-                ..Seat::default()
+                ..RosterEntry::default()
             },
         };
-        let seat = Seat {
-            changes: seat.changes.saturating_add(1),
+        let entry = RosterEntry {
+            changes: entry.changes.saturating_add(1),
             left: false,
             address: Some(address),
             name,
-            ..seat
+            ..entry
         };
-        self.seats.insert(member, seat);
+        self.seats.insert(member, entry);
     }
 
-    /// The seats as bytes, for a replicated log whose members have changed `changes` times.
-    pub fn encode_seats(&self, changes: u64) -> Bytes {
-        let seats = self.seats.clone().into_iter().map(proto::Seat::from);
-        let seats = seats.collect();
-        proto::Seats { seats, changes }.encode_to_vec().into()
+    /// The entries as bytes, for a replicated log whose members have changed `changes` times.
+    pub fn encode_entries(&self, changes: u64) -> Bytes {
+        let entries = self.seats.clone().into_iter().map(proto::Seat::from);
+        let entries = entries.collect();
+        proto::Seats {
+            seats: entries,
+            changes,
+        }
+        .encode_to_vec()
+        .into()
     }
 
-    /// The seats in `bytes`, and how often the members have changed.
+    /// The entries in `bytes`, and how often the members have changed.
     ///
     /// # Errors
     ///
-    /// If `bytes` is not a valid encoding of seats.
-    pub fn decode_seats(bytes: Bytes) -> Result<(BTreeMap<NodeId, Seat>, u64), Malformed> {
-        let seats = proto::Seats::decode(bytes);
-        let seats = seats.map_err(|error| Malformed::new(error.to_string()))?;
-        Ok((seats.seats.into_iter().map(seat).collect(), seats.changes))
+    /// If `bytes` is not a valid encoding of entries.
+    pub fn decode_entries(bytes: Bytes) -> Result<(BTreeMap<NodeId, RosterEntry>, u64), Malformed> {
+        let entries = proto::Seats::decode(bytes);
+        let entries = entries.map_err(|error| Malformed::new(error.to_string()))?;
+        Ok((
+            entries.seats.into_iter().map(decode_entry).collect(),
+            entries.changes,
+        ))
     }
 }
 
-impl Seat {
-    /// A copy of this seat, marked as left.
+impl RosterEntry {
+    /// A copy of this entry, marked as left.
     #[must_use]
-    pub fn vacated(&self) -> Seat {
+    pub fn marked_as_left(&self) -> RosterEntry {
         match self.left {
             true => self.clone(),
-            false => Seat {
+            false => RosterEntry {
                 changes: self.changes.saturating_add(1),
                 left: true,
                 ..self.clone()
@@ -321,10 +329,10 @@ impl Identity {
     #[must_use]
     pub fn started(mut self, address: Address) -> Self {
         if let Stage::Founded(roster) = &mut self.stage
-            && let Some(seat) = roster.seats.get_mut(&self.member)
+            && let Some(entry) = roster.seats.get_mut(&self.member)
         {
-            seat.start = seat.start.next();
-            seat.address = Some(address);
+            entry.start = entry.start.next();
+            entry.address = Some(address);
         }
         self
     }
@@ -332,17 +340,17 @@ impl Identity {
     /// Whether the member joined after the founding.
     pub fn has_joined(&self) -> bool {
         let roster = self.stage.roster();
-        let seat = roster.and_then(|roster| roster.seats.get(&self.member));
-        seat.is_some_and(|seat| seat.origin != Origin::Founder)
+        let entry = roster.and_then(|roster| roster.seats.get(&self.member));
+        entry.is_some_and(|entry| entry.origin != Origin::Founder)
     }
 
     /// The member's latest start.
     pub(crate) fn start(&self) -> Start {
-        let seat = self
+        let entry = self
             .stage
             .roster()
             .and_then(|roster| roster.seats.get(&self.member));
-        seat.map_or_else(Start::default, |seat| seat.start)
+        entry.map_or_else(Start::default, |entry| entry.start)
     }
 
     /// The identity as bytes, for a file.
@@ -370,7 +378,7 @@ impl TryFrom<proto::Identity> for Identity {
             .ok_or_else(|| Malformed::new("an identity without an incarnation"))?;
         let roster = Roster {
             cluster_id: identity.cluster_id,
-            seats: identity.seats.iter().cloned().map(seat).collect(),
+            seats: identity.seats.iter().cloned().map(decode_entry).collect(),
         };
         let stage = match identity.stage() {
             proto::Stage::Fresh => Stage::Fresh,
@@ -400,39 +408,39 @@ impl TryFrom<proto::Identity> for Identity {
     }
 }
 
-fn seat(seat: proto::Seat) -> (NodeId, Seat) {
-    let known = Seat {
-        incarnation: Incarnation::new(seat.incarnation),
-        changes: seat.changes,
-        start: seat.start.map(Start::from).unwrap_or_default(),
-        origin: match seat.origin() {
+fn decode_entry(entry: proto::Seat) -> (NodeId, RosterEntry) {
+    let known = RosterEntry {
+        incarnation: Incarnation::new(entry.incarnation),
+        changes: entry.changes,
+        start: entry.start.map(Start::from).unwrap_or_default(),
+        origin: match entry.origin() {
             proto::Origin::Founder => Origin::Founder,
             proto::Origin::Successor => Origin::Successor,
             proto::Origin::Newcomer => Origin::Newcomer,
         },
-        left: seat.left,
-        address: seat.address.map(Address::from),
-        name: (seat.name > 0).then_some(NodeId(seat.name)),
+        left: entry.left,
+        address: entry.address.map(Address::from),
+        name: (entry.name > 0).then_some(NodeId(entry.name)),
     };
-    (NodeId(seat.member), known)
+    (NodeId(entry.member), known)
 }
 
-impl From<(NodeId, Seat)> for proto::Seat {
-    fn from((member, seat): (NodeId, Seat)) -> Self {
+impl From<(NodeId, RosterEntry)> for proto::Seat {
+    fn from((member, entry): (NodeId, RosterEntry)) -> Self {
         proto::Seat {
             member: member.0,
-            incarnation: seat.incarnation.map_or(0, Incarnation::get),
-            changes: seat.changes,
-            start: Some(seat.start.into()),
-            origin: match seat.origin {
+            incarnation: entry.incarnation.map_or(0, Incarnation::get),
+            changes: entry.changes,
+            start: Some(entry.start.into()),
+            origin: match entry.origin {
                 Origin::Founder => proto::Origin::Founder,
                 Origin::Successor => proto::Origin::Successor,
                 Origin::Newcomer => proto::Origin::Newcomer,
             }
             .into(),
-            left: seat.left,
-            address: seat.address.map(proto::Address::from),
-            name: seat.name.map_or(0, |name| name.0),
+            left: entry.left,
+            address: entry.address.map(proto::Address::from),
+            name: entry.name.map_or(0, |name| name.0),
         }
     }
 }
@@ -481,14 +489,14 @@ impl From<Identity> for proto::Identity {
             Stage::Founded(_) => proto::Stage::Founded,
         };
         let roster = identity.stage.roster();
-        let seats = roster.into_iter().flat_map(|roster| roster.seats.clone());
+        let entries = roster.into_iter().flat_map(|roster| roster.seats.clone());
         proto::Identity {
             cluster: identity.cluster,
             member: identity.member.0,
             incarnation: identity.incarnation.get(),
             stage: stage.into(),
             cluster_id: roster.map_or(0, |roster| roster.cluster_id),
-            seats: seats.map(proto::Seat::from).collect(),
+            seats: entries.map(proto::Seat::from).collect(),
         }
     }
 }
@@ -513,20 +521,24 @@ mod tests {
             certificate_name,
         });
         let address = proptest::option::of(address);
-        let seat = (any::<(u64, u32, bool, u32)>(), start, origin, address);
-        let seat = seat.prop_map(
-            |((number, changes, left, name), start, origin, address)| Seat {
-                incarnation: Incarnation::new(number),
-                changes,
-                start,
-                origin,
-                left,
-                address,
-                name: (name > 0).then_some(NodeId(name)),
-            },
-        );
-        let seats = proptest::collection::btree_map(any::<u32>().prop_map(NodeId), seat, 0..9);
-        (any::<u64>(), seats).prop_map(|(cluster_id, seats)| Roster { cluster_id, seats })
+        let entry = (any::<(u64, u32, bool, u32)>(), start, origin, address);
+        let entry =
+            entry.prop_map(
+                |((number, changes, left, name), start, origin, address)| RosterEntry {
+                    incarnation: Incarnation::new(number),
+                    changes,
+                    start,
+                    origin,
+                    left,
+                    address,
+                    name: (name > 0).then_some(NodeId(name)),
+                },
+            );
+        let entries = proptest::collection::btree_map(any::<u32>().prop_map(NodeId), entry, 0..9);
+        (any::<u64>(), entries).prop_map(|(cluster_id, entries)| Roster {
+            cluster_id,
+            seats: entries,
+        })
     }
 
     fn any_stage() -> impl Strategy<Value = Stage> {

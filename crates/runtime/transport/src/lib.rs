@@ -45,16 +45,17 @@
 //! received and the callback: they are slices of it.
 
 mod accept;
+mod compat;
 mod config;
 mod dial;
+mod discovery;
 mod founding;
 mod frame;
 mod identity;
 mod link;
-mod meet;
 mod members;
 mod net;
-mod recall;
+mod restore;
 mod secured;
 mod serve;
 mod transport;
@@ -64,17 +65,21 @@ mod versions;
 mod tests;
 
 pub use accept::{Accepted, Incoming};
+#[allow(deprecated)]
+pub use compat::{Applicant, RecallError, Seat, Standing};
 pub use config::{Backoff, Limits, PeerConfig, PeerTls};
 pub use founding::{FoundingError, Missing};
-pub use identity::{Address, Applicant, Identity, Incarnation, Origin, Roster, Seat, Stage, Start};
+pub use identity::{
+    Address, Identity, Incarnation, Joiner, Origin, Roster, RosterEntry, Stage, Start,
+};
 pub use link::PeerStats;
-pub use members::{Keep, Membership, ReadmitError, Standing};
+pub use members::{Keep, Membership, MembershipStatus, ReadmitError};
 pub use net::{incoming, incoming_peers, serve, server};
 pub use quorate_tls as tls;
 pub use quorate_wire::{
     Bytes, BytesMut, Malformed, Wire, decode_serde, encode_serde, wire_by_serde,
 };
-pub use recall::{Answer, Gone, RecallError, RestoreFuture, RestoreSource, Witness};
+pub use restore::{Answer, FetchError, Gone, RestoreFuture, RestoreSource, Witness};
 pub use transport::{Inbound, Transport};
 pub use versions::PROTOCOL_VERSIONS;
 

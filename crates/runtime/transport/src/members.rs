@@ -2,7 +2,7 @@
 
 use crate::founding::{FoundingError, Introduced, Met, Missing, Next, View, list};
 use crate::frame::{Hello, Refusal};
-use crate::identity::{Address, Applicant, Identity, Incarnation, Roster, Seat, Stage, Start};
+use crate::identity::{Address, Identity, Incarnation, Joiner, Roster, RosterEntry, Stage, Start};
 use crate::link::Links;
 use crate::proto;
 use parking_lot::Mutex;
@@ -17,14 +17,14 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// How often a member that waits for others introduces itself: a first start takes no noticeable time.
-const MEET_EVERY: Duration = Duration::from_millis(75);
+const DISCOVER_EVERY: Duration = Duration::from_millis(75);
 /// How often a member does that in a cluster that is already at work.
-const MEET_AT_WORK_EVERY: Duration = Duration::from_secs(1);
+const DISCOVER_WHILE_RUNNING_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a node that asks to become a member is remembered: it asks again every [`MEET_EVERY`].
-const APPLICANT_AGE_MAX: Duration = Duration::from_secs(10);
+/// How long a node that asks to become a member is remembered: it asks again every [`DISCOVER_EVERY`].
+const JOINER_AGE_MAX: Duration = Duration::from_secs(10);
 /// How many such nodes are remembered.
-const APPLICANTS_MAX: usize = 16;
+const JOINERS_MAX: usize = 16;
 
 /// Writes an identity to the disk, and returns once it is durable. It may block.
 pub type Keep = Box<dyn Fn(&Identity) -> io::Result<()> + Send + Sync>;
@@ -44,7 +44,7 @@ pub struct Membership {
 
 /// Whether a member takes part in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum MembershipStatus {
     /// The cluster is not founded, because of these members. Until then the member takes no part.
     Waiting(Vec<Missing>),
     /// A cluster of release 0.1 is being upgraded and waits for these members. It keeps working, and its members are
@@ -59,17 +59,19 @@ pub enum Standing {
     Refused(FoundingError),
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for MembershipStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (state, missing) = match self {
-            Standing::Waiting(missing) => ("the cluster is not founded yet", missing),
-            Standing::Upgrading(missing) => ("the cluster is being upgraded", missing),
-            Standing::Joining(missing) if missing.is_empty() => {
+            MembershipStatus::Waiting(missing) => ("the cluster is not founded yet", missing),
+            MembershipStatus::Upgrading(missing) => ("the cluster is being upgraded", missing),
+            MembershipStatus::Joining(missing) if missing.is_empty() => {
                 return f.write_str("the cluster has not added this member yet");
             }
-            Standing::Joining(missing) => ("no member of the cluster is known yet", missing),
-            Standing::Founded => return f.write_str("the cluster is founded"),
-            Standing::Refused(error) => return error.fmt(f),
+            MembershipStatus::Joining(missing) => {
+                ("no member of the cluster is known yet", missing)
+            }
+            MembershipStatus::Founded => return f.write_str("the cluster is founded"),
+            MembershipStatus::Refused(error) => return error.fmt(f),
         };
         let missing: Vec<_> = missing.iter().map(ToString::to_string).collect();
         write!(f, "{state}: waiting for {}", missing.join(", "))
@@ -100,15 +102,15 @@ pub(crate) struct Members {
     joins: AtomicBool,
     links: Arc<Links>,
     met: Mutex<BTreeMap<NodeId, Met>>,
-    /// The seats according to the replicated log. They take effect at once, and are written with the identity later.
-    decided: Mutex<BTreeMap<NodeId, Seat>>,
-    applicants: Mutex<BTreeMap<NodeId, (Applicant, Instant)>>,
+    /// The roster entries according to the replicated log. They take effect at once, and are written with the identity later.
+    decided: Mutex<BTreeMap<NodeId, RosterEntry>>,
+    joiners: Mutex<BTreeMap<NodeId, (Joiner, Instant)>>,
     /// Something was learned since the last [`Members::advance`].
     news: Notify,
     /// Held while the identity changes. True once it must not change any more.
     closed: Mutex<bool>,
     identity: watch::Sender<Identity>,
-    standing: watch::Sender<Standing>,
+    status: watch::Sender<MembershipStatus>,
 }
 
 impl Members {
@@ -128,11 +130,11 @@ impl Members {
             links,
             met: Mutex::default(),
             decided: Mutex::default(),
-            applicants: Mutex::default(),
+            joiners: Mutex::default(),
             news: Notify::new(),
             closed: Mutex::default(),
             identity: watch::Sender::new(membership.identity),
-            standing: watch::Sender::new(Standing::Waiting(Vec::new())),
+            status: watch::Sender::new(MembershipStatus::Waiting(Vec::new())),
         };
         // A cluster of one needs nobody to be founded.
         members.advance();
@@ -158,16 +160,16 @@ impl Members {
 
     /// Takes over what the replicated log says of the members. From now on a member is heard only with the data directory
     /// that it has there. Does not wait for the disk.
-    pub(crate) fn decide(&self, seats: BTreeMap<NodeId, Seat>) {
+    pub(crate) fn decide(&self, entries: BTreeMap<NodeId, RosterEntry>) {
         let before = self.roster();
-        let has_seat = |applicant: &Applicant| {
-            let seat = seats.get(&applicant.member);
-            seat.is_some_and(|seat| seat.incarnation == Some(applicant.incarnation))
+        let has_entry = |joiner: &Joiner| {
+            let entry = entries.get(&joiner.member);
+            entry.is_some_and(|entry| entry.incarnation == Some(joiner.incarnation))
         };
-        let mut applicants = self.applicants.lock();
-        applicants.retain(|_, (applicant, _)| !has_seat(applicant));
-        drop(applicants);
-        self.decided.lock().extend(seats);
+        let mut joiners = self.joiners.lock();
+        joiners.retain(|_, (joiner, _)| !has_entry(joiner));
+        drop(joiners);
+        self.decided.lock().extend(entries);
         if let (Some(before), Some(after)) = (before, self.roster()) {
             self.part(&before, &after);
         }
@@ -194,57 +196,57 @@ impl Members {
         if !joins {
             return;
         }
-        let applicant = Applicant {
+        let joiner = Joiner {
             member: identity.member,
             incarnation: identity.incarnation,
             address,
         };
         let now = Instant::now();
-        let mut applicants = self.applicants.lock();
-        applicants.retain(|_, (_, heard)| now < *heard + APPLICANT_AGE_MAX);
-        if applicants.len() < APPLICANTS_MAX || applicants.contains_key(&applicant.member) {
-            applicants.insert(applicant.member, (applicant, now));
+        let mut joiners = self.joiners.lock();
+        joiners.retain(|_, (_, heard)| now < *heard + JOINER_AGE_MAX);
+        if joiners.len() < JOINERS_MAX || joiners.contains_key(&joiner.member) {
+            joiners.insert(joiner.member, (joiner, now));
         }
     }
 
     /// The nodes that have asked lately to become members.
-    pub(crate) fn applicants(&self) -> Vec<Applicant> {
+    pub(crate) fn joiners(&self) -> Vec<Joiner> {
         let now = Instant::now();
         let roster = self.roster();
-        let applicants = self.applicants.lock();
-        let recent = applicants.values().filter(|(applicant, heard)| {
+        let joiners = self.joiners.lock();
+        let recent = joiners.values().filter(|(joiner, heard)| {
             let is_member = roster
                 .as_ref()
-                .is_some_and(|roster| roster.has(applicant.member));
-            now < *heard + APPLICANT_AGE_MAX && !is_member
+                .is_some_and(|roster| roster.has(joiner.member));
+            now < *heard + JOINER_AGE_MAX && !is_member
         });
-        recent.map(|(applicant, _)| applicant.clone()).collect()
+        recent.map(|(joiner, _)| joiner.clone()).collect()
     }
 
     pub(crate) fn identity_changes(&self) -> watch::Receiver<Identity> {
         self.identity.subscribe()
     }
 
-    pub(crate) fn standing(&self) -> watch::Receiver<Standing> {
-        self.standing.subscribe()
+    pub(crate) fn membership_status(&self) -> watch::Receiver<MembershipStatus> {
+        self.status.subscribe()
     }
 
-    /// Whether nothing that others say can change the standing, except that this member was replaced.
+    /// Whether the status is final, unless this member is replaced.
     pub(crate) fn is_settled(&self) -> bool {
         matches!(
-            *self.standing.borrow(),
-            Standing::Founded | Standing::Refused(_)
+            *self.status.borrow(),
+            MembershipStatus::Founded | MembershipStatus::Refused(_)
         )
     }
 
     /// Whether this member waits to be added.
     pub(crate) fn is_joining(&self) -> bool {
-        matches!(*self.standing.borrow(), Standing::Joining(_))
+        matches!(*self.status.borrow(), MembershipStatus::Joining(_))
     }
 
     /// Whether the cluster is founded and this member belongs to it.
     pub(crate) fn is_founded(&self) -> bool {
-        matches!(*self.standing.borrow(), Standing::Founded)
+        matches!(*self.status.borrow(), MembershipStatus::Founded)
     }
 
     /// How this member introduces itself to `peer`.
@@ -261,8 +263,8 @@ impl Members {
     /// The pause before members that have met are asked again.
     pub(crate) fn pause(&self) -> Duration {
         match self.exchanges() {
-            true => MEET_AT_WORK_EVERY,
-            false => MEET_EVERY,
+            true => DISCOVER_WHILE_RUNNING_EVERY,
+            false => DISCOVER_EVERY,
         }
     }
 
@@ -293,10 +295,10 @@ impl Members {
     /// Takes all steps that what is known allows. Each is durable before it is visible.
     fn advance(&self) {
         let closed = self.closed.lock();
-        while !*closed && !matches!(*self.standing.borrow(), Standing::Refused(_)) {
+        while !*closed && !matches!(*self.status.borrow(), MembershipStatus::Refused(_)) {
             let own = self.identity();
             if own != *self.identity.borrow() {
-                // Members that lack these entries of the log learn the seats from this member's identity.
+                // Members that lack these entries of the log learn the roster from this member's identity.
                 if let Err(error) = self.change(own) {
                     return tracing::warn!(%error, "cannot write the membership to the identity file");
                 }
@@ -321,14 +323,14 @@ impl Members {
                     }
                 }
                 Next::Wait(missing) if own.stage.exchanges() => {
-                    return self.stand(Standing::Upgrading(missing));
+                    return self.set_status(MembershipStatus::Upgrading(missing));
                 }
-                Next::Wait(missing) => return self.stand(Standing::Waiting(missing)),
-                Next::Apply(missing) => return self.stand(Standing::Joining(missing)),
+                Next::Wait(missing) => return self.set_status(MembershipStatus::Waiting(missing)),
+                Next::Apply(missing) => return self.set_status(MembershipStatus::Joining(missing)),
                 Next::Done => {
                     // Once it has taken part, it is asked to leave for good.
                     self.joins.store(false, Ordering::Relaxed);
-                    return self.stand(Standing::Founded);
+                    return self.set_status(MembershipStatus::Founded);
                 }
                 Next::Refuse(error) => {
                     if matches!(error, FoundingError::Outdated { .. }) {
@@ -359,15 +361,15 @@ impl Members {
         Ok(())
     }
 
-    fn stand(&self, standing: Standing) {
-        self.standing.send_if_modified(|current| {
-            let changed = *current != standing;
+    fn set_status(&self, status: MembershipStatus) {
+        self.status.send_if_modified(|current| {
+            let changed = *current != status;
             if changed {
-                match &standing {
-                    Standing::Refused(error) => tracing::error!("{error}"),
-                    standing => tracing::info!("{standing}"),
+                match &status {
+                    MembershipStatus::Refused(error) => tracing::error!("{error}"),
+                    status => tracing::info!("{status}"),
                 }
-                *current = standing;
+                *current = status;
             }
             changed
         });
@@ -376,23 +378,23 @@ impl Members {
     /// Has the data directory remember that it is an older copy: its later starts would pass for those of the latest one.
     fn retire(&self, mut own: Identity) {
         if let Stage::Founded(roster) = &mut own.stage
-            && let Some(seat) = roster.seats.get_mut(&own.member)
+            && let Some(entry) = roster.seats.get_mut(&own.member)
         {
-            seat.incarnation = None;
+            entry.incarnation = None;
         }
         // If it cannot be written, the member is refused again by those who know.
         let _ = (self.keep)(&own);
     }
 
     fn refuse(&self, error: FoundingError) {
-        self.stand(Standing::Refused(error));
+        self.set_status(MembershipStatus::Refused(error));
         for link in self.links.all() {
             link.disconnect();
         }
     }
 
     /// Lets `incarnation` speak for `member` from now on, and no other one. Blocks on the disk.
-    pub(crate) fn seat(
+    pub(crate) fn set_incarnation(
         &self,
         member: NodeId,
         incarnation: Option<Incarnation>,
@@ -405,16 +407,16 @@ impl Members {
         if *closed {
             return Err(ReadmitError::NotDurable("the node has stopped".to_owned()));
         }
-        let seat = roster.seats.get_mut(&member);
-        let Some(seat) = seat.filter(|_| member != own.member) else {
+        let entry = roster.seats.get_mut(&member);
+        let Some(entry) = entry.filter(|_| member != own.member) else {
             return Err(ReadmitError::NoPeer(member));
         };
-        if seat.incarnation == incarnation {
+        if entry.incarnation == incarnation {
             return Ok(());
         }
-        seat.incarnation = incarnation;
-        seat.changes += 1;
-        seat.start = Start::default();
+        entry.incarnation = incarnation;
+        entry.changes += 1;
+        entry.start = Start::default();
         let stage = Stage::Founded(roster);
         let changed = self.change(Identity { stage, ..own });
         changed.map_err(|error| ReadmitError::NotDurable(error.to_string()))
@@ -427,7 +429,7 @@ impl Members {
 
     /// Whether this member takes part in protocols.
     pub(crate) fn exchanges(&self) -> bool {
-        takes_part(&self.standing.borrow()) && self.identity.borrow().stage.exchanges()
+        takes_part(&self.status.borrow()) && self.identity.borrow().stage.exchanges()
     }
 
     /// Waits until this member takes part in protocols.
@@ -437,8 +439,8 @@ impl Members {
         let _ = identity
             .wait_for(|identity| identity.stage.exchanges())
             .await;
-        let mut standing = self.standing.subscribe();
-        let _ = standing.wait_for(takes_part).await;
+        let mut status = self.status.subscribe();
+        let _ = status.wait_for(takes_part).await;
     }
 
     /// Whether the peer that says `theirs` may exchange packets with this member.
@@ -446,13 +448,13 @@ impl Members {
         let (peer, own) = (theirs.from, self.identity());
         let me = own.member;
         if !self.exchanges() {
-            let waits_for = match &*self.standing.borrow() {
-                Standing::Waiting(missing) | Standing::Upgrading(missing) => {
+            let waits_for = match &*self.status.borrow() {
+                MembershipStatus::Waiting(missing) | MembershipStatus::Upgrading(missing) => {
                     list(missing.iter().map(|missing| &missing.member))
                 }
-                Standing::Joining(_) => list([&me]),
-                Standing::Founded => list([]),
-                Standing::Refused(error) => return Err(Refusal::Excluded(error.clone())),
+                MembershipStatus::Joining(_) => list([&me]),
+                MembershipStatus::Founded => list([]),
+                MembershipStatus::Refused(error) => return Err(Refusal::Excluded(error.clone())),
             };
             return Err(Refusal::NotFounded { me, waits_for });
         }
@@ -471,7 +473,7 @@ impl Members {
                 });
             }
         }
-        let known = roster.seats.get(&peer).map(|seat| seat.start);
+        let known = roster.seats.get(&peer).map(|entry| entry.start);
         if theirs.start.is_outdated(known.unwrap_or_default()) {
             return Err(Refusal::Outdated { peer });
         }
@@ -487,8 +489,11 @@ impl Members {
     }
 }
 
-fn takes_part(standing: &Standing) -> bool {
-    !matches!(standing, Standing::Refused(_) | Standing::Joining(_))
+fn takes_part(status: &MembershipStatus) -> bool {
+    !matches!(
+        status,
+        MembershipStatus::Refused(_) | MembershipStatus::Joining(_)
+    )
 }
 
 impl TryFrom<proto::Introduction> for Introduced {

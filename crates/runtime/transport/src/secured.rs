@@ -16,7 +16,7 @@ use tokio_stream::Stream;
 const HANDSHAKE: u8 = 22;
 
 /// The time that a client that does not speak TLS may take to read why it is refused.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection that did not become one of TLS.
 struct Failed {
@@ -94,7 +94,7 @@ async fn secure(tls: Tls, mut accepted: Accepted) -> Result<TlsStream<Accepted>,
     match accepted.first_byte().await {
         Ok(Some(HANDSHAKE)) => {}
         Ok(Some(_)) => {
-            farewell(&mut accepted).await;
+            reject_plain_text(&mut accepted).await;
             return Err(failed(HandshakeError::PlainText));
         }
         Ok(None) => return Err(failed(HandshakeError::Ended)),
@@ -106,7 +106,7 @@ async fn secure(tls: Tls, mut accepted: Accepted) -> Result<TlsStream<Accepted>,
 }
 
 /// Tells a client that speaks HTTP/2 in plain text what is wrong.
-async fn farewell(accepted: &mut Accepted) {
+async fn reject_plain_text(accepted: &mut Accepted) {
     let told = async {
         let reason = format!(
             "{SPEAKS_TLS}, not plain text: clients need https:// and a CA (--tls-ca), members [tls.peers]"
@@ -117,5 +117,5 @@ async fn farewell(accepted: &mut Accepted) {
         copy(accepted, &mut sink()).await
     };
     // An error means that the client has gone.
-    let _ = timeout(FAREWELL_TIMEOUT, told).await;
+    let _ = timeout(REJECT_TIMEOUT, told).await;
 }

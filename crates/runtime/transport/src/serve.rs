@@ -1,14 +1,14 @@
 //! The accepting side of a connection.
 
 use crate::config::Place;
+use crate::discovery::introduced;
 use crate::founding::{Introduced, Met};
 use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::Identity;
 use crate::link::Outgoing;
-use crate::meet::introduced;
 use crate::proto;
 use crate::proto::peer_server::{Peer, PeerServer};
-use crate::recall::{Answer, longest_part};
+use crate::restore::{Answer, longest_part};
 use crate::transport::Shared;
 use std::sync::Arc;
 use std::time::Duration;

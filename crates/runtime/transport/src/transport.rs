@@ -2,12 +2,12 @@
 
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::frame::{Frame, Hello, Refusal};
-use crate::identity::{Applicant, Identity, Incarnation, Origin, Roster, Seat};
+use crate::identity::{Identity, Incarnation, Joiner, Origin, Roster, RosterEntry};
 use crate::link::{DELAYED, Link, Links, PeerStats};
-use crate::members::{Members, Membership, ReadmitError, Standing};
-use crate::recall::RestoreSource;
+use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
+use crate::restore::RestoreSource;
 use crate::versions::PROTOCOL_VERSIONS;
-use crate::{Malformed, dial, meet, proto, serve};
+use crate::{Malformed, dial, discovery, proto, serve};
 use bytes::Bytes;
 use quorate_handoff::Connection;
 use quorate_machine::{GroupId, NodeId};
@@ -142,7 +142,7 @@ impl Transport {
     /// Notifies `to` that messages for it wait for this node's slow disk. Members of release 0.1 do not know such
     /// notices, so none are sent before all members are upgraded.
     pub fn notify_delay(&self, to: NodeId) {
-        if self.standing().borrow().all_upgraded() == Some(true) {
+        if self.membership_status().borrow().all_upgraded() == Some(true) {
             self.send(to, DELAYED, Bytes::new());
         }
     }
@@ -201,24 +201,24 @@ impl Transport {
     }
 
     /// The nodes that have recently asked this one to add them to the cluster.
-    pub fn applicants(&self) -> Vec<Applicant> {
+    pub fn joiners(&self) -> Vec<Joiner> {
         let members = self.0.members.as_ref();
-        members.map_or_else(Vec::new, |members| members.applicants())
+        members.map_or_else(Vec::new, |members| members.joiners())
     }
 
     /// Applies the membership that a replicated log has decided. It is in effect when this returns, without waiting for
     /// the disk: call it for each change in the order of the log, and for the last one after a start.
-    pub fn decide(&self, seats: BTreeMap<NodeId, Seat>) {
+    pub fn decide(&self, entries: BTreeMap<NodeId, RosterEntry>) {
         if let Some(members) = &self.0.members {
-            members.decide(seats);
+            members.decide(entries);
         }
     }
 
     /// A watch of whether this member takes part in its cluster. A node without an identity always does.
-    pub fn standing(&self) -> watch::Receiver<Standing> {
+    pub fn membership_status(&self) -> watch::Receiver<MembershipStatus> {
         match &self.0.members {
-            Some(members) => members.standing(),
-            None => watch::channel(Standing::Founded).1,
+            Some(members) => members.membership_status(),
+            None => watch::channel(MembershipStatus::Founded).1,
         }
     }
 
@@ -247,13 +247,13 @@ impl Transport {
     /// # Errors
     ///
     /// See [`ReadmitError`].
-    pub fn seat(
+    pub fn set_incarnation(
         &self,
         member: NodeId,
         incarnation: Option<Incarnation>,
     ) -> Result<(), ReadmitError> {
         let members = self.0.members.as_ref().ok_or(ReadmitError::NotFounded)?;
-        members.seat(member, incarnation)
+        members.set_incarnation(member, incarnation)
     }
 
     /// Waits until the identity is no longer written: after [`Transport::shutdown`], before the data directory is
@@ -310,8 +310,8 @@ impl Shared {
             let tasks = dialers.peers.remove(&peer);
             tasks.iter().flatten().for_each(AbortHandle::abort);
             if let Some(members) = self.members.clone() {
-                let farewell = tokio::spawn(meet::take_leave(self.clone(), members, peer));
-                dialers.common.push(farewell.abort_handle());
+                let notice = tokio::spawn(discovery::notify_removed(self.clone(), members, peer));
+                dialers.common.push(notice.abort_handle());
             }
         }
         self.links.keep(|peer| peers.contains(&peer));
@@ -332,8 +332,8 @@ impl Shared {
             tasks.push(tokio::spawn(connected).abort_handle());
         }
         if let Some(members) = self.members.clone() {
-            let meeting = meet::keep_meeting(self.clone(), members, link.peer);
-            tasks.push(tokio::spawn(meeting).abort_handle());
+            let discovering = discovery::keep_discovering(self.clone(), members, link.peer);
+            tasks.push(tokio::spawn(discovering).abort_handle());
         }
         tasks
     }
@@ -342,9 +342,9 @@ impl Shared {
     /// than the one that the peer knows.
     pub(crate) fn place(&self, peer: NodeId) -> Place {
         let roster = self.members.as_ref().and_then(|members| members.roster());
-        let seat = roster.as_ref().and_then(|roster| roster.seats.get(&peer));
+        let entry = roster.as_ref().and_then(|roster| roster.seats.get(&peer));
         let is_listed = self.config.peers.contains_key(&peer);
-        match seat.and_then(|seat| Some((seat.origin, seat.address.as_ref()?))) {
+        match entry.and_then(|entry| Some((entry.origin, entry.address.as_ref()?))) {
             Some((origin, announced)) if !is_listed || origin != Origin::Founder => {
                 Place::announced(announced)
             }

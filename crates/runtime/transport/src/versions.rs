@@ -4,12 +4,12 @@
 //!
 //! - Each hello names the protocol versions that its sender speaks. Two members need one in common.
 //! - Whatever members of release 0.1 cannot read is held back until all have left that release. Each sender asks
-//!   [`Standing::all_upgraded`].
+//!   [`MembershipStatus::all_upgraded`].
 //!
 //! Members of release 0.1 have no identity. So their cluster is founded once all have left it (`founding.rs`), and that answers the
 //! question.
 
-use crate::members::Standing;
+use crate::members::MembershipStatus;
 use std::ops::RangeInclusive;
 
 /// The protocol versions that this node speaks.
@@ -20,14 +20,16 @@ pub(crate) fn overlap(ours: &RangeInclusive<u32>, theirs: &RangeInclusive<u32>) 
     ours.start() <= theirs.end() && theirs.start() <= ours.end()
 }
 
-impl Standing {
+impl MembershipStatus {
     /// Whether all members run a release that reads everything that this one writes: check it before anything is sent
     /// or written that release 0.1 does not know. `None` if this member takes no part in a cluster, now or at all.
     pub fn all_upgraded(&self) -> Option<bool> {
         match self {
-            Standing::Founded => Some(true),
-            Standing::Upgrading(_) => Some(false),
-            Standing::Waiting(_) | Standing::Joining(_) | Standing::Refused(_) => None,
+            MembershipStatus::Founded => Some(true),
+            MembershipStatus::Upgrading(_) => Some(false),
+            MembershipStatus::Waiting(_)
+            | MembershipStatus::Joining(_)
+            | MembershipStatus::Refused(_) => None,
         }
     }
 }

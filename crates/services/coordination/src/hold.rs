@@ -3,11 +3,11 @@
 use crate::session::passes;
 use crate::{Error, Session};
 use bytes::Bytes;
-use quorate_claims::{ALONE, Answer, ClaimId, Command, Standing, TOGETHER};
+use quorate_claims::{ALONE, Answer, ClaimId, ClaimStatus, Command, TOGETHER};
 use quorate_kv::client::Client;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
-use quorate_kv::{Guard, Terms};
+use quorate_kv::{Guard, WriteOptions};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -115,13 +115,13 @@ impl Hold {
             value: ask.value,
             waits: ask.within != Some(Duration::ZERO),
         });
-        let mut standing = match asked.await? {
-            Answer::Claim(standing) => standing,
-            _ => Standing::None,
+        let mut status = match asked.await? {
+            Answer::Claim(status) => status,
+            _ => ClaimStatus::None,
         };
         loop {
-            match standing {
-                Standing::Held { token } => {
+            match status {
+                ClaimStatus::Held { token } => {
                     return Ok(Some(Hold {
                         session: session.clone(),
                         claim,
@@ -129,18 +129,20 @@ impl Hold {
                         token,
                     }));
                 }
-                Standing::None if session.remaining().is_zero() => return Err(Error::SessionOver),
-                Standing::None => {
+                ClaimStatus::None if session.remaining().is_zero() => {
+                    return Err(Error::SessionOver);
+                }
+                ClaimStatus::None => {
                     claim.is_open = false;
                     return Ok(None);
                 }
-                Standing::Waiting { .. } => {}
+                ClaimStatus::Waiting { .. } => {}
             }
             let granted = wait(session, claim.id);
-            standing = match deadline {
+            status = match deadline {
                 None => granted.await?,
                 Some(deadline) => match timeout_at(deadline, granted).await {
-                    Ok(standing) => standing?,
+                    Ok(status) => status?,
                     Err(_) => {
                         claim.release().await?;
                         return Ok(None);
@@ -173,7 +175,7 @@ impl Hold {
 
     /// A fenced client of the store: its writes are refused once this hold is released or lost.
     pub fn store(&self) -> Client {
-        self.session.plain_store().on(Terms {
+        self.session.plain_store().on(WriteOptions {
             guard: Some(Guard {
                 lock: self.name.clone(),
                 token: self.token,
@@ -204,7 +206,7 @@ impl Hold {
 }
 
 /// Waits until a claim is granted, or is no more.
-async fn wait(session: &Session, id: ClaimId) -> Result<Standing, Error> {
+async fn wait(session: &Session, id: ClaimId) -> Result<ClaimStatus, Error> {
     loop {
         let waited = session.plain_store().wait(Subject::Claim(id.into()));
         let answer = tokio::select! {
@@ -212,13 +214,13 @@ async fn wait(session: &Session, id: ClaimId) -> Result<Standing, Error> {
             () = session.over() => return Err(Error::SessionOver),
         };
         match answer {
-            Ok(Kind::Claim(standing)) => match Standing::from(standing) {
-                Standing::Waiting { .. } => {}
+            Ok(Kind::Claim(status)) => match ClaimStatus::from(status) {
+                ClaimStatus::Waiting { .. } => {}
                 // Only the end of its lease removes a waiting claim.
-                Standing::None => return Err(session.expired()),
-                standing => return Ok(standing),
+                ClaimStatus::None => return Err(session.expired()),
+                status => return Ok(status),
             },
-            Ok(_) => return Ok(Standing::None),
+            Ok(_) => return Ok(ClaimStatus::None),
             Err(error) if passes(&error) => sleep(Duration::from_millis(50)).await,
             Err(error) => return Err(error.into()),
         }

@@ -80,7 +80,7 @@ impl Session {
 
     /// A client of the store whose written keys are removed when this session ends.
     pub fn store(&self) -> Client {
-        self.inner.store.on(quorate_kv::Terms {
+        self.inner.store.on(quorate_kv::WriteOptions {
             lease: Some(self.inner.lease),
             guard: None,
         })

@@ -167,15 +167,17 @@ impl Client {
         request: &mut proto::PublishRequest,
         deadline: Instant,
     ) -> Result<proto::PublishResponse, Failed> {
-        let patience = self.0.options.attempt_timeout;
-        let soon = deadline.min(Instant::now() + patience);
+        let attempt_timeout = self.0.options.attempt_timeout;
+        let soon = deadline.min(Instant::now() + attempt_timeout);
         let known = *home.published.lock();
         request.since = match known {
             Some(published) => published,
             None => {
-                let asked = home.member.call(soon, patience, |mut stub| async move {
-                    stub.status(proto::StatusRequest {}).await
-                });
+                let asked = home
+                    .member
+                    .call(soon, attempt_timeout, |mut stub| async move {
+                        stub.status(proto::StatusRequest {}).await
+                    });
                 // What was asked changes nothing.
                 let nothing = |failed| Failed {
                     unknown: false,
@@ -189,9 +191,9 @@ impl Client {
             let request = request.clone();
             async move { stub.publish(request).await }
         };
-        let published = match home.member.call(soon, patience, attempt).await {
+        let published = match home.member.call(soon, attempt_timeout, attempt).await {
             Err(failed) if failed.unknown && failed.code.is_none() => {
-                let again = home.member.call(deadline, patience, attempt).await;
+                let again = home.member.call(deadline, attempt_timeout, attempt).await;
                 again.map_err(|failed| Failed {
                     unknown: true,
                     ..failed
@@ -241,8 +243,8 @@ impl Client {
 
     /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
-        let patience = self.0.options.attempt_timeout;
-        let asked = self.0.readers.each(patience, |mut stub| async move {
+        let attempt_timeout = self.0.options.attempt_timeout;
+        let asked = self.0.readers.each(attempt_timeout, |mut stub| async move {
             stub.status(proto::StatusRequest {}).await
         });
         asked.await
@@ -251,8 +253,8 @@ impl Client {
     /// Prepares the removal of the members at this client's addresses, see [`Feed::hand_over`](crate::Feed::hand_over).
     /// Returns, for each, the number of messages that no other member has.
     pub async fn hand_over(&self) -> Vec<(String, Result<u64, String>)> {
-        let patience = self.0.options.attempt_timeout;
-        let asked = self.0.readers.each(patience, |mut stub| async move {
+        let attempt_timeout = self.0.options.attempt_timeout;
+        let asked = self.0.readers.each(attempt_timeout, |mut stub| async move {
             stub.hand_over(proto::HandOverRequest {}).await
         });
         let answers = asked.await.into_iter();
@@ -320,10 +322,10 @@ impl Follow {
         let request = proto::FollowRequest { from: Some(from) };
         let ClientOptions {
             timeout,
-            attempt_timeout: patience,
+            attempt_timeout,
         } = self.client.0.options;
         let readers = &self.client.0.readers;
-        let responses = readers.call(Instant::now() + timeout, patience, |mut stub| {
+        let responses = readers.call(Instant::now() + timeout, attempt_timeout, |mut stub| {
             let request = request.clone();
             async move { stub.follow(request).await }
         });

@@ -121,7 +121,7 @@ async fn next(follow: &mut Follow) -> Message {
     soon(follow.next()).await.unwrap()
 }
 
-fn words(message: &Message) -> (&str, &str) {
+fn author_and_body(message: &Message) -> (&str, &str) {
     let body = std::str::from_utf8(&message.body).unwrap();
     (message.author.as_str(), body)
 }
@@ -142,7 +142,7 @@ async fn an_answer_follows_its_question_for_everybody() {
         for _ in 0..3 {
             told.push(next(&mut reader).await);
         }
-        let said: Vec<_> = told.iter().map(words).collect();
+        let said: Vec<_> = told.iter().map(author_and_body).collect();
         assert_eq!(
             said,
             [
@@ -250,14 +250,20 @@ async fn a_reader_goes_on_where_it_was_at_another_member() {
         soon(client.publish("", [format!("{number}")]))
             .await
             .unwrap();
-        assert_eq!(words(&next(&mut reader).await).1, number.to_string());
+        assert_eq!(
+            author_and_body(&next(&mut reader).await).1,
+            number.to_string()
+        );
     }
     group.restart(1).await;
     for number in 3..6 {
         soon(client.publish("", [format!("{number}")]))
             .await
             .unwrap();
-        assert_eq!(words(&next(&mut reader).await).1, number.to_string());
+        assert_eq!(
+            author_and_body(&next(&mut reader).await).1,
+            number.to_string()
+        );
     }
 }
 

@@ -14,13 +14,13 @@ mod pipeline;
 mod sessions;
 
 use crate::item::Item;
-use crate::state::{Command, Expected, Terms};
+use crate::state::{Command, Expected, WriteOptions};
 use crate::transaction::{Decided, Transaction};
 use crate::wire::{self, Invalid};
 use crate::{ANY_MEMBER, proto};
 use bytes::Bytes;
 use pipeline::Stub;
-use quorate_client::{Failed, Members, words};
+use quorate_client::{Failed, Members, describe};
 use sessions::Sessions;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -132,7 +132,7 @@ pub struct Client {
     /// Whether members that do not lead answer reads.
     any_member: bool,
     /// Of all writes.
-    terms: Terms,
+    write_options: WriteOptions,
 }
 
 struct Inner {
@@ -180,7 +180,7 @@ impl Client {
         Ok(Client {
             inner,
             any_member: false,
-            terms: Terms::default(),
+            write_options: WriteOptions::default(),
         })
     }
 
@@ -190,7 +190,7 @@ impl Client {
         Client {
             inner: self.inner.clone(),
             any_member: true,
-            terms: self.terms.clone(),
+            write_options: self.write_options.clone(),
         }
     }
 
@@ -408,12 +408,15 @@ impl Client {
     ///
     /// If no leader can be reached, or the leader is of a release without snapshots.
     pub async fn snapshot(&self) -> Result<Snapshot, ClientError> {
-        let patience = self.inner.options.attempt_timeout;
+        let attempt_timeout = self.inner.options.attempt_timeout;
         let open = |mut stub: Stub| {
             let request = read_request(proto::SnapshotRequest {}, self.any_member);
             async move { stub.snapshot(request).await }
         };
-        let opened = self.readers().call(self.deadline(), patience, open).await;
+        let opened = self
+            .readers()
+            .call(self.deadline(), attempt_timeout, open)
+            .await;
         let mut parts = match opened {
             Ok(parts) => parts,
             Err(failed) => {
@@ -468,9 +471,9 @@ impl Client {
 
     /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
-        let patience = self.inner.options.attempt_timeout;
+        let attempt_timeout = self.inner.options.attempt_timeout;
         let ask = |mut stub: Stub| async move { stub.status(proto::StatusRequest {}).await };
-        self.inner.members.each(patience, ask).await
+        self.inner.members.each(attempt_timeout, ask).await
     }
 
     fn deadline(&self) -> Instant {
@@ -482,8 +485,10 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let patience = self.inner.options.attempt_timeout;
-        let answer = self.readers().call(self.deadline(), patience, attempt);
+        let attempt_timeout = self.inner.options.attempt_timeout;
+        let answer = self
+            .readers()
+            .call(self.deadline(), attempt_timeout, attempt);
         Ok(answer.await?)
     }
 
@@ -491,12 +496,12 @@ impl Client {
     async fn write(&self, command: Command) -> Result<proto::WriteResponse, ClientError> {
         let deadline = self.deadline();
         let is_claim = matches!(command, Command::Claim(_));
-        let command = match is_claim || self.terms == Terms::default() {
+        let command = match is_claim || self.write_options == WriteOptions::default() {
             true => command,
-            false => Command::On(self.terms.clone(), Box::new(command)),
+            false => Command::On(self.write_options.clone(), Box::new(command)),
         };
         let command = proto::Command::from(command.checked()?);
-        let patience = self.inner.options.attempt_timeout;
+        let attempt_timeout = self.inner.options.attempt_timeout;
         let turn = timeout_at(deadline, self.inner.sessions.turn()).await;
         let Ok(_turn) = turn else {
             return Err(ClientError::Unavailable { tried: Vec::new() });
@@ -515,7 +520,7 @@ impl Client {
                 command: Some(command.clone()),
             };
             let attempt = |stub: Stub| stub.write(&request);
-            let sent = self.inner.members.call(deadline, patience, attempt);
+            let sent = self.inner.members.call(deadline, attempt_timeout, attempt);
             match sent.await {
                 Ok(written) => return Ok(written),
                 Err(failed) if leases::is_fenced(&failed) => return Err(failed.into()),
@@ -534,11 +539,11 @@ impl Client {
     }
 
     async fn open_session(&self, deadline: Instant) -> Result<u64, Failed> {
-        let patience = self.inner.options.attempt_timeout;
+        let attempt_timeout = self.inner.options.attempt_timeout;
         let opened = self
             .inner
             .members
-            .call(deadline, patience, |mut stub| async move {
+            .call(deadline, attempt_timeout, |mut stub| async move {
                 stub.open_session(proto::OpenSessionRequest {}).await
             });
         Ok(opened.await?.session)
@@ -549,7 +554,7 @@ impl Client {
 const STOPPED: &str = "the member stopped";
 
 fn lost(status: &Status) -> ClientError {
-    ClientError::Ended(words(status))
+    ClientError::Ended(describe(status))
 }
 
 /// All items of the store at one moment, in parts as they come from the member.
@@ -608,7 +613,7 @@ impl Watch {
                     self.changes = None;
                     // A member of an older release did not say where it began.
                     if self.request.after.is_none() {
-                        let why = lost.err().map(|status| words(&status));
+                        let why = lost.err().map(|status| describe(&status));
                         let why = why.unwrap_or_else(|| STOPPED.to_owned());
                         return Err(ClientError::Ended(why));
                     }
@@ -652,8 +657,8 @@ impl Watch {
         }
         let known = members.all().len();
         let refusals = AtomicUsize::new(0);
-        let patience = self.client.inner.options.attempt_timeout;
-        let opened = members.call(self.client.deadline(), patience, |mut stub| {
+        let attempt_timeout = self.client.inner.options.attempt_timeout;
+        let opened = members.call(self.client.deadline(), attempt_timeout, |mut stub| {
             let (request, refusals) = (self.request.clone(), &refusals);
             async move {
                 let opened = stub.watch(request).await;

@@ -20,6 +20,7 @@
 
 pub mod backup;
 pub mod client;
+mod compat;
 mod item;
 mod member;
 mod pages;
@@ -35,11 +36,13 @@ mod wire;
 #[doc(no_inline)]
 pub use backup as snapshot;
 pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};
+#[allow(deprecated)]
+pub use compat::Terms;
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use member::{routes, start};
 pub use service::KvService;
 pub use state::{
-    Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, Terms,
+    Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, WriteOptions,
 };
 pub use transaction::{
     Compare, Decided, Done, Step, TRANSACTION_BYTES_MAX, TRANSACTION_PARTS_MAX, Transaction,

@@ -111,7 +111,7 @@ async fn keep(
     news: watch::Sender<Result<(), Duration>>,
     waiters: Waiters,
 ) {
-    let patience = replica.election_timeout();
+    let max_wait = replica.election_timeout();
     let mut look = interval(LOOK);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leader_known = Instant::now();
@@ -151,9 +151,9 @@ async fn keep(
                 if replica.status().leader.is_some() {
                     leader_known = Instant::now();
                 }
-                let now = match leader_known.elapsed() <= patience {
+                let now = match leader_known.elapsed() <= max_wait {
                     true => Ok(()),
-                    false => Err(patience),
+                    false => Err(max_wait),
                 };
                 news.send_if_modified(|known| std::mem::replace(known, now) != now);
             }

@@ -33,7 +33,7 @@ const PROGRESS: Duration = Duration::from_millis(100);
 const PART_BYTES: usize = 1 << 20;
 
 /// A snapshot ends if its client takes nothing for so long: as long as it lasts, the items of its moment stay in memory.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(60);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One member's service. Cheap to clone.
 #[derive(Clone)]
@@ -88,9 +88,9 @@ impl KvService {
     async fn now(&self) -> Result<u64, Status> {
         quorate_client::check_founded(self.replica.node().check_founded())?;
         // Without a leader this member may not know yet what the log ends in.
-        let patience = 2 * self.replica.election_timeout();
-        let known = timeout(patience, self.replica.knows_leader()).await;
-        known.map_err(|_| elsewhere(Ended::NoLeader(patience).to_string(), ""))?;
+        let max_wait = 2 * self.replica.election_timeout();
+        let known = timeout(max_wait, self.replica.knows_leader()).await;
+        known.map_err(|_| elsewhere(Ended::NoLeader(max_wait).to_string(), ""))?;
         let last = self.replica.last_entry().await;
         Ok(last.map_err(|error| self.refusal(error))?.0)
     }
@@ -132,12 +132,12 @@ impl KvService {
         if command.is_old() {
             return Ok(());
         }
-        let standing = self.replica.node().standing();
-        let standing = standing.borrow();
-        match standing.all_upgraded() {
+        let membership = self.replica.node().membership_status();
+        let membership = membership.borrow();
+        match membership.all_upgraded() {
             Some(false) => Err(Status::failed_precondition(format!(
                 "no transactions and no leases before all members are upgraded: {}",
-                *standing
+                *membership
             ))),
             _ => Ok(()),
         }
@@ -279,7 +279,7 @@ impl Kv for KvService {
             None => self.now().await?,
         };
         let cursor = self.recent.after(after);
-        let cursor = cursor.map_err(|compacted| farewell(compacted.into()))?;
+        let cursor = cursor.map_err(|compacted| to_status(compacted.into()))?;
         let (sender, responses) = mpsc::channel(CHANGES_AHEAD);
         tokio::spawn(report(cursor, range, sender));
         Ok(Response::new(ReceiverStream::new(responses)))
@@ -322,9 +322,9 @@ impl Kv for KvService {
                 Err(error) => return Err(self.refusal(error)),
             }
         }
-        let patience = self.replica.election_timeout();
+        let max_wait = self.replica.election_timeout();
         // Without a leader by then the answer says so.
-        let _ = timeout(patience, self.replica.knows_leader()).await;
+        let _ = timeout(max_wait, self.replica.knows_leader()).await;
         let leader = self.replica.status().leader.map_or(0, |leader| leader.0);
         Ok(Response::new(proto::HandOverResponse { leader }))
     }
@@ -373,7 +373,7 @@ impl Kv for KvService {
             applied: status.applied.0,
             members: self.members(),
             not_founded,
-            applicants: self.applicants(),
+            applicants: self.joiners(),
             founders: self.replica.node().founders().len() as u32,
             refuses_writes: match self.replica.node().check_room() {
                 Ok(()) => String::new(),
@@ -399,7 +399,7 @@ async fn send_snapshot(
         ..proto::SnapshotResponse::default()
     });
     for response in std::iter::once(head).chain(parts) {
-        let sent = responses.send_timeout(Ok(response), SNAPSHOT_PATIENCE);
+        let sent = responses.send_timeout(Ok(response), SNAPSHOT_TIMEOUT);
         if sent.await.is_err() {
             return; // the client sees that items are missing
         }
@@ -486,7 +486,7 @@ async fn report(
         let mut changes = match next {
             Ok(changes) => changes,
             Err(ended) => {
-                let _ = responses.send(Err(farewell(ended))).await;
+                let _ = responses.send(Err(to_status(ended))).await;
                 return;
             }
         };
@@ -510,7 +510,7 @@ async fn report(
     }
 }
 
-fn farewell(ended: Ended) -> Status {
+fn to_status(ended: Ended) -> Status {
     match ended {
         Ended::Compacted(_) => Status::data_loss(ended.to_string()),
         Ended::NoLeader(_) | Ended::Stopped => elsewhere(ended.to_string(), ""),

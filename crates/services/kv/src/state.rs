@@ -7,6 +7,7 @@ use crate::transaction::{Decided, Step, Transaction};
 use bytes::Bytes;
 use quorate_claims::{Applied, Claims, LeaseId};
 use quorate_raft::{Index, SnapshotFormat, StateMachine};
+use std::fmt;
 
 /// The maximum number of items that a range query returns.
 pub const RANGE_ITEMS_MAX: usize = 10_000;
@@ -59,16 +60,27 @@ pub enum Command {
     /// Changes leases or their claims.
     Claim(quorate_claims::Command),
     /// A put, delete, compare-and-swap or transaction that is fenced by a lock or attached to a lease.
-    On(Terms, Box<Command>),
+    On(WriteOptions, Box<Command>),
 }
 
 /// The lock that fences a write, and the lease to which its keys are attached.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Terms {
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct WriteOptions {
     /// Nothing is changed unless this lock is still held.
     pub guard: Option<Guard>,
     /// The keys that are set end with this lease.
     pub lease: Option<LeaseId>,
+}
+
+// Counterexample files and event logs of format 1 store this text, so it keeps the type's former name.
+impl fmt::Debug for WriteOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let WriteOptions { guard, lease } = self;
+        f.debug_struct("Terms")
+            .field("guard", guard)
+            .field("lease", lease)
+            .finish()
+    }
 }
 
 /// A lock and the writer's fencing token for it.
@@ -119,9 +131,9 @@ pub enum Response {
     TooLong,
     /// The result of a command on leases or claims.
     Claimed(Applied),
-    /// The lock of the terms is not held with this token any more, so nothing was done.
+    /// The lock of the [`WriteOptions`] is not held with this token any more, so nothing was done.
     NotHeld,
-    /// The lease of the terms has ended, so nothing was done.
+    /// The lease of the [`WriteOptions`] has ended, so nothing was done.
     NoLease,
     /// The item of a get.
     Got(Option<Item>),
@@ -195,19 +207,19 @@ impl Map {
         Response::Claimed(applied)
     }
 
-    fn apply_on(&mut self, index: Index, terms: &Terms, command: &Command) -> Response {
-        if let Some(Guard { lock, token }) = &terms.guard
+    fn apply_on(&mut self, index: Index, options: &WriteOptions, command: &Command) -> Response {
+        if let Some(Guard { lock, token }) = &options.guard
             && !self.claims.is_held(lock, *token)
         {
             return Response::NotHeld;
         }
-        if terms.lease.is_some_and(|lease| !self.claims.has(lease)) {
+        if options.lease.is_some_and(|lease| !self.claims.has(lease)) {
             return Response::NoLease;
         }
         let response = self.apply(index, command);
-        if terms.lease.is_some() {
+        if options.lease.is_some() {
             for key in command.set_keys(&response) {
-                self.claims.own(key, terms.lease);
+                self.claims.own(key, options.lease);
             }
         }
         response
@@ -308,7 +320,7 @@ impl StateMachine for Map {
             Command::CompareAndSwap { key, expected, new } => self.swap(index, key, expected, new),
             Command::Transaction(transaction) => self.transact(index, transaction),
             Command::Claim(command) => self.claim(index, command),
-            Command::On(terms, command) => self.apply_on(index, terms, command),
+            Command::On(options, command) => self.apply_on(index, options, command),
         }
     }
 
@@ -341,8 +353,8 @@ impl StateMachine for Map {
             }
             Command::Transaction(transaction) => transaction.size_bytes(),
             Command::Claim(command) => command.size_bytes(),
-            Command::On(terms, command) => {
-                let lock = terms.guard.as_ref().map_or(0, |guard| guard.lock.len());
+            Command::On(options, command) => {
+                let lock = options.guard.as_ref().map_or(0, |guard| guard.lock.len());
                 lock + Self::size_bytes(command)
             }
         }

@@ -6,7 +6,7 @@ mod claims;
 pub(crate) use claims::{claim_id, load_applied, load_claims, save_applied, save_claims};
 
 use crate::item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::state::{Command, Expected, Query, Terms};
+use crate::state::{Command, Expected, Query, WriteOptions};
 use crate::transaction::{
     Compare, Done, Step, TRANSACTION_BYTES_MAX, TRANSACTION_PARTS_MAX, Transaction,
 };
@@ -100,14 +100,14 @@ impl TryFrom<proto::Command> for Command {
             Kind::Transaction(transaction) => Command::Transaction(transaction.try_into()?),
             Kind::Claiming(claiming) => Command::Claim(claiming.try_into()?),
             Kind::On(on) => {
-                let terms = Terms {
+                let options = WriteOptions {
                     guard: on.guard.map(TryInto::try_into).transpose()?,
                     lease: (on.lease > 0).then_some(LeaseId(on.lease)),
                 };
                 let command = on.command.ok_or(Invalid::Missing("a command"))?;
                 match command.kind {
                     Some(Kind::Claiming(_) | Kind::On(_)) => return Err(Invalid::NoTerms),
-                    _ => Command::On(terms, Box::new((*command).try_into()?)),
+                    _ => Command::On(options, Box::new((*command).try_into()?)),
                 }
             }
         })
@@ -283,12 +283,12 @@ impl From<Command> for proto::Command {
             }
             Command::Transaction(transaction) => Kind::Transaction(transaction.into()),
             Command::Claim(command) => Kind::Claiming(command.into()),
-            Command::On(terms, command) => Kind::On(Box::new(proto::OnTerms {
-                guard: terms.guard.map(|guard| proto::Guard {
+            Command::On(options, command) => Kind::On(Box::new(proto::OnTerms {
+                guard: options.guard.map(|guard| proto::Guard {
                     lock: guard.lock,
                     token: guard.token,
                 }),
-                lease: terms.lease.map_or(0, |lease| lease.0),
+                lease: options.lease.map_or(0, |lease| lease.0),
                 command: Some(Box::new((*command).into())),
             })),
         };
@@ -429,11 +429,11 @@ pub(crate) fn detach(command: Command) -> Command {
             Command::Transaction(transaction)
         }
         Command::Claim(command) => Command::Claim(detach_claim(command)),
-        Command::On(mut terms, command) => {
-            if let Some(guard) = &mut terms.guard {
+        Command::On(mut options, command) => {
+            if let Some(guard) = &mut options.guard {
                 [guard.lock] = together([std::mem::take(&mut guard.lock)]);
             }
-            Command::On(terms, Box::new(detach(*command)))
+            Command::On(options, Box::new(detach(*command)))
         }
     }
 }
@@ -510,7 +510,7 @@ mod tests {
         };
         let compare = proptest::collection::vec(compare, 0..3);
         let transaction = (compare, steps(), steps());
-        let terms = proptest::option::of((any::<Option<u64>>(), any::<u64>()));
+        let options = proptest::option::of((any::<Option<u64>>(), any::<u64>()));
         let plain = prop_oneof![
             (some_bytes(), some_bytes()).prop_map(|(key, value)| Command::Put { key, value }),
             some_bytes().prop_map(|key| Command::Delete { key }),
@@ -524,15 +524,15 @@ mod tests {
                 })
             }),
         ];
-        (plain, terms).prop_map(|(command, terms)| match terms {
+        (plain, options).prop_map(|(command, options)| match options {
             None => command,
             Some((token, lease)) => {
                 let lock = Bytes::from_static(b"lock");
-                let terms = Terms {
+                let options = WriteOptions {
                     guard: token.map(|token| crate::Guard { lock, token }),
                     lease: (lease > 0).then_some(LeaseId(lease)),
                 };
-                Command::On(terms, Box::new(command))
+                Command::On(options, Box::new(command))
             }
         })
     }

@@ -109,9 +109,9 @@ impl Client {
 
     /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
-        let patience = self.0.options.attempt_timeout;
+        let attempt_timeout = self.0.options.attempt_timeout;
         let ask = |mut stub: Stub| async move { stub.status(proto::StatusRequest {}).await };
-        self.0.members.each(patience, ask).await
+        self.0.members.each(attempt_timeout, ask).await
     }
 
     async fn call<T, F>(&self, attempt: impl FnMut(Stub) -> F) -> Result<T, Failed>

@@ -8,7 +8,7 @@
 //! Registers choose a winner (who runs tonight's job, which of two configurations is number 7, who gets a lease)
 //! without a log and without a lock that could stay held.
 //!
-//! - [`Key`] and [`Value`] (`words.rs`) are bytes within limits.
+//! - [`Key`] and [`Value`] (`key_value.rs`) are bytes within limits.
 //! - [`Registers`] (`registers.rs`) is a member's part: requests become commands of the machine, outputs become
 //!   their answers.
 //! - [`RegisterService`] (`service.rs`) is the gRPC service over it.
@@ -44,17 +44,17 @@
 //! majority had to make a Paxos promise for it.
 
 pub mod client;
+mod key_value;
 mod registers;
 mod service;
-mod words;
 
 pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};
+pub use key_value::{Invalid, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value};
 pub use quorate_paxos::Config;
 pub use registers::{
     Held, REGISTERS_MAX, RegisterError, Registers, StartError, Status, config, member_config,
 };
 pub use service::RegisterService;
-pub use words::{Invalid, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value};
 
 /// The Paxos state machine that decides the registers.
 pub type Machine = quorate_paxos::Paxos<Key, Value>;

@@ -30,13 +30,13 @@ impl RegisterService {
 }
 
 fn refusal(error: RegisterError) -> Status {
-    let words = error.to_string();
+    let key_value = error.to_string();
     match error {
-        RegisterError::Invalid(_) => Status::invalid_argument(words),
-        RegisterError::Busy | RegisterError::Full => Status::resource_exhausted(words),
-        RegisterError::Unknown => Status::aborted(words),
+        RegisterError::Invalid(_) => Status::invalid_argument(key_value),
+        RegisterError::Busy | RegisterError::Full => Status::resource_exhausted(key_value),
+        RegisterError::Unknown => Status::aborted(key_value),
         // Any other member will do.
-        RegisterError::Stopped => elsewhere(words, ""),
+        RegisterError::Stopped => elsewhere(key_value, ""),
     }
 }
 

@@ -37,7 +37,7 @@ pub enum Outcome {
 
 /// The status of a transaction, as far as a member knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum TransactionStatus {
     /// The transaction has ended with this outcome.
     Ended(Outcome),
     /// The transaction is undecided, as far as the member knows.
@@ -60,7 +60,7 @@ pub enum RunError {
     /// The id names another member as the coordinator.
     #[error("the transaction id names another member as the coordinator")]
     NotMine,
-    /// Too old: see [`Standing::Forgotten`]. This attempt did not happen.
+    /// Too old: see [`TransactionStatus::Forgotten`]. This attempt did not happen.
     #[error("the id is so old that it cannot be told whether the transaction was carried out")]
     Forgotten,
     /// The outcome is not known: ask again with the same id.
@@ -188,13 +188,13 @@ impl Callers {
     }
 
     /// The status of the transaction `id`.
-    pub(crate) fn standing(&self, id: TransactionId) -> Standing {
+    pub(crate) fn transaction_status(&self, id: TransactionId) -> TransactionStatus {
         let table = self.0.lock();
         match table.known.get(&id.request()) {
-            Some(Known::Ended(outcome)) => Standing::Ended(outcome.clone()),
-            Some(Known::Open(_)) => Standing::Open,
-            None if id.since < table.horizon => Standing::Forgotten,
-            None => Standing::NotKnown,
+            Some(Known::Ended(outcome)) => TransactionStatus::Ended(outcome.clone()),
+            Some(Known::Open(_)) => TransactionStatus::Open,
+            None if id.since < table.horizon => TransactionStatus::Forgotten,
+            None => TransactionStatus::NotKnown,
         }
     }
 

@@ -2,9 +2,9 @@
 //!
 //! A transaction gets its id before it is sent ([`Client::new_id`]), so it can be retried at its coordinator until that
 //! returns the outcome. After a timeout the outcome is [unknown](ClientError::Unknown), and can be queried later by the
-//! id ([`Client::standing`]).
+//! id ([`Client::transaction_status`]).
 
-use crate::callers::{Outcome, Standing};
+use crate::callers::{Outcome, TransactionStatus};
 use crate::proto::transactions_client::TransactionsClient;
 use crate::work;
 use crate::{MESSAGE_BYTES_MAX, Share, TransactionId, proto};
@@ -112,7 +112,7 @@ impl Client {
     /// # Errors
     ///
     /// [`ClientError::Unknown`] if it may or may not take effect: run it again with the same id, or ask for its
-    /// [standing](Client::standing). After any other error it has no effect.
+    /// [status](Client::transaction_status). After any other error it has no effect.
     pub async fn run(
         &self,
         id: TransactionId,
@@ -132,8 +132,8 @@ impl Client {
             mode: mode.into(),
         };
         let endpoint = self.endpoint(id.coordinator(), deadline).await?;
-        let patience = self.0.options.timeout;
-        let answer = endpoint.stub.call(deadline, patience, |mut stub| {
+        let attempt_timeout = self.0.options.timeout;
+        let answer = endpoint.stub.call(deadline, attempt_timeout, |mut stub| {
             let request = request.clone();
             async move { stub.run(request).await }
         });
@@ -146,8 +146,8 @@ impl Client {
             }
             Err(failed) => return Err(failed.of_write()),
         };
-        match standing(answer.outcome(), answer.reason) {
-            Standing::Ended(outcome) => Ok(outcome),
+        match from_proto(answer.outcome(), answer.reason) {
+            TransactionStatus::Ended(outcome) => Ok(outcome),
             other => Err(ClientError::Unexpected(format!("{other:?}"))),
         }
     }
@@ -158,7 +158,10 @@ impl Client {
     /// # Errors
     ///
     /// If no member that answers knows it, and its coordinator does not answer or is not among the endpoints.
-    pub async fn standing(&self, id: TransactionId) -> Result<Standing, ClientError> {
+    pub async fn transaction_status(
+        &self,
+        id: TransactionId,
+    ) -> Result<TransactionStatus, ClientError> {
         let request = proto::OutcomeRequest {
             id: Some(id.into()),
         };
@@ -172,7 +175,7 @@ impl Client {
                 )
                 .await;
             match answer {
-                Ok(answer) => answers.push((endpoint, standing(answer.outcome(), answer.reason))),
+                Ok(answer) => answers.push((endpoint, from_proto(answer.outcome(), answer.reason))),
                 Err(answer) => tried.push(Tried {
                     endpoint: endpoint.address.clone(),
                     answer,
@@ -180,21 +183,21 @@ impl Client {
             }
         }
         let best = || {
-            let answers = answers.iter().map(|(endpoint, standing)| {
-                (standing.clone(), self.is(endpoint, id.coordinator()))
-            });
+            let answers = answers
+                .iter()
+                .map(|(endpoint, status)| (status.clone(), self.is(endpoint, id.coordinator())));
             answers.fold(None, better)
         };
         match best() {
-            Some((standing @ Standing::Ended(_), _) | (standing, true)) => return Ok(standing),
+            Some((status @ TransactionStatus::Ended(_), _) | (status, true)) => return Ok(status),
             // A client that has asked for nothing else does not know yet which of them the coordinator is.
             Some(_) => self.look_around().await,
             None => return Err(ClientError::Unavailable { tried }),
         };
         match best() {
-            Some((standing, true)) => Ok(standing),
+            Some((status, true)) => Ok(status),
             // Only the coordinator can say that there is none.
-            Some((standing, false)) if standing != Standing::NotKnown => Ok(standing),
+            Some((status, false)) if status != TransactionStatus::NotKnown => Ok(status),
             _ if tried.is_empty() => {
                 let coordinator = id.coordinator().0;
                 let text = format!(
@@ -308,8 +311,8 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let patience = self.0.options.attempt_timeout;
-        let mut answers = endpoint.stub.each(patience, ask).await;
+        let attempt_timeout = self.0.options.attempt_timeout;
+        let mut answers = endpoint.stub.each(attempt_timeout, ask).await;
         let answer = answers.pop().map(|(_, answer)| answer);
         answer.unwrap_or_else(|| Err("unknown".to_owned()))
     }
@@ -325,8 +328,8 @@ impl Client {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let endpoint = self.endpoint(member, deadline).await?;
-        let patience = self.0.options.attempt_timeout;
-        Ok(endpoint.stub.call(deadline, patience, ask).await?)
+        let attempt_timeout = self.0.options.attempt_timeout;
+        Ok(endpoint.stub.call(deadline, attempt_timeout, ask).await?)
     }
 
     /// Asks all members in turn until one answers.
@@ -407,24 +410,29 @@ impl Client {
     }
 }
 
-fn standing(outcome: proto::Outcome, reason: String) -> Standing {
+fn from_proto(outcome: proto::Outcome, reason: String) -> TransactionStatus {
     match outcome {
-        proto::Outcome::Committed => Standing::Ended(Outcome::Committed),
-        proto::Outcome::Aborted => Standing::Ended(Outcome::Aborted { reason }),
-        proto::Outcome::Open => Standing::Open,
-        proto::Outcome::NotKnown => Standing::NotKnown,
-        proto::Outcome::Forgotten => Standing::Forgotten,
+        proto::Outcome::Committed => TransactionStatus::Ended(Outcome::Committed),
+        proto::Outcome::Aborted => TransactionStatus::Ended(Outcome::Aborted { reason }),
+        proto::Outcome::Open => TransactionStatus::Open,
+        proto::Outcome::NotKnown => TransactionStatus::NotKnown,
+        proto::Outcome::Forgotten => TransactionStatus::Forgotten,
     }
 }
 
 /// The better of two answers, each with whether the coordinator gave it: a commit from any member, then the
 /// coordinator's answer, then any other member's.
-fn better(one: Option<(Standing, bool)>, other: (Standing, bool)) -> Option<(Standing, bool)> {
-    let worth = |(standing, is_coordinator): &(Standing, bool)| match standing {
-        Standing::Ended(Outcome::Committed) => (3, *is_coordinator),
+fn better(
+    one: Option<(TransactionStatus, bool)>,
+    other: (TransactionStatus, bool),
+) -> Option<(TransactionStatus, bool)> {
+    let worth = |(status, is_coordinator): &(TransactionStatus, bool)| match status {
+        TransactionStatus::Ended(Outcome::Committed) => (3, *is_coordinator),
         _ if *is_coordinator => (2, true),
-        Standing::NotKnown | Standing::Forgotten => (0, false),
-        Standing::Open | Standing::Ended(_) => (1, matches!(standing, Standing::Ended(_))),
+        TransactionStatus::NotKnown | TransactionStatus::Forgotten => (0, false),
+        TransactionStatus::Open | TransactionStatus::Ended(_) => {
+            (1, matches!(status, TransactionStatus::Ended(_)))
+        }
     };
     match one {
         Some(one) if worth(&one) >= worth(&other) => Some(one),

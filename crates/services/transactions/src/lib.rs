@@ -71,6 +71,7 @@
 
 mod callers;
 pub mod client;
+mod compat;
 mod fence;
 mod id;
 mod members;
@@ -82,8 +83,10 @@ mod store;
 mod transactions;
 mod work;
 
-pub use callers::{Outcome, RunError, Standing};
+pub use callers::{Outcome, RunError, TransactionStatus};
 pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};
+#[allow(deprecated)]
+pub use compat::Standing;
 pub use id::{InvalidId, TransactionId};
 pub use participant::{Done, Machine, Member, Participant, ParticipantError, Voter};
 pub use quorate_commit::{Config, Mode, TxnId};

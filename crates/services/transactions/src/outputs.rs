@@ -69,7 +69,7 @@ impl Outputs {
                     self.callers.ended(request, txn, Outcome::Committed);
                 }
                 commit::Outcome::Aborted(why) => {
-                    let reason = self.words(txn, why);
+                    let reason = self.describe(txn, why);
                     self.callers
                         .ended(request, txn, Outcome::Aborted { reason });
                 }
@@ -79,7 +79,7 @@ impl Outputs {
         }
     }
 
-    fn words(&self, txn: TxnId, reason: Reason) -> String {
+    fn describe(&self, txn: TxnId, reason: Reason) -> String {
         match reason {
             Reason::Refused(name) => {
                 let member = self.members.member(name).unwrap_or(name);

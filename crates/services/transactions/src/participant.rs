@@ -288,14 +288,14 @@ impl Instructions {
 }
 
 impl Instructed {
-    /// The next one, at the latest after `patience`.
-    fn next(&self, patience: Option<Duration>) -> Result<Instruction, RecvTimeoutError> {
-        let next = match patience {
+    /// The next one, at the latest after `max_wait`.
+    fn next(&self, max_wait: Option<Duration>) -> Result<Instruction, RecvTimeoutError> {
+        let next = match max_wait {
             None => self
                 .receiver
                 .recv()
                 .map_err(|_| RecvTimeoutError::Disconnected),
-            Some(patience) => self.receiver.recv_timeout(patience),
+            Some(max_wait) => self.receiver.recv_timeout(max_wait),
         };
         next.inspect(|instruction| self.waiting.lock().taken(instruction))
     }

@@ -1,8 +1,8 @@
 //! The gRPC service over a member's [`Transactions`] and its embedded [`Store`].
 
-use crate::callers::{Outcome, RunError, Standing};
+use crate::callers::{Outcome, RunError, TransactionStatus};
 use crate::proto::transactions_server::{Transactions as Rpc, TransactionsServer};
-use crate::store::{LIST_ITEMS_MAX, LOCK_PATIENCE};
+use crate::store::{LIST_ITEMS_MAX, LOCK_TIMEOUT};
 use crate::work::{self, Invalid};
 use crate::{InDoubt, MESSAGE_BYTES_MAX, Store, StoreError, TransactionId, Transactions, proto};
 use quorate_commit::{Decision, Mode};
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 /// How long a caller is kept waiting for an outcome. A transaction that can be decided has been by then.
-const PATIENCE: Duration = Duration::from_secs(15);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Transactions in doubt that a status names.
 const IN_DOUBT_SHOWN: usize = 100;
@@ -44,18 +44,18 @@ impl TransactionsService {
     }
 
     /// The status of a transaction at this member, as its coordinator or as a participant.
-    fn standing(&self, id: TransactionId) -> Standing {
-        let standing = self.transactions.standing(id);
-        if standing != Standing::NotKnown {
-            return standing;
+    fn transaction_status(&self, id: TransactionId) -> TransactionStatus {
+        let status = self.transactions.transaction_status(id);
+        if status != TransactionStatus::NotKnown {
+            return status;
         }
-        match self.store.standing(id) {
-            Some(Some(Decision::Commit)) => Standing::Ended(Outcome::Committed),
-            Some(Some(Decision::Abort)) => Standing::Ended(Outcome::Aborted {
+        match self.store.transaction_status(id) {
+            Some(Some(Decision::Commit)) => TransactionStatus::Ended(Outcome::Committed),
+            Some(Some(Decision::Abort)) => TransactionStatus::Ended(Outcome::Aborted {
                 reason: "it was aborted here".to_owned(),
             }),
-            Some(None) => Standing::Open,
-            None => Standing::NotKnown,
+            Some(None) => TransactionStatus::Open,
+            None => TransactionStatus::NotKnown,
         }
     }
 }
@@ -126,9 +126,9 @@ impl Rpc for TransactionsService {
         }
         let room = self.transactions.node().check_room();
         room.map_err(|full| Status::resource_exhausted(full.to_string()))?;
-        let run = timeout(PATIENCE, self.transactions.run(id, shares, mode)).await;
+        let run = timeout(OUTCOME_TIMEOUT, self.transactions.run(id, shares, mode)).await;
         let outcome = run.unwrap_or(Err(RunError::Unknown)).map_err(refusal)?;
-        let (outcome, reason) = words(outcome);
+        let (outcome, reason) = to_proto(outcome);
         Ok(Response::new(proto::RunResponse {
             outcome: outcome.into(),
             reason,
@@ -141,11 +141,11 @@ impl Rpc for TransactionsService {
     ) -> Result<Response<proto::OutcomeResponse>, Status> {
         self.check_founded()?;
         let id = id(request.into_inner().id)?;
-        let (outcome, reason) = match self.standing(id) {
-            Standing::Ended(outcome) => words(outcome),
-            Standing::Open => (proto::Outcome::Open, String::new()),
-            Standing::NotKnown => (proto::Outcome::NotKnown, String::new()),
-            Standing::Forgotten => (proto::Outcome::Forgotten, String::new()),
+        let (outcome, reason) = match self.transaction_status(id) {
+            TransactionStatus::Ended(outcome) => to_proto(outcome),
+            TransactionStatus::Open => (proto::Outcome::Open, String::new()),
+            TransactionStatus::NotKnown => (proto::Outcome::NotKnown, String::new()),
+            TransactionStatus::Forgotten => (proto::Outcome::Forgotten, String::new()),
         };
         Ok(Response::new(proto::OutcomeResponse {
             outcome: outcome.into(),
@@ -159,7 +159,7 @@ impl Rpc for TransactionsService {
     ) -> Result<Response<proto::GetResponse>, Status> {
         self.check_founded()?;
         let key = work::key(request.into_inner().key).map_err(invalid)?;
-        let read = self.store.read(&key, LOCK_PATIENCE).await.map_err(fault)?;
+        let read = self.store.read(&key, LOCK_TIMEOUT).await.map_err(fault)?;
         Ok(Response::new(proto::GetResponse {
             value: read.value,
             locked_by: read.locked_by.map(Into::into),
@@ -210,7 +210,7 @@ impl Rpc for TransactionsService {
     }
 }
 
-fn words(outcome: Outcome) -> (proto::Outcome, String) {
+fn to_proto(outcome: Outcome) -> (proto::Outcome, String) {
     match outcome {
         Outcome::Committed => (proto::Outcome::Committed, String::new()),
         Outcome::Aborted { reason } => (proto::Outcome::Aborted, reason),

@@ -52,9 +52,9 @@ const HELD_BACK_BYTES_MAX: u64 = 64 << 20;
 /// How often the store looks for that.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// How long a record waits for another one to share a sync with.
-const PATIENCE: Duration = Duration::from_millis(20);
+const SYNC_DELAY: Duration = Duration::from_millis(20);
 /// How long a transaction waits for the locks of another one: a few syncs.
-pub(crate) const LOCK_PATIENCE: Duration = Duration::from_millis(100);
+pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 /// Transactions that may wait for locks; more are refused at once.
 const PARKED_MAX: usize = 1024;
 /// In memory of what the files hold; fjall's own default is 32 MiB.
@@ -183,14 +183,14 @@ impl Store {
         self.0.state.lock()
     }
 
-    /// Reads `key`, waiting up to `patience` for it to be unlocked. Unless a fault occurs, a caller whose transaction
+    /// Reads `key`, waiting up to `max_wait` for it to be unlocked. Unless a fault occurs, a caller whose transaction
     /// was reported as committed reads its own writes.
     ///
     /// # Errors
     ///
     /// If the files cannot be read.
-    pub async fn read(&self, key: &Bytes, patience: Duration) -> Result<Read, StoreError> {
-        let until = tokio::time::Instant::now() + patience;
+    pub async fn read(&self, key: &Bytes, max_wait: Duration) -> Result<Read, StoreError> {
+        let until = tokio::time::Instant::now() + max_wait;
         loop {
             let unlocked = self.0.unlocked.notified();
             let read = self.get(key)?;
@@ -297,8 +297,8 @@ impl Store {
     }
 
     /// The status of a transaction in the store: unknown, open, or its outcome here.
-    pub(crate) fn standing(&self, id: TransactionId) -> Option<Option<Decision>> {
-        self.state().standing(id)
+    pub(crate) fn transaction_status(&self, id: TransactionId) -> Option<Option<Decision>> {
+        self.state().transaction_status(id)
     }
 }
 
@@ -436,7 +436,7 @@ impl EmbeddedStore {
                 self.last = batch;
                 voters.into_iter().for_each(Voter::yes);
                 self.hurry_at
-                    .get_or_insert_with(|| Instant::now() + PATIENCE);
+                    .get_or_insert_with(|| Instant::now() + SYNC_DELAY);
             }
             // The node is stopping, in order or not: nothing that is said now would be durable.
             Err(error) => tracing::error!(%error, "the store cannot append to the record log"),
@@ -509,7 +509,7 @@ impl Participant for EmbeddedStore {
                 txn,
                 work,
                 vote,
-                until: Instant::now() + LOCK_PATIENCE,
+                until: Instant::now() + LOCK_TIMEOUT,
             }),
             Err(malformed) => vote.no(&malformed.to_string()),
         }

@@ -1,6 +1,6 @@
 //! Transactions on one member: two-phase commit, the local participant, and the callers.
 
-use crate::callers::{Admission, Callers, Outcome, RunError, Standing};
+use crate::callers::{Admission, Callers, Outcome, RunError, TransactionStatus};
 use crate::members::Members;
 use crate::outputs::Outputs;
 use crate::participant::{self, Instructions, Machine, Member, Participant};
@@ -172,7 +172,7 @@ impl Transactions {
         if id.coordinator != self.0.node.id() {
             return Err(RunError::NotMine);
         }
-        if self.0.members.is_away() && self.standing(id) == Standing::NotKnown {
+        if self.0.members.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
             return Err(RunError::Away);
         }
         let outcome = {
@@ -211,10 +211,10 @@ impl Transactions {
     }
 
     /// The status of a transaction that this member coordinates.
-    pub fn standing(&self, id: TransactionId) -> Standing {
+    pub fn transaction_status(&self, id: TransactionId) -> TransactionStatus {
         match id.coordinator == self.0.node.id() {
-            true => self.0.callers.standing(id),
-            false => Standing::NotKnown,
+            true => self.0.callers.transaction_status(id),
+            false => TransactionStatus::NotKnown,
         }
     }
 

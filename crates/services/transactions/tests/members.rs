@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use quorate::{GroupId, Node, NodeId, NodeOptions};
 use quorate_transactions::{
-    Action, Done, Groups, Mode, Operation, Outcome, Participant, RunError, Share, Standing, Store,
-    Transactions, TxnId, Voter, Work,
+    Action, Done, Groups, Mode, Operation, Outcome, Participant, RunError, Share, Store,
+    TransactionStatus, Transactions, TxnId, Voter, Work,
 };
 use std::collections::BTreeMap;
 use std::fs;
@@ -314,7 +314,10 @@ async fn an_id_is_one_transaction_across_retries_and_restarts() {
     cluster.stop_member(1).await;
     cluster.start_member(1, None).await;
     let first = cluster.at(1);
-    assert_eq!(first.standing(id), Standing::Ended(Outcome::Committed));
+    assert_eq!(
+        first.transaction_status(id),
+        TransactionStatus::Ended(Outcome::Committed)
+    );
     assert_eq!(
         first.run(id, shares, Mode::Blocking).await,
         Ok(Outcome::Committed)
@@ -358,15 +361,15 @@ async fn nothing_stays_locked_when_everybody_is_back() {
         }
         assert_eq!(second.store.as_ref().unwrap().in_doubt(1).1, 0);
         // Whoever was told something was told the truth, and both stores have it or neither.
-        let mut standing = cluster.at(1).standing(id);
-        while standing == Standing::Open {
+        let mut status = cluster.at(1).transaction_status(id);
+        while status == TransactionStatus::Open {
             tokio::time::sleep(Duration::from_millis(10)).await;
-            standing = cluster.at(1).standing(id);
+            status = cluster.at(1).transaction_status(id);
         }
-        let committed = Standing::Ended(Outcome::Committed);
-        moved += i64::from(standing == committed);
+        let committed = TransactionStatus::Ended(Outcome::Committed);
+        moved += i64::from(status == committed);
         if let Ok(outcome) = told {
-            assert_eq!(outcome == Outcome::Committed, standing == committed);
+            assert_eq!(outcome == Outcome::Committed, status == committed);
         }
         cluster.holds(2, 10 + moved).await;
         cluster.holds(3, moved).await;

@@ -93,7 +93,7 @@ fn insert_into_open_traces(bencher: Bencher<'_, '_>, open: u64) {
         .bench_local_values(|batch| assembly.insert(Millis(1), batch));
 }
 
-/// Arrival, ripe, judged, sealed: a batch comes, and one that came a window ago goes.
+/// Arrival, due, judged, sealed: a batch comes, and one that came a window ago goes.
 #[divan::bench(args = [1_000, 100_000], sample_count = 200, sample_size = 1)]
 fn insert_and_seal_with_open_traces(bencher: Bencher<'_, '_>, open: u64) {
     let assembly = Assembly::new(config());
@@ -104,8 +104,8 @@ fn insert_and_seal_with_open_traces(bencher: Bencher<'_, '_>, open: u64) {
     let cycle = |number: u64, batch: Vec<Arrival<Payload>>| {
         let now = time(number);
         assembly.insert(now, batch);
-        for ripe in assembly.ripe(now, usize::MAX) {
-            match assembly.judge(ripe, None) {
+        for due in assembly.take_due(now, usize::MAX) {
+            match assembly.judge(due, None) {
                 Judgement::Seal(sealing) => assembly.sealed(sealing),
                 Judgement::Waits | Judgement::Nothing { .. } => unreachable!("all are whole"),
             }
@@ -140,9 +140,9 @@ fn judge(bencher: Bencher<'_, '_>, spans: u64) {
         payload: (),
     });
     assembly.insert(Millis(0), chain.collect());
-    let ripe = assembly.ripe(Millis(100_000), 1).remove(0);
+    let due = assembly.take_due(Millis(100_000), 1).remove(0);
     bencher.counter(ItemsCount::new(spans)).bench_local(|| {
-        let (spans, cause) = (ripe.spans(), ripe.cause());
+        let (spans, cause) = (due.spans(), due.cause());
         quorate_assembly::judge::decide(spans, None, cause, true)
     });
 }

@@ -88,9 +88,9 @@ pub fn revisions<'a>(trace: &TraceId, disk: &'a Durable) -> &'a [Fragment] {
 /// A description of the violation.
 pub fn step(before: &Assembler, after: &Assembler) -> Result<(), &'static str> {
     for trace in after.traces() {
-        let ripens = before.phase(&trace) != Some(Phase::Sealing)
+        let begins_sealing = before.phase(&trace) != Some(Phase::Sealing)
             && after.phase(&trace) == Some(Phase::Sealing);
-        if ripens && after.spans(&trace) > before.spans(&trace) {
+        if begins_sealing && after.spans(&trace) > before.spans(&trace) {
             return Err("an arriving span seals its trace");
         }
         let complete = after.verdict(&trace) == Some(Verdict::Complete);

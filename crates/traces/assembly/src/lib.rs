@@ -17,7 +17,7 @@
 //! # From arrival to store
 //!
 //! ```text
-//! log (durable) ──▶ Assembly::insert ──▶ open traces ──▶ ripe ──▶ judge ──▶ store ──▶ sealed
+//! log (durable) ──▶ Assembly::insert ──▶ open traces ──▶ due ──▶ judge ──▶ store ──▶ sealed
 //!                                             ▲            what the store has ┘
 //!                                             └── waits, refused, more came ◀──┘
 //! ```
@@ -52,12 +52,12 @@
 //!     payload: "where its content is",
 //! };
 //! assembly.insert(Millis(0), vec![root]);
-//! assert!(assembly.ripe(Millis(4_999), 10).is_empty());
+//! assert!(assembly.take_due(Millis(4_999), 10).is_empty());
 //!
 //! // After the quiet window (and a little for the accuracy of timers) it is judged.
-//! for ripe in assembly.ripe(Millis(5_400), 10) {
-//!     let stored = None; // what the store has of ripe.trace()
-//!     let Judgement::Seal(sealing) = assembly.judge(ripe, stored) else {
+//! for due in assembly.take_due(Millis(5_400), 10) {
+//!     let stored = None; // what the store has of due.trace()
+//!     let Judgement::Seal(sealing) = assembly.judge(due, stored) else {
 //!         unreachable!("it has a root and misses nothing");
 //!     };
 //!     assert_eq!(sealing.completeness.verdict, Verdict::Complete);
@@ -67,6 +67,7 @@
 //! assert!(assembly.open(&trace).is_none());
 //! ```
 
+mod compat;
 mod config;
 pub mod invariants;
 pub mod judge;
@@ -78,8 +79,10 @@ mod span;
 mod sync;
 mod wheel;
 
+#[allow(deprecated)]
+pub use compat::Ripe;
 pub use config::Config;
 pub use judge::Cause;
 pub use lifecycle::Phase;
-pub use shards::{Assembly, Figures, Inserted, Judgement, OpenTrace, Ripe, Sealing};
+pub use shards::{Assembly, Due, Figures, Inserted, Judgement, OpenTrace, Sealing};
 pub use span::{Arrival, Base, Millis, OpenSpan, Outline};

@@ -122,7 +122,7 @@ impl<S> Lifecycle<S> {
     }
 
     /// Hands its spans to the sealer; `None` if the sealer has some already, or there are none.
-    pub fn ripen(&mut self) -> Option<Shared<S>> {
+    pub fn begin_sealing(&mut self) -> Option<Shared<S>> {
         if self.sealing.is_some() || self.open.is_empty() {
             return None;
         }

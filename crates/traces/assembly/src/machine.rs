@@ -193,15 +193,17 @@ impl Machine for Assembler {
                 fx.send(config.id, Message::Logged(span));
                 fx.output(Output::Accepted(span));
             }
-            Event::Command(Command::Evict(trace)) => self.ripen(trace, Cause::Evicted, fx),
+            Event::Command(Command::Evict(trace)) => self.begin_sealing(trace, Cause::Evicted, fx),
             // Nobody else knows what this node's disk has.
             Event::Receive { from, .. } if from != config.id => {}
             Event::Receive { message, .. } => match message {
                 Message::Logged(span) => self.enter(config, span, fx),
                 Message::Stored { trace, revision } => self.stored(config, trace, revision, fx),
             },
-            Event::Timeout(Timer::Quiet(trace)) => self.ripen(trace, Cause::Quiet, fx),
-            Event::Timeout(Timer::Deadline(trace)) => self.ripen(trace, Cause::Deadline, fx),
+            Event::Timeout(Timer::Quiet(trace)) => self.begin_sealing(trace, Cause::Quiet, fx),
+            Event::Timeout(Timer::Deadline(trace)) => {
+                self.begin_sealing(trace, Cause::Deadline, fx)
+            }
             Event::Timeout(Timer::Judge(trace)) => self.judge(config, trace, fx),
         }
     }
@@ -244,12 +246,12 @@ impl Assembler {
     }
 
     /// A trace's spans go to the sealer, who asks the store.
-    fn ripen(&mut self, trace: TraceId, cause: Cause, fx: &mut Fx) {
+    fn begin_sealing(&mut self, trace: TraceId, cause: Cause, fx: &mut Fx) {
         let Some(open) = self.open.get_mut(&trace) else {
             return;
         };
         let quiet = cause == Cause::Quiet || open.life.phase() == Phase::Collecting;
-        let Some(spans) = open.life.ripen() else {
+        let Some(spans) = open.life.begin_sealing() else {
             return;
         };
         open.seal = Some(Seal::Asked {

@@ -197,7 +197,7 @@ impl<S> Shard<S> {
         let open = self.traces.get_mut(&trace)?;
         let quiet = open.life.is_quiet(now, config);
         let (began, bytes) = (open.life.began(), open.life.bytes());
-        let spans = open.life.ripen()?;
+        let spans = open.life.begin_sealing()?;
         open.timer = Millis::NEVER;
         self.open_bytes -= bytes;
         Some(Taken {

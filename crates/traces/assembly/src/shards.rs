@@ -2,7 +2,7 @@
 //! its own. Many threads insert; the sealer takes the traces that are due and reports the outcome.
 //!
 //! A trace changes only under its shard's lock, and slow work is done without it: reading the store,
-//! judging, storing, freeing. While the sealer has a trace, [`Ripe`] and then [`Sealing`] stand for it:
+//! judging, storing, freeing. While the sealer has a trace, [`Due`] and then [`Sealing`] stand for it:
 //! tokens that are not copied and are used up by the next step, so that no trace is sealed twice at once.
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct Assembly<S> {
     hasher: ahash::RandomState,
     /// Memory of all spans, those with the sealer included.
     held_bytes: AtomicU64,
-    /// Counts calls of [`Assembly::ripe`]: each begins with another shard.
+    /// Counts calls of [`Assembly::take_due`]: each begins with another shard.
     turn: AtomicU64,
 }
 
@@ -38,7 +38,7 @@ pub struct Inserted {
 /// A trace to be judged: ask the store for its [`Base`], then [`Assembly::judge`] it, or give it back
 /// with [`Assembly::put_back`].
 #[must_use = "if this is dropped, the trace stays in the sealing phase forever"]
-pub struct Ripe<S>(Taken<S>);
+pub struct Due<S>(Taken<S>);
 
 /// The result of judging a trace.
 #[must_use = "if this is dropped, a trace to be sealed stays in the sealing phase forever"]
@@ -102,7 +102,7 @@ impl Figures {
     }
 }
 
-impl<S> Ripe<S> {
+impl<S> Due<S> {
     pub fn trace(&self) -> TraceId {
         self.0.trace
     }
@@ -196,13 +196,13 @@ impl<S> Assembly<S> {
     /// Takes up to `max` traces for the sealer: those whose window or deadline is over, those that
     /// outgrew [`Config::trace_bytes`], and the oldest while memory is short. Call it often, until it
     /// returns fewer than `max`.
-    pub fn ripe(&self, now: Millis, max: usize) -> Vec<Ripe<S>> {
-        self.ripe_within(now, max, self.config.memory_bytes)
+    pub fn take_due(&self, now: Millis, max: usize) -> Vec<Due<S>> {
+        self.take_due_within(now, max, self.config.memory_bytes)
     }
 
-    /// As [`Assembly::ripe`], with `memory_bytes` in place of [`Config::memory_bytes`]: for a caller whose payloads
+    /// As [`Assembly::take_due`], with `memory_bytes` in place of [`Config::memory_bytes`]: for a caller whose payloads
     /// keep more in memory than their spans at the moment.
-    pub fn ripe_within(&self, now: Millis, max: usize, memory_bytes: u64) -> Vec<Ripe<S>> {
+    pub fn take_due_within(&self, now: Millis, max: usize, memory_bytes: u64) -> Vec<Due<S>> {
         let mut taken = Vec::new();
         let mut open_bytes = 0;
         // If a sealer does not keep up, one shard alone may have `max`; none may wait for the others to
@@ -228,7 +228,7 @@ impl<S> Assembly<S> {
         if excess > 0 {
             self.evict(now, max, excess, &mut taken);
         }
-        taken.into_iter().map(Ripe).collect()
+        taken.into_iter().map(Due).collect()
     }
 
     /// Takes the oldest traces of all shards until `excess` bytes are with the sealer.
@@ -251,12 +251,12 @@ impl<S> Assembly<S> {
     }
 
     /// Takes every trace that is not with the sealer, for a shutdown that leaves nothing open.
-    pub fn drain(&self, now: Millis) -> Vec<Ripe<S>> {
+    pub fn drain(&self, now: Millis) -> Vec<Due<S>> {
         let mut taken = Vec::new();
         for shard in &self.shards {
             shard.lock().take_all(&self.config, now, &mut taken);
         }
-        taken.into_iter().map(Ripe).collect()
+        taken.into_iter().map(Due).collect()
     }
 
     /// Reports that this revision is durably stored. Its spans are freed, and spans that arrived meanwhile
@@ -321,16 +321,16 @@ impl<S> Assembly<S> {
 
 impl<S: Clone> Assembly<S> {
     /// Judges a trace together with its stored spans.
-    pub fn judge(&self, ripe: Ripe<S>, base: Option<Base>) -> Judgement<S> {
-        let Ripe(taken) = ripe;
+    pub fn judge(&self, due: Due<S>, base: Option<Base>) -> Judgement<S> {
+        let Due(taken) = due;
         let decision = decide(&taken.spans, base.as_ref(), taken.cause, taken.quiet);
         let revision = base.as_ref().map_or(0, |base| base.revision) + 1;
         self.conclude(taken, decision, revision, base)
     }
 
     /// Judges a large trace, of which the store provides only an outline. [`Sealing::base`] is `None` then.
-    pub fn judge_late(&self, ripe: Ripe<S>, outline: &Outline) -> Judgement<S> {
-        let Ripe(taken) = ripe;
+    pub fn judge_late(&self, due: Due<S>, outline: &Outline) -> Judgement<S> {
+        let Due(taken) = due;
         let decision = decide_late(&taken.spans, outline, taken.cause, taken.quiet);
         self.conclude(taken, decision, outline.revision + 1, None)
     }
@@ -395,8 +395,8 @@ impl<S: Clone> Assembly<S> {
     }
 
     /// Returns a trace whose stored spans could not be read. It is judged again after a quiet window.
-    pub fn put_back(&self, now: Millis, ripe: Ripe<S>) {
-        self.give_back(now, ripe.0);
+    pub fn put_back(&self, now: Millis, due: Due<S>) {
+        self.give_back(now, due.0);
     }
 
     fn give_back(&self, now: Millis, taken: Taken<S>) {

@@ -42,7 +42,7 @@ fn span(of: u8, number: u64, parent: u64) -> Arrival<&'static str> {
     }
 }
 
-/// A node: assembly, and a store that seals what is ripe.
+/// A node: assembly, and a store that seals what is due.
 struct Node {
     assembly: Assembly<&'static str>,
     store: BTreeMap<TraceId, Vec<Fragment>>,
@@ -78,13 +78,13 @@ impl Node {
         })
     }
 
-    /// Seals what is ripe; how many revisions.
+    /// Seals what is due; how many revisions.
     fn seal(&mut self, now: u64) -> usize {
-        let ripe = self.assembly.ripe(Millis(now), usize::MAX);
+        let due = self.assembly.take_due(Millis(now), usize::MAX);
         let mut sealed = 0;
-        for ripe in ripe {
-            let base = self.base(ripe.trace());
-            if let Judgement::Seal(sealing) = self.assembly.judge(ripe, base) {
+        for due in due {
+            let base = self.base(due.trace());
+            if let Judgement::Seal(sealing) = self.assembly.judge(due, base) {
                 self.keep(&sealing);
                 self.assembly.sealed(sealing);
                 sealed += 1;
@@ -194,8 +194,8 @@ fn a_late_span_amends_and_a_duplicate_does_not() {
 fn spans_that_arrive_while_their_trace_is_sealed_are_the_next_revision() {
     let mut node = Node::new(config());
     node.insert(0, [span(0, 1, 0)]);
-    let ripe = node.assembly.ripe(Millis(2_000), 1).remove(0);
-    let Judgement::Seal(sealing) = node.assembly.judge(ripe, None) else {
+    let due = node.assembly.take_due(Millis(2_000), 1).remove(0);
+    let Judgement::Seal(sealing) = node.assembly.judge(due, None) else {
         panic!("it is whole");
     };
     let inserted = node.insert(2_000, [span(0, 1, 0), span(0, 2, 1)]);
@@ -217,12 +217,12 @@ fn spans_that_arrive_while_their_trace_is_sealed_are_the_next_revision() {
 }
 
 #[test]
-fn what_comes_between_ripe_and_judged_delays_the_seal() {
+fn a_span_that_arrives_before_the_judgement_delays_the_seal() {
     let mut node = Node::new(config());
     node.insert(0, [span(0, 1, 0)]);
-    let ripe = node.assembly.ripe(Millis(2_000), 1).remove(0);
+    let due = node.assembly.take_due(Millis(2_000), 1).remove(0);
     node.insert(2_000, [span(0, 2, 1)]);
-    assert!(matches!(node.assembly.judge(ripe, None), Judgement::Waits));
+    assert!(matches!(node.assembly.judge(due, None), Judgement::Waits));
     assert_eq!(node.phase(0), Some(Phase::Active));
     assert_eq!(node.seal(2_000 + QUIET + SLACK), 1);
     assert_eq!(node.store[&trace(0)][0].spans.len(), 2);
@@ -232,8 +232,8 @@ fn what_comes_between_ripe_and_judged_delays_the_seal() {
 fn a_store_that_refuses_loses_nothing() {
     let mut node = Node::new(config());
     node.insert(0, [span(0, 1, 0)]);
-    let ripe = node.assembly.ripe(Millis(2_000), 1).remove(0);
-    let Judgement::Seal(sealing) = node.assembly.judge(ripe, None) else {
+    let due = node.assembly.take_due(Millis(2_000), 1).remove(0);
+    let Judgement::Seal(sealing) = node.assembly.judge(due, None) else {
         panic!("it is whole");
     };
     node.insert(2_000, [span(0, 2, 1)]);
@@ -242,11 +242,11 @@ fn a_store_that_refuses_loses_nothing() {
     assert_eq!((figures.spans, figures.bytes), (2, 200));
     // Not tried again at once.
     assert_eq!(node.seal(2_600), 0);
-    let ripe = node
+    let due = node
         .assembly
-        .ripe(Millis(2_500 + QUIET + SLACK), 1)
+        .take_due(Millis(2_500 + QUIET + SLACK), 1)
         .remove(0);
-    node.assembly.put_back(Millis(4_000), ripe);
+    node.assembly.put_back(Millis(4_000), due);
     assert_eq!(node.seal(4_000 + QUIET + SLACK), 1);
     assert_eq!(node.store[&trace(0)][0].spans.len(), 2);
     assert_eq!(node.assembly.figures(Millis(9_000)).bytes, 0);
@@ -278,11 +278,11 @@ fn memory_counts_until_the_store_has_the_spans() {
         node.insert(0, [span(number, 1, 7), span(number, 2, 7)]);
     }
     assert!(node.assembly.bytes() >= config().memory_bytes);
-    let ripe = node.assembly.ripe(Millis(1), usize::MAX);
-    assert_eq!(ripe.len(), 50);
+    let due = node.assembly.take_due(Millis(1), usize::MAX);
+    assert_eq!(due.len(), 50);
     assert!(node.assembly.bytes() >= config().memory_bytes);
-    for ripe in ripe {
-        let Judgement::Seal(sealing) = node.assembly.judge(ripe, None) else {
+    for due in due {
+        let Judgement::Seal(sealing) = node.assembly.judge(due, None) else {
             panic!("it is evicted");
         };
         node.assembly.sealed(sealing);
@@ -317,8 +317,8 @@ fn a_shutdown_seals_all_that_is_open() {
     node.insert(0, (0..50).map(|number| span(number, 1, number.into())));
     let drained = node.assembly.drain(Millis(1));
     assert_eq!(drained.len(), 50);
-    for ripe in drained {
-        let Judgement::Seal(sealing) = node.assembly.judge(ripe, None) else {
+    for due in drained {
+        let Judgement::Seal(sealing) = node.assembly.judge(due, None) else {
             panic!("a drain waits for nothing");
         };
         node.keep(&sealing);
@@ -393,9 +393,9 @@ fn a_slow_sealer_starves_no_trace() {
     for (turn, now) in (0..250).zip((QUIET + SLACK..).step_by(10)) {
         // Four come for every one that is sealed.
         node.insert(now, (0..4).map(|of| whole(200 + turn * 4 + of)));
-        for ripe in node.assembly.ripe(Millis(now), 1) {
-            let base = node.base(ripe.trace());
-            match node.assembly.judge(ripe, base) {
+        for due in node.assembly.take_due(Millis(now), 1) {
+            let base = node.base(due.trace());
+            match node.assembly.judge(due, base) {
                 Judgement::Seal(sealing) => {
                     node.keep(&sealing);
                     node.assembly.sealed(sealing);
@@ -444,11 +444,11 @@ proptest! {
                 Step::Insert(all) => tell(&node, &mut offered, now, &all),
                 Step::Pass(ms) => now += ms,
                 Step::Seal { refuse, late } => {
-                    let ripe = node.assembly.ripe(Millis(now), 3);
+                    let due = node.assembly.take_due(Millis(now), 3);
                     tell(&node, &mut offered, now, &late);
-                    for ripe in ripe {
-                        let base = node.base(ripe.trace());
-                        match node.assembly.judge(ripe, base) {
+                    for due in due {
+                        let base = node.base(due.trace());
+                        match node.assembly.judge(due, base) {
                             Judgement::Seal(sealing) if refuse => {
                                 node.assembly.failed(Millis(now), sealing);
                             }

@@ -19,10 +19,10 @@ use quorate_trace::TraceId;
 use quorate_trace_store::{Fragment, StoreError, TraceStore};
 
 /// How long a queue's disk may take before traces are sealed without waiting for it.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long, once it has taken longer.
-const LITTLE_PATIENCE: Duration = Duration::from_millis(100);
+const SHORT_SYNC_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A trace and its revision.
 type Revision = (TraceId, u32);
@@ -217,9 +217,13 @@ impl<E> Export<E> {
         refer: impl FnOnce(&E) -> Result<Durable, OfferError>,
     ) {
         let (name, was_late) = (self.name, self.is_late.load(Ordering::Relaxed));
-        let patience = if was_late { LITTLE_PATIENCE } else { PATIENCE };
+        let max_wait = if was_late {
+            SHORT_SYNC_TIMEOUT
+        } else {
+            SYNC_TIMEOUT
+        };
         let taken = offer(&self.to).or_else(|_| refer(&self.to));
-        match taken.and_then(|durable| durable.wait_for(patience)) {
+        match taken.and_then(|durable| durable.wait_for(max_wait)) {
             Ok(in_time) => {
                 self.is_late.store(!in_time, Ordering::Relaxed);
                 if !in_time && !was_late {

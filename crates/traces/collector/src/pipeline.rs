@@ -28,7 +28,7 @@ use crate::disk::DiskSpace;
 use crate::export::Exports;
 use crate::held::{Held, Part, memory_of};
 use crate::metrics::{Metrics, count};
-use crate::operation;
+use crate::monitoring;
 use crate::positions::{Positions, Ticket};
 use crate::requests::Requests;
 use crate::telemetry::{Tracer, unix_nanos};
@@ -42,7 +42,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How often it is looked for room while what was accepted before is read back.
 const ROOM_POLL: Duration = Duration::from_millis(5);
 
-/// The sealers are behind when ripe traces have been waiting for them without a break for so long.
+/// The sealers are behind when due traces have been waiting for them without a break for so long.
 const BEHIND_MS: u64 = 500;
 
 /// Memory that requests may fill even while the sealers are behind: a quiet window of what one sealer can store.
@@ -73,7 +73,7 @@ pub(crate) struct Pipeline {
     pub(crate) disk: DiskSpace,
     /// Memory of requests that are on their way into assembly.
     on_the_way: AtomicU64,
-    /// The last time at which a sealer took all ripe traces.
+    /// The last time at which a sealer took all due traces.
     caught_up_ms: AtomicU64,
     pub(crate) exports: Exports,
     pub(crate) policies: Mutex<quorate_sampling::Policies>,
@@ -182,19 +182,19 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Makes room for a request, if it may come in.
-    fn admit(self: &Arc<Self>, batch: &Batch) -> Result<Room, Refusal> {
+    /// Reserves memory for a request, or refuses it.
+    fn admit(self: &Arc<Self>, batch: &Batch) -> Result<Reservation, Refusal> {
         self.admits()?;
-        Room::take(self, memory_of(batch)).ok_or(Refusal::Busy { retry_after: RETRY })
+        Reservation::take(self, memory_of(batch)).ok_or(Refusal::Busy { retry_after: RETRY })
     }
 
     /// Waits until there is room for a request that was accepted before. One that was accepted with a larger
     /// memory than there is now comes in alone.
-    pub(crate) fn wait_for_room(self: &Arc<Self>, batch: &Batch) -> Option<Room> {
+    pub(crate) fn wait_for_reservation(self: &Arc<Self>, batch: &Batch) -> Option<Reservation> {
         loop {
-            let room = Room::take(self, memory_of(batch));
-            if room.is_some() || self.requests.bytes() == 0 {
-                return room;
+            let reservation = Reservation::take(self, memory_of(batch));
+            if reservation.is_some() || self.requests.bytes() == 0 {
+                return reservation;
             }
             std::thread::sleep(ROOM_POLL);
         }
@@ -216,7 +216,7 @@ impl Pipeline {
         (u128::from(limit) * u128::from(spans) / u128::from(requests)) as u64
     }
 
-    /// Records that no ripe trace waits for a sealer.
+    /// Records that no due trace waits for a sealer.
     pub(crate) fn note_caught_up(&self) {
         self.caught_up_ms.store(self.now().0, Ordering::Relaxed);
     }
@@ -241,9 +241,9 @@ impl Pipeline {
         let Ok(batch) = Batch::scan(body, &Limits::NONE) else {
             return;
         };
-        if let Ok(room) = self.admit(&batch) {
+        if let Ok(reservation) = self.admit(&batch) {
             // An error is a log that has stopped, which others tell.
-            let _ = self.log_and_assemble(batch, room);
+            let _ = self.log_and_assemble(batch, reservation);
         }
     }
 
@@ -252,11 +252,11 @@ impl Pipeline {
     fn log_and_assemble(
         self: &Arc<Self>,
         batch: Batch,
-        room: Room,
+        reservation: Reservation,
     ) -> Result<JoinHandle<Result<(), Refusal>>, Refusal> {
         let (number, durable) = self.write(&batch)?;
         Ok(self.runtime.spawn(async move {
-            let pipeline = &room.pipeline;
+            let pipeline = &reservation.pipeline;
             let ticket = pipeline.positions.ticket(number, batch.body().len());
             durable
                 .await
@@ -289,25 +289,25 @@ impl Pipeline {
 
 /// Memory for a request on its way into assembly, where its spans are counted one by one. So the bound on
 /// memory is kept with any number of requests at once.
-pub(crate) struct Room {
+pub(crate) struct Reservation {
     pipeline: Arc<Pipeline>,
     bytes: u64,
 }
 
-impl Room {
-    fn take(pipeline: &Arc<Pipeline>, bytes: u64) -> Option<Room> {
+impl Reservation {
+    fn take(pipeline: &Arc<Pipeline>, bytes: u64) -> Option<Reservation> {
         let before = pipeline.on_the_way.fetch_add(bytes, Ordering::Relaxed);
-        let room = Room {
+        let reservation = Reservation {
             pipeline: Arc::clone(pipeline),
             bytes,
         };
         let limit = pipeline.admission_bytes();
         // Given back by its drop if it is too much.
-        (pipeline.requests.bytes() + before + bytes <= limit).then_some(room)
+        (pipeline.requests.bytes() + before + bytes <= limit).then_some(reservation)
     }
 }
 
-impl Drop for Room {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.pipeline
             .on_the_way
@@ -315,11 +315,11 @@ impl Drop for Room {
     }
 }
 
-/// The pipeline as the door of the collector sees it.
+/// The sink through which the intake server passes requests to the pipeline.
 #[derive(Clone)]
-pub(crate) struct Door(pub(crate) Arc<Pipeline>);
+pub(crate) struct Ingest(pub(crate) Arc<Pipeline>);
 
-impl Sink for Door {
+impl Sink for Ingest {
     async fn accept(&self, batch: Batch, _from: Transport) -> Result<(), Refusal> {
         let pipeline = &self.0;
         let begun = Instant::now();
@@ -333,11 +333,11 @@ impl Sink for Door {
         if batch.is_empty() {
             return Ok(());
         }
-        let room = pipeline.admit(&batch)?;
+        let reservation = pipeline.admit(&batch)?;
         let recording = pipeline.tracer.begin("accept", SpanKind::Server);
         let logged_at = unix_nanos();
         let spans = batch.len() as u64;
-        let task = pipeline.log_and_assemble(batch, room)?;
+        let task = pipeline.log_and_assemble(batch, reservation)?;
         if pipeline.config.intake.acknowledge == Acknowledge::Durable {
             let gone = Err(Refusal::Unavailable { retry_after: RETRY });
             task.await.unwrap_or(gone)?;
@@ -363,7 +363,7 @@ impl Sink for Door {
     }
 
     fn readiness(&self) -> Result<(), String> {
-        operation::readiness(&self.0).map_err(str::to_owned)
+        monitoring::readiness(&self.0).map_err(str::to_owned)
     }
 }
 

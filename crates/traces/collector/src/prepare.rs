@@ -60,7 +60,7 @@ impl Config {
     }
 
     pub(crate) fn prepare(&self) -> Result<Prepared, ConfigError> {
-        obey(self)?;
+        validate(self)?;
         let policies = Policies::new(&self.sampling.policy)
             .map_err(|error| ConfigError::Invalid(format!("sampling: {error}")))?;
         let origins = &self.intake.cors_origins;
@@ -125,8 +125,8 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     one.port() != 0 && one.port() == other.port() && is_same_host
 }
 
-/// Tells the first rule that is broken.
-fn obey(config: &Config) -> Result<(), ConfigError> {
+/// Returns the first validation error.
+fn validate(config: &Config) -> Result<(), ConfigError> {
     let rules = rules(config).into_iter().chain(rules_of_forward(config));
     match rules.into_iter().find(|(broken, _)| *broken) {
         Some((_, problem)) => Err(ConfigError::Invalid(problem)),

@@ -31,7 +31,7 @@ fn read_back(pipeline: &Arc<Pipeline>) -> Result<(u64, bool), ReadError> {
             // The limits of the configuration were for the client; what was accepted under earlier ones stays.
             let batch = Batch::scan(body, &Limits::NONE).map_err(|error| error.to_string())?;
             if !batch.is_empty() {
-                let _room = pipeline.wait_for_room(&batch);
+                let _room = pipeline.wait_for_reservation(&batch);
                 pipeline.assemble(batch, ticket);
             }
             Ok(())

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use quorate_analysis::faults_of;
-use quorate_assembly::{Judgement, Ripe, Sealing};
+use quorate_assembly::{Due, Judgement, Sealing};
 use quorate_trace::wire::{Batch, Limits, Span, encode};
 use quorate_trace::{SpanKey, TraceId, Verdict};
 use quorate_trace_store::{Decision, Fragment, Known, StoreError, Summary};
@@ -34,7 +34,7 @@ const PORTION_BYTES: u64 = 8 << 20;
 /// Traces up to this size count as equally small.
 const SMALL_BYTES: u64 = 64 << 10;
 
-/// How long a sealer rests when nothing is ripe.
+/// How long a sealer rests when nothing is due.
 const REST: Duration = Duration::from_millis(50);
 
 /// How long it rests when the store took nothing.
@@ -55,30 +55,30 @@ pub(crate) fn run(pipeline: &Arc<Pipeline>, stop: &AtomicBool) {
     }
 }
 
-/// Seals what is ripe; returns how many traces were looked at.
+/// Seals what is due; returns how many traces were looked at.
 pub(crate) fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
     give_up_requests(pipeline);
     let memory = pipeline.memory_for_spans();
-    let ripe = pipeline
+    let due = pipeline
         .assembly
-        .ripe_within(pipeline.now(), ROUND_TRACES, memory);
-    if ripe.len() < ROUND_TRACES {
+        .take_due_within(pipeline.now(), ROUND_TRACES, memory);
+    if due.len() < ROUND_TRACES {
         pipeline.note_caught_up();
     }
-    if ripe.is_empty() {
+    if due.is_empty() {
         return Ok(0);
     }
     let mut recording = pipeline.tracer.begin("seal", SpanKind::Internal);
-    let looked_at = ripe.len();
+    let looked_at = due.len();
     let mut result = Ok(looked_at);
     let mut to_seal = Vec::with_capacity(looked_at);
     let begun = unix_nanos();
-    for ripe in ripe {
-        let new = ripe.spans().iter().map(|span| (span.span, span.parent));
-        match pipeline.store.known(ripe.trace(), &new.collect::<Vec<_>>()) {
-            Ok(known) => to_seal.extend(judge(pipeline, ripe, known)),
+    for due in due {
+        let new = due.spans().iter().map(|span| (span.span, span.parent));
+        match pipeline.store.known(due.trace(), &new.collect::<Vec<_>>()) {
+            Ok(known) => to_seal.extend(judge(pipeline, due, known)),
             Err(error) => {
-                pipeline.assembly.put_back(pipeline.now(), ripe);
+                pipeline.assembly.put_back(pipeline.now(), due);
                 result = Err(error);
             }
         }
@@ -125,16 +125,16 @@ fn portions(mut all: Vec<ToSeal>) -> Vec<Vec<ToSeal>> {
 }
 
 /// Asks for the verdict.
-fn judge(pipeline: &Pipeline, ripe: Ripe<Part>, known: Option<Known>) -> Option<ToSeal> {
+fn judge(pipeline: &Pipeline, due: Due<Part>, known: Option<Known>) -> Option<ToSeal> {
     let assembly = &pipeline.assembly;
     let (judgement, earlier, large) = match known {
-        None => (assembly.judge(ripe, None), None, None),
+        None => (assembly.judge(due, None), None, None),
         Some(Known::Whole(base)) => {
             let stored = quorate_assembly::Base {
                 revision: base.revision,
                 spans: base.ids,
             };
-            let judgement = assembly.judge(ripe, Some(stored));
+            let judgement = assembly.judge(due, Some(stored));
             (judgement, Some(base.decision), None)
         }
         Some(Known::Large(outline)) => {
@@ -147,7 +147,7 @@ fn judge(pipeline: &Pipeline, ripe: Ripe<Part>, known: Option<Known>) -> Option<
                 there: outline.there,
                 named: outline.named,
             };
-            let judgement = assembly.judge_late(ripe, &outline);
+            let judgement = assembly.judge_late(due, &outline);
             (judgement, Some(before.decision.clone()), Some(before))
         }
     };

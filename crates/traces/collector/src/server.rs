@@ -27,11 +27,11 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use crate::config::{Config, ConfigError};
 use crate::export::Exports;
 use crate::listen::{Listeners, Port};
-use crate::pipeline::{Door, Parts, Pipeline, REQUESTS, Stage};
+use crate::pipeline::{Ingest, Parts, Pipeline, REQUESTS, Stage};
 use crate::prepare::{PortTls, Prepared};
 use crate::serve_http;
 use crate::source::Answers;
-use crate::{calls, disk, memory, operation, recover, retention, seal};
+use crate::{calls, disk, memory, monitoring, recover, retention, seal};
 
 /// Space of a gRPC or HTTP body within a record of the log, in bytes.
 const RECORD_OVERHEAD: u64 = 1024;
@@ -323,7 +323,7 @@ fn serve_spans(
     pipeline: &Arc<Pipeline>,
     stopped: &watch::Receiver<bool>,
 ) -> JoinSet<()> {
-    let server = Intake::new(Arc::new(Door(Arc::clone(pipeline))), options);
+    let server = Intake::new(Arc::new(Ingest(Arc::clone(pipeline))), options);
     let mut serving = JoinSet::new();
     for listener in ports.into_iter().flat_map(Port::into_listeners) {
         let mut stopped = stopped.clone();
@@ -369,7 +369,7 @@ async fn serve_queries(listener: TcpListener, tls: Option<Tls>, pipeline: Arc<Pi
         answer_bytes: usual.answer_bytes.min(answer_bytes(&pipeline.config)),
         ..usual
     };
-    let app = operation::router(pipeline).merge(quorate_query::router(answers, limits));
+    let app = monitoring::router(pipeline).merge(quorate_query::router(answers, limits));
     if let Err(error) = serve_http(listener, tls, app).await {
         tracing::error!(%error, "queries can no longer be answered");
     }

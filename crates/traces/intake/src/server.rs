@@ -98,8 +98,8 @@ impl<S: Sink> Intake<S> {
         drop(listener);
         stop.send_replace(true);
         let drain = async { while connections.join_next().await.is_some() {} };
-        let patience = self.shared.options.limits.drain_timeout;
-        if timeout(patience, drain).await.is_err() {
+        let drain_timeout = self.shared.options.limits.drain_timeout;
+        if timeout(drain_timeout, drain).await.is_err() {
             tracing::warn!("closing connections with requests in flight");
             connections.shutdown().await;
         }

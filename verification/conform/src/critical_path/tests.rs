@@ -15,11 +15,11 @@ const GROUP: GroupId = GroupId(4);
 struct Node {
     config: Config,
     host: Host<Member>,
-    around: Around,
+    env: NodeEnvironment,
     durable: u64,
 }
 
-struct Around {
+struct NodeEnvironment {
     id: NodeId,
     recorder: Recorder,
     written: u64,
@@ -33,7 +33,7 @@ struct Left {
     outputs: Vec<(NodeId, Output<Bytes>)>,
 }
 
-impl Outside<Member> for Around {
+impl Environment<Member> for NodeEnvironment {
     fn effects(&mut self, effects: &Effects<Member>) {
         self.recorder.effects(effects);
     }
@@ -60,16 +60,16 @@ impl Node {
         let id = NodeId(id);
         let config = Config::new(id, (1..=3).map(NodeId));
         let recorder = Recorder::create(folder, id, GROUP, Fingerprint::default());
-        let mut around = Around {
+        let mut env = NodeEnvironment {
             id,
             recorder: recorder.expect("a folder"),
             written: 0,
             left: Left::default(),
         };
         let mut node = Node {
-            host: Host::start(id, &config, &Default::default(), &mut around),
+            host: Host::start(id, &config, &Default::default(), &mut env),
             config,
-            around,
+            env,
             durable: 0,
         };
         node.leave(left);
@@ -77,29 +77,28 @@ impl Node {
     }
 
     fn step(&mut self, event: Event<Member>, left: &mut Left) {
-        self.around.recorder.event(&event);
+        self.env.recorder.event(&event);
         let mut fx = Effects::new();
-        self.host
-            .step(&self.config, event, &mut fx, &mut self.around);
+        self.host.step(&self.config, event, &mut fx, &mut self.env);
         self.leave(left);
     }
 
     fn sync(&mut self, left: &mut Left) {
-        let written = self.around.written;
+        let written = self.env.written;
         if written > self.durable {
             let records = written - self.durable;
             self.durable = written;
-            self.around.recorder.durable(written);
-            self.host.synced(records, &mut self.around);
+            self.env.recorder.durable(written);
+            self.host.synced(records, &mut self.env);
             self.leave(left);
         }
     }
 
     /// What a member tells itself is delivered like any other message.
     fn leave(&mut self, left: &mut Left) {
-        self.around.recorder.flush();
-        left.messages.append(&mut self.around.left.messages);
-        left.outputs.append(&mut self.around.left.outputs);
+        self.env.recorder.flush();
+        left.messages.append(&mut self.env.left.messages);
+        left.outputs.append(&mut self.env.left.outputs);
         while let Some(Event::Receive { from, message }) = self.host.next_own() {
             left.messages.push((from, from, message));
         }

@@ -4,7 +4,7 @@
 use bytes::BytesMut;
 use quorate_conform::{MemberLogs, RaftLike};
 use quorate_driver::{Fingerprint, Recorder, event_logs};
-use quorate_machine::{Effects, Event, GroupId, Host, NodeId, Outside, Ticks};
+use quorate_machine::{Effects, Environment, Event, GroupId, Host, NodeId, Ticks};
 use quorate_raft::{Command, Config, Index, SessionId, StateMachine};
 use quorate_transport::Wire;
 use rand::{Rng, SeedableRng};
@@ -38,12 +38,12 @@ struct Node<M: RaftLike> {
     config: Config<Sum>,
     host: Option<Host<M>>,
     records: Vec<M::Record>,
-    around: Option<Around<M>>,
+    env: Option<NodeEnvironment<M>>,
     leaving: Vec<(NodeId, M::Message)>,
 }
 
-/// What is around a member that is up.
-struct Around<M: RaftLike> {
+/// The environment of a running member.
+struct NodeEnvironment<M: RaftLike> {
     unsynced: VecDeque<Vec<M::Record>>,
     /// Durable since the start of the process.
     synced: u64,
@@ -53,7 +53,7 @@ struct Around<M: RaftLike> {
     leaving: Vec<(NodeId, M::Message)>,
 }
 
-impl<M: RaftLike> Outside<M> for Around<M> {
+impl<M: RaftLike> Environment<M> for NodeEnvironment<M> {
     fn effects(&mut self, effects: &Effects<M>) {
         self.recorder.effects(effects);
     }
@@ -91,7 +91,7 @@ impl<M: RaftLike<State = Sum>> Node<M> {
             found.add(&bytes);
         }
         let recorder = Recorder::create(folder, self.config.id, GROUP, found);
-        let mut around = Around {
+        let mut env = NodeEnvironment {
             unsynced: VecDeque::new(),
             synced: 0,
             recorder: recorder.expect("an event log"),
@@ -103,52 +103,52 @@ impl<M: RaftLike<State = Sum>> Node<M> {
             self.config.id,
             &self.config,
             &durable,
-            &mut around,
+            &mut env,
         ));
-        around.recorder.flush();
-        self.around = Some(around);
+        env.recorder.flush();
+        self.env = Some(env);
     }
 
     fn crash(&mut self) {
         self.host = None;
-        self.around = None;
+        self.env = None;
     }
 
     /// A turn as the driver's: what has become durable, the events, then what the machine tells itself.
     fn turn(&mut self, batches: usize, events: Vec<Event<M>>) {
-        let (Some(host), Some(around)) = (&mut self.host, &mut self.around) else {
+        let (Some(host), Some(env)) = (&mut self.host, &mut self.env) else {
             return;
         };
         let mut durable = 0;
-        for batch in around.unsynced.drain(..batches.min(around.unsynced.len())) {
+        for batch in env.unsynced.drain(..batches.min(env.unsynced.len())) {
             durable += batch.len() as u64;
             self.records.extend(batch);
         }
         if durable > 0 {
-            around.synced += durable;
-            around.recorder.durable(around.synced);
-            host.synced(durable, around);
+            env.synced += durable;
+            env.recorder.durable(env.synced);
+            host.synced(durable, env);
         }
-        let step = |host: &mut Host<M>, around: &mut Around<M>, event: Event<M>| {
+        let step = |host: &mut Host<M>, env: &mut NodeEnvironment<M>, event: Event<M>| {
             if let Event::Timeout(timer) = &event {
-                around.armed.remove(timer);
+                env.armed.remove(timer);
             }
-            around.recorder.event(&event);
-            host.step(&self.config, event, &mut Effects::new(), around);
+            env.recorder.event(&event);
+            host.step(&self.config, event, &mut Effects::new(), env);
         };
         for event in events {
-            step(host, around, event);
+            step(host, env, event);
         }
-        while host.own().len() > 0 || !around.zero.is_empty() {
+        while host.own().len() > 0 || !env.zero.is_empty() {
             while let Some(event) = host.next_own() {
-                step(host, around, event);
+                step(host, env, event);
             }
-            while let Some(timer) = around.zero.pop_first() {
-                step(host, around, Event::Timeout(timer));
+            while let Some(timer) = env.zero.pop_first() {
+                step(host, env, Event::Timeout(timer));
             }
         }
-        around.recorder.flush();
-        self.leaving.append(&mut around.leaving);
+        env.recorder.flush();
+        self.leaving.append(&mut env.leaving);
     }
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn run<M: RaftLike<State = Sum>>(
                 config,
                 host: None,
                 records: Vec::new(),
-                around: None,
+                env: None,
                 leaving: Vec::new(),
             }
         })
@@ -196,7 +196,7 @@ pub(crate) fn run<M: RaftLike<State = Sum>>(
         let mut events = Vec::new();
         // Rarely, or nobody would ever lead.
         if random.random_ratio(1, 12) {
-            let armed = node.around.iter().flat_map(|around| &around.armed);
+            let armed = node.env.iter().flat_map(|env| &env.armed);
             let armed: Vec<_> = armed.copied().collect();
             if let Some(timer) = armed.get(random.random_range(0..armed.len().max(1))) {
                 events.push(Event::Timeout(*timer));

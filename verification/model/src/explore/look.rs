@@ -87,7 +87,7 @@ impl<P: Protocol> System<P> {
                     faults: self.node_faults(index, state),
                 })
                 .collect(),
-            clients: protocol.glance_clients(state.clients()),
+            clients: protocol.display_clients(state.clients()),
             choices: self.choices(state),
             properties: properties
                 .map(|property| Judged {
@@ -101,8 +101,8 @@ impl<P: Protocol> System<P> {
     }
 
     fn line(&self, index: usize, node: &Node<P::Machine>, state: &State<P>) -> String {
-        let glance = |machine| {
-            let machine_line = self.protocol().glance(machine);
+        let display_machine = |machine| {
+            let machine_line = self.protocol().display_machine(machine);
             match self.protocol().application(machine) {
                 Some(state) => format!("{state} · {machine_line}"),
                 None => machine_line,
@@ -110,7 +110,7 @@ impl<P: Protocol> System<P> {
         };
         match node {
             Node::Up(up) => {
-                let machine = glance(&up.machine);
+                let machine = display_machine(&up.machine);
                 match up.unsynced.iter().map(Vec::len).sum() {
                     0 => machine,
                     1 => format!("{machine} · 1 record not durable"),
@@ -123,7 +123,7 @@ impl<P: Protocol> System<P> {
                     .as_ref()
                     .and_then(|state| state.nodes[index].machine());
                 match machine {
-                    Some(machine) => format!("down, recovers as: {}", glance(machine)),
+                    Some(machine) => format!("down, recovers as: {}", display_machine(machine)),
                     None => format!("down, its disk: {}", fields(&format!("{durable:?}"))),
                 }
             }

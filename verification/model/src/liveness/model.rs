@@ -56,9 +56,9 @@ impl<P: Protocol> Live<P> {
     }
 
     fn state(&self, whole: State<P>, spent: Spent) -> LiveState<P> {
-        let essence = self.liveness.digest(self.protocol(), &whole);
+        let canonical = self.liveness.digest(self.protocol(), &whole);
         LiveState {
-            key: super::digest(&(essence, spent)),
+            key: super::digest(&(canonical, spent)),
             whole,
             spent,
         }

@@ -62,10 +62,10 @@ impl Trace {
         let mut machines = machines.map(|(was, is)| (was.machine(), is.machine()));
         // A step changes one node at most.
         let (was, is) = machines.find(|(was, is)| was != is).unwrap_or_default();
-        let glance = |machine| protocol.glance(machine);
+        let display_machine = |machine| protocol.display_machine(machine);
         let now = is
-            .map(glance)
-            .filter(|now| was.map(glance).as_ref() != Some(now));
+            .map(display_machine)
+            .filter(|now| was.map(display_machine).as_ref() != Some(now));
         let mut known = before.machines().chain(after.machines());
         let has_application = known.any(|machine| protocol.application(machine).is_some());
         let application = has_application.then(|| {

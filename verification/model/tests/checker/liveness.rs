@@ -110,7 +110,7 @@ fn courier() -> Scenario<Courier> {
         .losses(1)
 }
 
-fn lively(scenario: Scenario<Courier>) -> LivenessReport {
+fn checked_liveness(scenario: Scenario<Courier>) -> LivenessReport {
     check_liveness(scenario, Options::default()).expect("a toy can be checked")
 }
 
@@ -118,7 +118,7 @@ fn lively(scenario: Scenario<Courier>) -> LivenessReport {
 fn one_scenario_has_safety_and_liveness() {
     let safety = check(courier(), Options::default()).expect("a toy can be checked");
     assert!(safety.passed(), "{safety:?}");
-    let liveness = lively(courier());
+    let liveness = checked_liveness(courier());
     assert!(liveness.passed(), "{liveness:?}");
     assert_eq!(
         liveness.property(TOLD).map(|p| p.verdict),
@@ -132,14 +132,14 @@ fn every_assumption_is_needed() {
     let unfair = |label: &str, pattern| {
         let label = label.to_owned();
         move |scenario: Scenario<Courier>| {
-            scenario.lively(|l| l.without(label, TOLD, pattern, Fairness::None))
+            scenario.with_liveness(|l| l.without(label, TOLD, pattern, Fairness::None))
         }
     };
     let scenario = unfair("a network", Pattern::deliveries_of("Written"))(courier());
     let scenario = unfair("a disk", Pattern::syncs().at(WRITER))(scenario);
     let scenario = unfair("a timer", Pattern::timers_of("Again"))(scenario);
     // Who asks again while the disk stands still would have no end of states.
-    let report = lively(scenario.lively(|liveness| {
+    let report = checked_liveness(scenario.with_liveness(|liveness| {
         liveness.timely("timers fire when all has arrived", 0, |moment| {
             moment.is_quiet()
         })
@@ -166,9 +166,10 @@ fn every_assumption_is_needed() {
 #[test]
 fn an_assumption_that_is_not_needed_is_found_out() {
     let recoveries = Pattern::recoveries();
-    let report = lively(
-        courier().lively(|liveness| liveness.without("recovery", TOLD, recoveries, Fairness::None)),
-    );
+    let report =
+        checked_liveness(courier().with_liveness(|liveness| {
+            liveness.without("recovery", TOLD, recoveries, Fairness::None)
+        }));
     let finding = report.without("recovery").map(|finding| finding.verdict);
     assert_eq!(finding, Some(Verdict::Survived));
     assert!(!report.passed());
@@ -177,7 +178,7 @@ fn an_assumption_that_is_not_needed_is_found_out() {
 #[test]
 fn a_network_that_loses_everything_needs_strong_fairness() {
     let lossy = |fairness| {
-        lively(courier().lively(|liveness| {
+        checked_liveness(courier().with_liveness(|liveness| {
             liveness
                 .lossy(Pattern::deliveries())
                 .fair(Pattern::deliveries(), fairness)

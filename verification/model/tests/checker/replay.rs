@@ -80,10 +80,10 @@ fn what_the_protocol_does_not_do_any_more_is_told_from_what_it_cannot() {
         "gibberish",
     ] {
         steps.steps[1] = gone.to_owned();
-        let misfit = replay(takeover::<false>(), &steps).unwrap_err();
+        let mismatch = replay(takeover::<false>(), &steps).unwrap_err();
         assert!(
-            matches!(&misfit, Misfit::Step { number: 2, step, .. } if step == gone),
-            "{misfit}"
+            matches!(&mismatch, ReplayMismatch::Step { number: 2, step, .. } if step == gone),
+            "{mismatch}"
         );
     }
 }
@@ -94,14 +94,17 @@ fn a_counterexample_of_something_else_is_refused() {
         configuration: "three nodes".to_owned(),
         ..kept()
     };
-    let misfit = replay(takeover::<false>(), &other).unwrap_err();
-    assert!(matches!(misfit, Misfit::Configuration(..)), "{misfit}");
+    let mismatch = replay(takeover::<false>(), &other).unwrap_err();
+    assert!(
+        matches!(mismatch, ReplayMismatch::Configuration(..)),
+        "{mismatch}"
+    );
     let renamed = Counterexample {
         violates: "answered".to_owned(), // one that must be reached
         ..kept()
     };
-    let misfit = replay(takeover::<false>(), &renamed).unwrap_err();
-    assert_eq!(misfit, Misfit::Property("answered".to_owned()));
+    let mismatch = replay(takeover::<false>(), &renamed).unwrap_err();
+    assert_eq!(mismatch, ReplayMismatch::Property("answered".to_owned()));
 }
 
 #[test]
@@ -134,9 +137,9 @@ fn steps_that_leave_the_bounds_are_no_pass() {
         steps: vec!["n1 timer fires: ()".to_owned(); 2],
         ..kept()
     };
-    let misfit = replay(counts, &ticks).unwrap_err();
+    let mismatch = replay(counts, &ticks).unwrap_err();
     assert!(
-        matches!(misfit, Misfit::Bounds { number: 2, .. }),
-        "{misfit}"
+        matches!(mismatch, ReplayMismatch::Bounds { number: 2, .. }),
+        "{mismatch}"
     );
 }

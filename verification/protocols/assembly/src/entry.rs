@@ -2,7 +2,7 @@
 
 use crate::simulation;
 use quorate_check::Entry;
-use quorate_model::{Scope, boxed, lively};
+use quorate_model::{Scope, boxed, liveness_checks};
 use quorate_simulator::{Simulated, run};
 
 /// The entry through which engines and commands find the protocol.
@@ -11,7 +11,7 @@ pub static ENTRY: Entry = Entry {
     promise: "no accepted span is lost or stored twice; a trace is called complete only if it is",
     tour: "",
     configurations: |scope| boxed(crate::scope(scope)),
-    liveness: |_| lively(crate::scope(Scope::Quick)),
+    liveness: |_| liveness_checks(crate::scope(Scope::Quick)),
     simulations: &[Simulated {
         name: "assembly",
         about: "one node that assembles traces, and senders of spans",

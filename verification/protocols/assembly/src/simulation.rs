@@ -4,13 +4,13 @@
 
 use crate::{AssemblyModel, Limits, scopes};
 use quorate_assembly::machine::{Command, Fragment};
-use quorate_check::Described;
+use quorate_check::SimulatedModel;
 use quorate_model::{Node, State};
 use quorate_simulator::{Random, Time};
 use quorate_trace::Verdict;
 
 /// A node and senders with a random configuration.
-pub fn drawn(random: &mut Random) -> Described<AssemblyModel> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<AssemblyModel> {
     let traces = random.within(2..=12) as u8;
     let mut spans: Vec<_> = (1..=traces).flat_map(|trace| tree(random, trace)).collect();
     spans.retain(|_| random.percent(93));
@@ -32,9 +32,9 @@ pub fn drawn(random: &mut Random) -> Described<AssemblyModel> {
     let model = model.with_ticks(quiet..=quiet + 20, deadline..=deadline);
     // A trace is open for a deadline, waits once more if something came meanwhile, and again for a duplicate.
     let deadline = Time::millis(10 * u64::from(deadline));
-    Described::new(model)
+    SimulatedModel::new(model)
         .think(Time::millis(random.within(10..=800)))
-        .patience(Time::seconds(60) + deadline + deadline + deadline + deadline)
+        .liveness_timeout(Time::seconds(60) + deadline + deadline + deadline + deadline)
         .optional(|state, model, request| match &request.command {
             Command::Offer(span) => model.accepted(state.clients()).any(|one| one == span),
             Command::Evict(_) => true,

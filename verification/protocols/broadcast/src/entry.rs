@@ -3,7 +3,7 @@
 use crate::{liveness, simulation};
 use quorate_broadcast::Ledger;
 use quorate_check::Entry;
-use quorate_model::{boxed, lively};
+use quorate_model::{boxed, liveness_checks};
 use quorate_simulator::{Simulated, run};
 
 /// The entry through which engines and commands find the protocol.
@@ -12,7 +12,7 @@ pub static ENTRY: Entry = Entry {
     promise: "every member delivers every message, each after its causes, despite crashes",
     tour: "a question and its answer",
     configurations: |scope| boxed(crate::scope(scope)),
-    liveness: |scope| lively(liveness::scope(scope)),
+    liveness: |scope| liveness_checks(liveness::scope(scope)),
     simulations: &[
         Simulated {
             name: "broadcast",

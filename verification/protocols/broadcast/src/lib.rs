@@ -254,7 +254,7 @@ impl Protocol for BroadcastModel {
         ]
     }
 
-    fn glance(&self, member: &Broadcast<u8>) -> String {
+    fn display_machine(&self, member: &Broadcast<u8>) -> String {
         let ledger = member.ledger();
         let (holds, position, consumed) = (ledger.received(), ledger.position(), ledger.consumed());
         let mut line = format!("has {holds:?} · delivered {position}, consumed {consumed}");
@@ -265,12 +265,22 @@ impl Protocol for BroadcastModel {
         line
     }
 
-    fn glance_clients(&self, applications: &Applications) -> String {
+    // The deprecated name of `display_machine`, for existing callers.
+    fn glance(&self, member: &Broadcast<u8>) -> String {
+        self.display_machine(member)
+    }
+
+    fn display_clients(&self, applications: &Applications) -> String {
         let each = self.nodes.iter().enumerate().map(|(slot, node)| {
             let (asked, told) = (applications.asked(slot), applications.told(slot));
             format!("{node} broadcast {asked}, received {told:?}")
         });
         each.collect::<Vec<_>>().join(" · ")
+    }
+
+    // The deprecated name of `display_clients`, for existing callers.
+    fn glance_clients(&self, applications: &Applications) -> String {
+        self.display_clients(applications)
     }
 
     fn label(&self, request: &Request<Broadcast<u8>>) -> String {

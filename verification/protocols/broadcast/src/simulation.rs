@@ -5,12 +5,12 @@
 
 use crate::{BroadcastModel, Limits, liveness};
 use quorate_broadcast::{Broadcast, Output};
-use quorate_check::{Described, RunEvent};
+use quorate_check::{RunEvent, SimulatedModel};
 use quorate_model::State;
 use quorate_simulator::{Random, Time};
 
 /// A group with a random size and configuration.
-pub fn drawn(random: &mut Random) -> Described<BroadcastModel> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<BroadcastModel> {
     let members = random.within(2..=5) as u32;
     let batch = random.within(1..=8) as usize;
     let repair_ticks = random.within(5..=40) as u32;
@@ -30,10 +30,10 @@ pub fn drawn(random: &mut Random) -> Described<BroadcastModel> {
         .configured(|config| config.repair_ticks = repair_ticks)
         .promising(liveness::promise());
     // A window takes some repairs, each a few ticks and round trips; there are some forty messages a member.
-    let patience = Time::millis(4_000 * u64::from(repair_ticks));
-    Described::new(model)
+    let repair_time = Time::millis(4_000 * u64::from(repair_ticks));
+    SimulatedModel::new(model)
         .think(Time::millis(random.within(5..=100)))
-        .patience(Time::seconds(60) + patience)
+        .liveness_timeout(Time::seconds(60) + repair_time)
         .count("messages broadcast", |state, model| {
             let slots = 0..model.nodes.len();
             slots.map(|slot| state.clients().numbered(slot)).sum()

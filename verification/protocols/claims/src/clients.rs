@@ -230,7 +230,7 @@ impl Client {
             (Timer::Proceed, proceeds, 1..=80),
             (
                 Timer::Deadline,
-                may_give_up && lease.0 <= system.impatient,
+                may_give_up && lease.0 <= system.giving_up,
                 1..=200,
             ),
             (Timer::Retry, !is_active && system.retries, 20..=40),

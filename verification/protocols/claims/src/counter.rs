@@ -95,7 +95,7 @@ pub(crate) fn properties(system: &System, model: Model) -> Model {
                 .values()
                 .any(|swap| *swap == Swap::Conflict)
         });
-    if system.impatient > 0 {
+    if system.giving_up > 0 {
         model = model.sometimes(
             "an addition takes effect although its client gave up",
             with_tasks(|state, tasks| {

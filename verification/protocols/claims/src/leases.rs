@@ -1,9 +1,9 @@
-//! A lease in discrete time, across a change of leader, with the production [`Keeper`].
+//! A lease in discrete time, across a change of leader, with the production [`LeaseTracker`].
 //!
 //! Clocks run at the same rate here, and the client leaves no margin. The deposed leader does not notice the election, and its
 //! expiry can reach the log at any later time. All parties share one clock, so they are one machine whose timers are its actions.
 
-use quorate_claims::{Claims, Command, Keeper, LeaseId};
+use quorate_claims::{Claims, Command, LeaseId, LeaseTracker};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Scenario};
 
@@ -33,8 +33,8 @@ pub enum Action {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Leader {
-    keeper: Keeper,
-    reign: Option<u64>,
+    tracker: LeaseTracker,
+    epoch: Option<u64>,
     proposed: Option<Command>,
 }
 
@@ -60,14 +60,17 @@ impl Timeline {
 
     fn look(&mut self, number: usize) {
         let leader = &mut self.leaders[number];
-        if let Some(reign) = leader.reign {
-            leader.keeper.follow(self.now_ms, &self.claims);
-            for lease in leader.keeper.take_due(self.now_ms) {
-                leader.proposed = Some(Command::Expire { lease, reign });
+        if let Some(epoch) = leader.epoch {
+            leader.tracker.follow(self.now_ms, &self.claims);
+            for lease in leader.tracker.take_due(self.now_ms) {
+                leader.proposed = Some(Command::Expire {
+                    lease,
+                    reign: epoch,
+                });
             }
         } else if number == self.current {
             self.log(&Command::Reign);
-            self.leaders[number].reign = Some(self.index);
+            self.leaders[number].epoch = Some(self.index);
         }
     }
 
@@ -75,7 +78,7 @@ impl Timeline {
         self.keep_alive = match self.keep_alive {
             None => (self.now_ms < SILENT_MS).then_some((self.now_ms, None)),
             Some((sent_ms, None)) => {
-                let renewed = self.leaders[self.current].keeper.renew(self.now_ms, LEASE);
+                let renewed = self.leaders[self.current].tracker.renew(self.now_ms, LEASE);
                 renewed.then_some((sent_ms, Some(self.current)))
             }
             Some((sent_ms, Some(leader))) => {
@@ -91,9 +94,9 @@ impl Timeline {
 
     /// Time stops when nothing waits for it, which keeps the model finite.
     fn waits_for_time(&self) -> bool {
-        let mut keeper = self.leaders[self.current].keeper.clone();
-        keeper.take_due(self.now_ms);
-        self.now_ms < SILENT_MS || !keeper.take_due(self.now_ms + TTL_MS).is_empty()
+        let mut tracker = self.leaders[self.current].tracker.clone();
+        tracker.take_due(self.now_ms);
+        self.now_ms < SILENT_MS || !tracker.take_due(self.now_ms + TTL_MS).is_empty()
     }
 }
 

@@ -5,6 +5,7 @@
 //! and a change of leader, and [`starvation`] has clients that never stop.
 
 mod clients;
+mod compat;
 mod counter;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
@@ -15,18 +16,20 @@ pub mod simulation;
 pub mod starvation;
 mod system;
 
+#[allow(deprecated)]
+pub use compat::lively;
 #[cfg(all(feature = "entry", not(test)))]
 pub use entry::ENTRY;
-pub use scopes::{lively, scope};
+pub use scopes::{liveness_scenarios, scope};
 pub use system::Node;
 
-use quorate_model::{Lively, Scope};
+use quorate_model::{LivenessCheck, Scope};
 
 /// The configurations for liveness, of all three models.
-pub fn liveness(scope: Scope) -> Vec<Box<dyn Lively>> {
-    let mut all = quorate_model::lively(lively(scope));
-    all.extend(quorate_model::lively(starvation::all()));
-    all.extend(quorate_model::lively(vec![leases::scenario()]));
+pub fn liveness(scope: Scope) -> Vec<Box<dyn LivenessCheck>> {
+    let mut all = quorate_model::liveness_checks(liveness_scenarios(scope));
+    all.extend(quorate_model::liveness_checks(starvation::all()));
+    all.extend(quorate_model::liveness_checks(vec![leases::scenario()]));
     all
 }
 

@@ -180,7 +180,7 @@ fn barrier(system: &System, parties: usize, model: Model) -> Model {
             entered(state).any(|(_, outcome)| outcome == Outcome::Open)
         });
     }
-    if system.impatient + system.expiring > 0 {
+    if system.giving_up + system.expiring > 0 {
         model = model.sometimes("a round breaks", |state| {
             entered(state)
                 .chain(left(state))

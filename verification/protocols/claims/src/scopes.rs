@@ -18,7 +18,7 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
         ("a lock and its resource in one log", fenced(2, SERVICE)),
         (
             "a lock, and a waiter gives up",
-            impatient(lock(&[ALONE; 3])),
+            giving_up(lock(&[ALONE; 3])),
         ),
         (
             "two readers and a writer",
@@ -27,13 +27,13 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
         ("a semaphore", lock(&[2; 3])),
         ("an election", election()),
         ("a barrier", twice(barrier(2, 2))),
-        ("a barrier, and one gives up", impatient(barrier(2, 2))),
-        ("a barrier that breaks", expiring(impatient(barrier(2, 3)))),
+        ("a barrier, and one gives up", giving_up(barrier(2, 2))),
+        ("a barrier that breaks", expiring(giving_up(barrier(2, 3)))),
         ("a double barrier, and a party dies", expiring(double(2))),
         ("a double barrier with one party too many", double(3)),
         (
             "a counter, and a client gives up",
-            impatient(counter(&[1, 1])),
+            giving_up(counter(&[1, 1])),
         ),
         ("a counter that overflows", counter(&[i64::MAX, 1])),
     ];
@@ -42,14 +42,14 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
             "a lock with fencing tokens, and a crash",
             crash(expiring(fenced(2, RESOURCE))),
         ),
-        ("a barrier, and a crash", crash(impatient(barrier(2, 2)))),
+        ("a barrier, and a crash", crash(giving_up(barrier(2, 2)))),
         ("a double barrier, twice", twice(double(2))),
-        ("a counter, twice", twice(impatient(counter(&[1, 3])))),
-        ("a counter, and a crash", crash(impatient(counter(&[1, 2])))),
+        ("a counter, twice", twice(giving_up(counter(&[1, 3])))),
+        ("a counter, and a crash", crash(giving_up(counter(&[1, 2])))),
     ];
     let deep = [
         ("a lock for three", fenced(3, RESOURCE)),
-        ("a barrier for three", expiring(impatient(barrier(3, 3)))),
+        ("a barrier for three", expiring(giving_up(barrier(3, 3)))),
     ];
     let systems: Vec<_> = match scope {
         Scope::Quick => quick.into(),
@@ -69,7 +69,7 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
 }
 
 /// The configurations for liveness. At most one lease expires: if all did, nobody would be left to wait.
-pub fn lively(scope: Scope) -> Vec<Scenario<Node>> {
+pub fn liveness_scenarios(scope: Scope) -> Vec<Scenario<Node>> {
     let mut systems = vec![
         ("a lock whose holder dies", expiring(lock(&[ALONE; 2])), 0),
         ("a barrier that is used again", twice(barrier(2, 2)), 0),
@@ -162,9 +162,9 @@ fn expiring(system: System) -> System {
     }
 }
 
-fn impatient(system: System) -> System {
+fn giving_up(system: System) -> System {
     System {
-        impatient: 1,
+        giving_up: 1,
         ..system
     }
 }

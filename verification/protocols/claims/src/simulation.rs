@@ -2,13 +2,13 @@
 
 use crate::scopes::{barrier, counter, fenced, lock, scenario};
 use crate::system::{Node, RESOURCE, SERVICE, System};
-use quorate_check::Described;
+use quorate_check::SimulatedModel;
 use quorate_claims::{ALONE, TOGETHER};
 use quorate_model::Scenario;
 use quorate_simulator::{Random, Time};
 
 /// A system of three to five clients that do their task ten to twenty times and retry every request. At least one lease never expires.
-pub fn drawn(random: &mut Random) -> Described<Scenario<Node>> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<Scenario<Node>> {
     let count = random.within(3..=5);
     let clients = count as usize;
     let system = match random.below(8) {
@@ -29,7 +29,7 @@ pub fn drawn(random: &mut Random) -> Described<Scenario<Node>> {
     let system = System {
         repeats: random.within(9..=19),
         expiring: random.below(count),
-        impatient: if random.percent(50) { count } else { 0 },
+        giving_up: if random.percent(50) { count } else { 0 },
         retries: true,
         crashes: true,
         ..system
@@ -37,5 +37,5 @@ pub fn drawn(random: &mut Random) -> Described<Scenario<Node>> {
     let scenario = scenario("a random system", &system)
         .client_fn(|_, node| (node > RESOURCE).then_some(()))
         .forget(Vec::clear);
-    Described::new(scenario).patience(Time::seconds(180))
+    SimulatedModel::new(scenario).liveness_timeout(Time::seconds(180))
 }

@@ -2,7 +2,7 @@
 
 use crate::system::NAME;
 use bytes::Bytes;
-use quorate_claims::{ALONE, ClaimId, Claims, Command, LeaseId, Standing, TOGETHER};
+use quorate_claims::{ALONE, ClaimId, ClaimStatus, Claims, Command, LeaseId, TOGETHER};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Scenario, State};
 use std::hash::{Hash, Hasher};
@@ -39,9 +39,9 @@ impl Contention {
     }
 
     /// The identity of a state. Indexes and claim numbers grow for ever, but only their order affects later grants.
-    fn standings(&self) -> [Standing; CLIENTS] {
-        std::array::from_fn(|client| match self.claims.standing(self.id(client)) {
-            Standing::Held { .. } => Standing::Held { token: 0 },
+    fn statuses(&self) -> [ClaimStatus; CLIENTS] {
+        std::array::from_fn(|client| match self.claims.claim_status(self.id(client)) {
+            ClaimStatus::Held { .. } => ClaimStatus::Held { token: 0 },
             other => other,
         })
     }
@@ -54,7 +54,7 @@ impl Contention {
 
 impl PartialEq for Contention {
     fn eq(&self, other: &Self) -> bool {
-        self.standings() == other.standings()
+        self.statuses() == other.statuses()
     }
 }
 
@@ -62,7 +62,7 @@ impl Eq for Contention {}
 
 impl Hash for Contention {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.standings().hash(hasher);
+        self.statuses().hash(hasher);
     }
 }
 
@@ -92,8 +92,8 @@ impl Machine for Contention {
             return;
         };
         let client = turn as usize;
-        match self.standings()[client] {
-            Standing::None => {
+        match self.statuses()[client] {
+            ClaimStatus::None => {
                 self.numbers[client] += 1;
                 self.log(&Command::Claim {
                     id: self.id(client),
@@ -103,10 +103,10 @@ impl Machine for Contention {
                     waits: true,
                 });
             }
-            Standing::Held { .. } => self.log(&Command::Release {
+            ClaimStatus::Held { .. } => self.log(&Command::Release {
                 id: self.id(client),
             }),
-            Standing::Waiting { .. } => {}
+            ClaimStatus::Waiting { .. } => {}
         }
         fx.arm(turn, 1..=1);
     }
@@ -129,7 +129,7 @@ pub fn all() -> Vec<Scenario<Contention>> {
                 |state: &State<Scenario<Contention>>| {
                     state
                         .machines()
-                        .all(|all| matches!(all.standings()[0], Standing::Held { .. }))
+                        .all(|all| matches!(all.statuses()[0], ClaimStatus::Held { .. }))
                 },
             )
     };

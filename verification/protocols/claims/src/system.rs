@@ -5,7 +5,7 @@ use crate::counter::Key;
 use bytes::Bytes;
 use quorate_claims::counter::{Addition, Reading, Swap};
 use quorate_claims::{
-    Answer, Applied, ClaimId, Claims, Command, LeaseId, Notice, Place, Protected, Standing,
+    Answer, Applied, ClaimId, ClaimStatus, Claims, Command, LeaseId, Notice, Place, Protected,
 };
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ pub struct System {
     /// The leases of the first so many clients can expire.
     pub(crate) expiring: u64,
     /// The first so many clients have a deadline for waiting.
-    pub(crate) impatient: u64,
+    pub(crate) giving_up: u64,
     /// The node to which holders write.
     pub(crate) writes_to: Option<NodeId>,
     /// Whether holders proclaim a value, and the resource observes them.
@@ -171,8 +171,15 @@ impl Machine for Node {
     fn step(&mut self, (id, system): &Self::Config, event: Event<Self>, fx: &mut Effects<Self>) {
         match (*id, event) {
             (SERVICE, Event::Timeout(Timer::Expire(lease))) => {
-                let reign = self.claims.reign();
-                self.log(system, Command::Expire { lease, reign }, fx);
+                let epoch = self.claims.leader_epoch();
+                self.log(
+                    system,
+                    Command::Expire {
+                        lease,
+                        reign: epoch,
+                    },
+                    fx,
+                );
             }
             (SERVICE | RESOURCE, Event::Receive { from, message }) => match message {
                 Message::Request(command) => self.serve(system, from, command, fx),
@@ -217,7 +224,7 @@ impl Node {
         }
         for notice in &applied.notices {
             if let Notice::Granted(id) = notice
-                && let Standing::Held { token } = self.claims.standing(*id)
+                && let ClaimStatus::Held { token } = self.claims.claim_status(*id)
             {
                 self.granted.push(token);
             }
@@ -240,7 +247,7 @@ impl Node {
     }
 
     fn report_grant(&self, id: ClaimId, fx: &mut Effects<Self>) {
-        if let Standing::Held { token } = self.claims.standing(id) {
+        if let ClaimStatus::Held { token } = self.claims.claim_status(id) {
             let number = id.number;
             fx.send(client_of(id.lease), Message::Granted { number, token });
         }
@@ -283,7 +290,7 @@ impl Node {
                 fx.send(from, Message::Leaving(place))
             }
             (Command::Arrive { lease, .. }, Answer::Place(place))
-                if lease.0 <= system.impatient || matches!(place, Place::Ended { .. }) =>
+                if lease.0 <= system.giving_up || matches!(place, Place::Ended { .. }) =>
             {
                 fx.send(from, Message::Entering(place));
             }

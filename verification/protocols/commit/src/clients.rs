@@ -83,7 +83,7 @@ impl Surroundings {
     }
 
     /// The latest answers to callers and resources, in a line.
-    pub(super) fn glance(&self) -> String {
+    pub(super) fn display(&self) -> String {
         let callers = (0..).zip(&self.callers).filter(|(_, caller)| caller.asked);
         let callers = callers.map(|(number, caller)| {
             let Answers {

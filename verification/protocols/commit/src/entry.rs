@@ -2,7 +2,7 @@
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
-use quorate_model::{boxed, lively};
+use quorate_model::{boxed, liveness_checks};
 use quorate_simulator::{Simulated, run};
 
 /// The entry through which engines and commands find the protocol.
@@ -11,7 +11,7 @@ pub static ENTRY: Entry = Entry {
     promise: "a transaction takes effect at every participant or at none, despite crashes",
     tour: "two participants and a crash",
     configurations: |scope| boxed(crate::scope(scope)),
-    liveness: |scope| lively(liveness::scope(scope)),
+    liveness: |scope| liveness_checks(liveness::scope(scope)),
     simulations: &[
         Simulated {
             name: "commit",

@@ -111,7 +111,7 @@ impl CommitModel {
         own.map_or(&[], |((_, participants), _)| participants)
     }
 
-    fn lively(self, liveness: Liveness<Self>) -> Self {
+    fn with_liveness(self, liveness: Liveness<Self>) -> Self {
         CommitModel { liveness, ..self }
     }
 }
@@ -367,7 +367,7 @@ impl Protocol for CommitModel {
         ]
     }
 
-    fn glance(&self, node: &Node) -> String {
+    fn display_machine(&self, node: &Node) -> String {
         let coordinated = node.coordinator().open().map(|(txn, open)| {
             let stage = match &open.stage {
                 Stage::Voting(missing) => format!("waits for votes of {missing:?}"),
@@ -399,8 +399,18 @@ impl Protocol for CommitModel {
         }
     }
 
+    // The deprecated name of `display_machine`, for existing callers.
+    fn glance(&self, node: &Node) -> String {
+        self.display_machine(node)
+    }
+
+    fn display_clients(&self, surroundings: &Surroundings) -> String {
+        surroundings.display()
+    }
+
+    // The deprecated name of `display_clients`, for existing callers.
     fn glance_clients(&self, surroundings: &Surroundings) -> String {
-        surroundings.glance()
+        self.display_clients(surroundings)
     }
 
     fn label(&self, request: &Request<Node>) -> String {

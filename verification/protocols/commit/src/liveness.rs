@@ -120,7 +120,7 @@ fn recovering(name: &str, limits: Limits) -> CommitModel {
             silent("Acknowledged"),
             Fairness::None,
         );
-    CommitModel::new(format!("{name}, one crash and one loss"), limits).lively(liveness)
+    CommitModel::new(format!("{name}, one crash and one loss"), limits).with_liveness(liveness)
 }
 
 /// The coordinator never comes back. So many messages are lost, and so many timers fire too early.
@@ -159,7 +159,7 @@ fn blocking() -> CommitModel {
     };
     let name = "a coordinator that never restarts, blocking".to_owned();
     let (model, liveness) = abandoned(name, limits, 0);
-    model.lively(liveness.must_fail(1_000_000))
+    model.with_liveness(liveness.must_fail(1_000_000))
 }
 
 /// From the votes on.
@@ -193,5 +193,5 @@ fn non_blocking(what: &str, begun: Begun) -> CommitModel {
             consensus,
             Fairness::None,
         );
-    model.lively(liveness)
+    model.with_liveness(liveness)
 }

@@ -4,16 +4,16 @@
 //! participants, and both modes are in one run.
 
 use crate::{CommitModel, Limits, Node, liveness, scopes};
-use quorate_check::{Described, RunEvent};
+use quorate_check::{RunEvent, SimulatedModel};
 use quorate_commit::{Command, Outcome, Output, Phase, Vote};
 use quorate_model::State;
 use quorate_simulator::{Random, Time};
 
 /// A group with random size, timeouts and callers.
-pub fn drawn(random: &mut Random) -> Described<CommitModel> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<CommitModel> {
     let nodes = random.within(2..=5) as u32;
     let votes = random.within(5..=100) as u32;
-    let patience = votes * random.within(1..=3) as u32;
+    let timeout_ticks = votes * random.within(1..=3) as u32;
     let repeat = random.within(3..=80) as u32;
     let max_coordinated = random.pick(&[1, 3, 1024]).unwrap_or(3);
     let transactions = (0..random.within(5..=30)).map(|_| transaction(random, nodes));
@@ -31,19 +31,19 @@ pub fn drawn(random: &mut Random) -> Described<CommitModel> {
     };
     let model = CommitModel::new("many transactions", limits).configured(|config| {
         config.vote_ticks = votes..=votes + votes / 2;
-        config.patience_ticks = patience..=patience + votes;
+        config.patience_ticks = timeout_ticks..=timeout_ticks + votes;
         config.repeat_ticks = repeat..=2 * repeat;
         config.max_coordinated = max_coordinated;
     });
-    let patience = Time::millis(400 * u64::from(patience + votes));
+    let termination_time = Time::millis(400 * u64::from(timeout_ticks + votes));
     // Transactions wait for a member without its disk until it is removed, which is simulated with `views`.
     let model = match loses_a_disk {
         true => model,
-        false => model.lively(liveness::promises()),
+        false => model.with_liveness(liveness::promises()),
     };
-    let run = Described::new(model)
+    let run = SimulatedModel::new(model)
         .think(Time::millis(random.within(5..=100)))
-        .patience(Time::seconds(60) + patience)
+        .liveness_timeout(Time::seconds(60) + termination_time)
         .optional(|_, _, request| match &request.command {
             Command::Ask { .. } => true,
             Command::Prepared { vote, .. } => *vote == Vote::No,
@@ -52,7 +52,7 @@ pub fn drawn(random: &mut Random) -> Described<CommitModel> {
     counted(run)
 }
 
-fn counted(run: Described<CommitModel>) -> Described<CommitModel> {
+fn counted(run: SimulatedModel<CommitModel>) -> SimulatedModel<CommitModel> {
     let mut highest = 0;
     run.count("transactions begun", |state, _| {
         let callers = state.clients().callers().iter();

@@ -2,7 +2,7 @@
 
 use crate::{Key, liveness, simulation};
 use quorate_check::Entry;
-use quorate_model::{boxed, lively};
+use quorate_model::{boxed, liveness_checks};
 use quorate_paxos::{Durable, Instance};
 use quorate_simulator::{Simulated, run};
 
@@ -19,7 +19,7 @@ pub static ENTRY: Entry = Entry {
     promise: "a decision is made once, despite competing proposers and crashes",
     tour: "two proposers",
     configurations: |scope| boxed(crate::scope(scope)),
-    liveness: |scope| lively(liveness::scope(scope)),
+    liveness: |scope| liveness_checks(liveness::scope(scope)),
     simulations: &[
         Simulated {
             name: "paxos",

@@ -289,7 +289,7 @@ impl Protocol for PaxosModel {
         ]
     }
 
-    fn glance(&self, paxos: &Member) -> String {
+    fn display_machine(&self, paxos: &Member) -> String {
         let keys = paxos.state().instances.iter().map(|(key, instance)| {
             let attempt = paxos.attempts().get(key);
             let (known, phase) = (glimpse(instance), attempt.map(|one| one.phase()));
@@ -314,7 +314,12 @@ impl Protocol for PaxosModel {
         }
     }
 
-    fn glance_clients(&self, clients: &Clients) -> String {
+    // The deprecated name of `display_machine`, for existing callers.
+    fn glance(&self, paxos: &Member) -> String {
+        self.display_machine(paxos)
+    }
+
+    fn display_clients(&self, clients: &Clients) -> String {
         let asked = clients
             .clients
             .iter()
@@ -335,6 +340,11 @@ impl Protocol for PaxosModel {
                 })
             });
         asked.collect::<Vec<_>>().join(" · ")
+    }
+
+    // The deprecated name of `display_clients`, for existing callers.
+    fn glance_clients(&self, clients: &Clients) -> String {
+        self.display_clients(clients)
     }
 
     /// Every request is answered, provided that clients retry, at another node if necessary.

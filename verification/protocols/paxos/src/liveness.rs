@@ -361,7 +361,7 @@ impl Protocol for PaxosLiveness {
             }),
             Missing::Recovery => liveness.fair(recoveries, Fairness::None),
             Missing::Timing => liveness
-                .modulo("round numbers", |_, state| rounds::essence(state))
+                .modulo("round numbers", |_, state| rounds::canonical_state(state))
                 .must_fail(ENOUGH),
             Missing::Majority => liveness.fair(recoveries, Fairness::None).must_fail(ENOUGH),
         }

@@ -14,7 +14,7 @@ use quorate_machine::{NodeId, majority};
 use quorate_model::{Action, Node, Protocol, Request, State, System};
 use quorate_paxos::{
     Attempt, Ballot, Command, Config, Durable, Instance, Message, Output, Paxos, Phase, Proposal,
-    Record, Wish,
+    Record, RequestKind,
 };
 use quorate_refinement::Compared;
 use quorate_refinement::Value;
@@ -167,9 +167,9 @@ fn phase(phase: &Phase<u8>) -> Value {
 }
 
 fn attempt(attempt: &Attempt<u8>) -> Value {
-    let waiting = attempt.requests().map(|(request, wish)| match wish {
-        Wish::Decision => Value::record([("wish", Value::string("Decision"))]),
-        Wish::Answer { covered } => Value::record([
+    let waiting = attempt.requests().map(|(request, kind)| match kind {
+        RequestKind::Decision => Value::record([("wish", Value::string("Decision"))]),
+        RequestKind::Answer { covered } => Value::record([
             ("wish", Value::string("Answer")),
             ("covered", covered.into()),
             ("must", must(request)),
@@ -570,7 +570,7 @@ fn reading(before: &State<Members<Member>>, node: usize, action: &Action<Member>
         .flat_map(|paxos| paxos.attempts().values());
     let waiting = attempts.flat_map(Attempt::requests);
     let mut reads: BTreeSet<u64> = waiting
-        .filter(|(_, wish)| *wish != Wish::Decision)
+        .filter(|(_, kind)| *kind != RequestKind::Decision)
         .map(|(request, _)| request)
         .collect();
     if let Action::Request(request) = action

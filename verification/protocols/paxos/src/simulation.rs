@@ -5,7 +5,7 @@
 
 use crate::clients::Answer;
 use crate::{Key, Limits, Op, PaxosModel};
-use quorate_check::Described;
+use quorate_check::SimulatedModel;
 use quorate_machine::majority;
 use quorate_model::State;
 use quorate_paxos::Command;
@@ -15,7 +15,7 @@ use quorate_simulator::{Random, Time};
 const WINDOW: u64 = 4;
 
 /// A group with a random size and configuration.
-pub fn drawn(random: &mut Random) -> Described<PaxosModel> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<PaxosModel> {
     let nodes = if random.percent(60) { 3 } else { 5 };
     let clients = random.within(2..=8) as u8;
     let length = random.within(5..=60) as u8;
@@ -34,22 +34,22 @@ pub fn drawn(random: &mut Random) -> Described<PaxosModel> {
         lost_disks: u8::MAX,
         ..Limits::default()
     };
-    let patience = random.within(5..=40) as u32;
+    let retry_ticks = random.within(5..=40) as u32;
     let backoff = random.within(1..=20) as u32;
     let doublings_max = random.within(0..=6) as u8;
     let open_max = random.pick(&[1, 4, 1024]).unwrap_or(4);
     let waiting_max = random.pick(&[1, 4, 1024]).unwrap_or(4);
     let model = PaxosModel::new("long scripts", limits).configured(|config| {
-        config.retry_ticks = patience..=2 * patience;
+        config.retry_ticks = retry_ticks..=2 * retry_ticks;
         config.backoff_ticks = 1..=backoff + 1;
         config.doublings_max = doublings_max;
         config.open_max = open_max;
         config.waiting_max = waiting_max;
     });
     // An attempt waits for a second at most to ask again, and some fifteen when it was set back often.
-    Described::new(model)
+    SimulatedModel::new(model)
         .think(Time::millis(random.within(10..=200)))
-        .patience(Time::seconds(120))
+        .liveness_timeout(Time::seconds(120))
         .core(majority(nodes as usize))
         .optional(|_, _, request| matches!(request.command, Command::Release { .. }))
         .count("decisions", |state, _| state.clients().decided.len() as u64)

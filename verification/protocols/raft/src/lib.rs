@@ -12,9 +12,9 @@
 #[cfg(feature = "abstraction")]
 pub mod abstraction;
 mod clients;
+mod display;
 #[cfg(all(feature = "entry", not(test)))]
 mod entry;
-mod glance;
 mod leases;
 mod limits;
 pub mod liveness;
@@ -490,15 +490,25 @@ impl Protocol for RaftModel {
     }
 
     fn notation(&self) -> &'static [(&'static str, &'static str)] {
-        glance::NOTATION
+        display::NOTATION
     }
 
-    fn glance(&self, raft: &Raft<Digits>) -> String {
+    fn display_machine(&self, raft: &Raft<Digits>) -> String {
         self.line(raft)
     }
 
-    fn glance_clients(&self, clients: &Clients) -> String {
+    // The deprecated name of `display_machine`, for existing callers.
+    fn glance(&self, raft: &Raft<Digits>) -> String {
+        self.display_machine(raft)
+    }
+
+    fn display_clients(&self, clients: &Clients) -> String {
         self.clients_line(clients)
+    }
+
+    // The deprecated name of `display_clients`, for existing callers.
+    fn glance_clients(&self, clients: &Clients) -> String {
+        self.display_clients(clients)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

@@ -362,7 +362,7 @@ impl Protocol for RaftLiveness {
             .fair(Pattern::timers_of("Election"), Fairness::Strong)
             .fair(Pattern::requests(), Fairness::Strong)
             .losses(self.limits.losses)
-            .modulo("term numbers", terms::essence)
+            .modulo("term numbers", terms::canonical_state)
             .eventually(ELECTED, |state, _| state.machines().any(Raft::is_leader))
             .eventually_always(STAYS, is_led);
         if !self.limits.change.is_empty() {

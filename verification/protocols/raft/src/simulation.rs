@@ -122,18 +122,18 @@ impl RaftGroup {
         let joining = if changes_members { 2 } else { 0 };
         let ids: Vec<NodeId> = (1..=nodes + joining).map(NodeId).collect();
         let clients = random.within(2..=6) as usize;
-        let patience = random.within(10..=40) as u32;
+        let election_ticks = random.within(10..=40) as u32;
         let spread = random.within(5..=40) as u32;
         // The slowest clock takes four times as long as the fastest.
         let lease = match mutant == Mutant::None && random.percent(50) {
-            true => random.within(1..=u64::from(patience / 3)) as u32,
+            true => random.within(1..=u64::from(election_ticks / 3)) as u32,
             false => 0,
         };
         let model = Config {
             promise_ticks: 2 * 4 * lease + lease.min(1),
             lease_ticks: lease,
-            election_ticks: patience..=patience + spread,
-            heartbeat_ticks: random.within(1..=u64::from(patience / 3)) as u32,
+            election_ticks: election_ticks..=election_ticks + spread,
+            heartbeat_ticks: random.within(1..=u64::from(election_ticks / 3)) as u32,
             pre_vote: random.percent(60),
             check_quorum: random.percent(60),
             batch_entries: random.pick(&[1, 2, 8, 1024]).unwrap_or(1),
@@ -378,8 +378,13 @@ impl Subject for RaftGroup {
 
     /// A term lasts two election timeouts at most, an election is decided after a few of them, and a
     /// client gives a node up after two seconds.
-    fn patience(&self) -> Time {
+    fn liveness_timeout(&self) -> Time {
         Time::seconds(60)
+    }
+
+    // The deprecated name of `liveness_timeout`, for existing callers.
+    fn patience(&self) -> Time {
+        Subject::liveness_timeout(self)
     }
 
     fn settled(&self, view: View<'_, Raft<Ledger>>) -> Result<(), String> {

@@ -2,7 +2,7 @@
 
 use crate::{entered, group, latest, tellers};
 use quorate_broadcast::{self as broadcast, Broadcast, Ledger, invariants};
-use quorate_check::Described;
+use quorate_check::SimulatedModel;
 use quorate_machine::NodeId;
 use quorate_model::{Scenario, State};
 use quorate_simulator::{Random, Time};
@@ -114,11 +114,11 @@ fn agree(state: &Found) -> bool {
 }
 
 /// A long run: members join and leave, and some rejoin without their disks.
-pub fn drawn(random: &mut Random) -> Described<Scenario<Member>> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<Scenario<Member>> {
     let (founders, views) = crate::registers::changes(random);
     let messages = random.within(1..=60) as u8;
     let feed = feed("random views", &founders, views, messages);
-    Described::new(feed)
+    SimulatedModel::new(feed)
         .think(Time::millis(random.within(20..=500)))
         .count("messages delivered", |state, _| {
             let delivered = members(state).map(|(_, _, ledger)| {

@@ -101,7 +101,7 @@ impl Machine for Notes {
         }
     }
 
-    fn restate(&self, _: &Config, last: Option<&u8>) -> Vec<u8> {
+    fn compact(&self, _: &Config, last: Option<&u8>) -> Vec<u8> {
         let mut rest = self.kept.iter().copied();
         let next = rest.find(|note| last.is_none_or(|last| note > last));
         next.into_iter().collect()

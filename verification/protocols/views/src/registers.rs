@@ -1,7 +1,7 @@
 //! Paxos among members that change, as write-once registers run it.
 
 use crate::{group, tellers, views};
-use quorate_check::Described;
+use quorate_check::SimulatedModel;
 use quorate_machine::NodeId;
 use quorate_model::{Bounds, ClientView, Scenario, Seen, State};
 use quorate_paxos::{self as paxos, Paxos};
@@ -90,7 +90,7 @@ fn decided(state: &State<Scenario<Register>>) -> impl Iterator<Item = (u8, u8)> 
 }
 
 /// A long run: up to six nodes, of which some are members at a time, and views that follow each other.
-pub fn drawn(random: &mut Random) -> Described<Scenario<Register>> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<Scenario<Register>> {
     let (founders, views) = changes(random);
     let plan = Plan {
         founders,
@@ -99,7 +99,7 @@ pub fn drawn(random: &mut Random) -> Described<Scenario<Register>> {
         keys: random.within(1..=4) as u8,
         insists: true,
     };
-    Described::new(registers("random views", plan, Bounds::default()))
+    SimulatedModel::new(registers("random views", plan, Bounds::default()))
         .think(Time::millis(random.within(50..=2000)))
         .count("values decided", |state, _| {
             let mut keys: Vec<u8> = decided(state).map(|(key, _)| key).collect();

@@ -3,7 +3,7 @@
 //! Every participant votes yes, so a transaction is aborted only because somebody has waited too long, or has left.
 
 use crate::{group, latest, tellers, view};
-use quorate_check::Described;
+use quorate_check::SimulatedModel;
 use quorate_commit::{
     self as commit, Commit, Decision, Mode, Outcome, Phase, RequestId, TxnId, Vote,
 };
@@ -168,7 +168,7 @@ fn is_uncertain(state: &Found) -> bool {
 }
 
 /// A long run: members leave for good, with and without open transactions, and others come.
-pub fn drawn(random: &mut Random) -> Described<Scenario<Member>> {
+pub fn drawn(random: &mut Random) -> SimulatedModel<Scenario<Member>> {
     let founders: Vec<u32> = (1..=random.within(1..=4) as u32).collect();
     let (mut members, mut next) = (founders.clone(), founders.len() as u32 + 1);
     let views = (1..=random.within(1..=5)).map(|number| {
@@ -199,7 +199,7 @@ pub fn drawn(random: &mut Random) -> Described<Scenario<Member>> {
         transactions: begun.collect(),
         views,
     };
-    Described::new(transactions("random views", plan))
+    SimulatedModel::new(transactions("random views", plan))
         .think(Time::millis(random.within(20..=500)))
         .count("transactions committed", |state, _| {
             let mut committed: Vec<TxnId> = told(state)

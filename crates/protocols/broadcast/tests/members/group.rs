@@ -3,7 +3,7 @@
 
 use quorate_broadcast::{Broadcast, Command, Config, Ledger, Message, Output, Timer, invariants};
 use quorate_clocks::{Causality, VectorClock};
-use quorate_machine::{Effects, Event, Host, Machine, ManualOutside, NodeId, Promise};
+use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};
 use std::collections::BTreeMap;
 
 pub(crate) const MEMBERS: usize = 3;
@@ -23,7 +23,7 @@ struct Member {
     disk: Ledger<u64>,
     /// Absent while it is down.
     host: Option<Host<Broadcast<u64>>>,
-    around: ManualOutside<Broadcast<u64>>,
+    env: ManualEnvironment<Broadcast<u64>>,
     application: Application,
 }
 
@@ -50,7 +50,7 @@ impl Group {
             },
             disk: Ledger::default(),
             host: None,
-            around: ManualOutside::default(),
+            env: ManualEnvironment::default(),
             application: Application::default(),
         });
         let mut group = Group {
@@ -114,17 +114,20 @@ impl Group {
     }
 
     /// Whether the records that a member would write anew come to what it has, with those before them and without.
-    pub(crate) fn check_restated(&self, member: usize) {
+    pub(crate) fn check_compacted(&self, member: usize) {
         let this = &self.members[member];
         let Some(host) = &this.host else {
             return;
         };
         let mut all = this.disk.clone();
-        for record in this.around.unsynced.iter().flatten() {
+        for record in this.env.unsynced.iter().flatten() {
             Broadcast::apply(&mut all, record);
         }
         for mut ledger in [Ledger::default(), all] {
-            for record in host.machine.restate(&this.config, None) {
+            #[allow(deprecated, reason = "the former name must give the same records")]
+            let former = host.machine.restate(&this.config, None);
+            assert_eq!(former, host.machine.compact(&this.config, None));
+            for record in host.machine.compact(&this.config, None) {
                 Broadcast::apply(&mut ledger, &record);
             }
             assert_eq!(ledger, *host.machine.ledger());
@@ -228,7 +231,7 @@ impl Group {
     }
 
     pub(crate) fn fire(&mut self, member: usize, timer: Timer) {
-        if self.members[member].around.take_timer(timer) {
+        if self.members[member].env.take_timer(timer) {
             self.step(member, Event::Timeout(timer));
         }
     }
@@ -244,8 +247,8 @@ impl Group {
         let Some(host) = &mut this.host else {
             return;
         };
-        let (before, written) = (host.machine.clone(), this.around.unsynced.len());
-        host.step(&this.config, event, &mut Effects::new(), &mut this.around);
+        let (before, written) = (host.machine.clone(), this.env.unsynced.len());
+        host.step(&this.config, event, &mut Effects::new(), &mut this.env);
         invariants::step(&before, &host.machine).expect("nothing is taken back");
         invariants::window(&this.config, &before, &host.machine).expect("there was room");
         self.settle(member, written);
@@ -253,7 +256,7 @@ impl Group {
 
     /// Notes what a step did; before it, the records of so many steps were not durable.
     fn settle(&mut self, member: usize, unsynced: usize) {
-        let written = self.members[member].around.unsynced.iter().skip(unsynced);
+        let written = self.members[member].env.unsynced.iter().skip(unsynced);
         let written = written.flatten().map(|record| format!("writes {record:?}"));
         self.happened.extend(written);
         self.release(member);
@@ -261,9 +264,9 @@ impl Group {
 
     pub(crate) fn sync(&mut self, member: usize) {
         let this = &mut self.members[member];
-        while let Some(records) = this.around.write_oldest(&mut this.disk) {
+        while let Some(records) = this.env.write_oldest(&mut this.disk) {
             if let Some(host) = &mut this.host {
-                host.synced(records.len() as u64, &mut this.around);
+                host.synced(records.len() as u64, &mut this.env);
             }
         }
         self.release(member);
@@ -271,7 +274,7 @@ impl Group {
 
     fn release(&mut self, member: usize) {
         let from = self.members[member].config.id;
-        for promise in std::mem::take(&mut self.members[member].around.left) {
+        for promise in std::mem::take(&mut self.members[member].env.left) {
             match promise {
                 Promise::Send { to, message } => {
                     assert!(Broadcast::backed(to, &message, &self.members[member].disk));
@@ -327,13 +330,13 @@ impl Group {
             return self.start(member);
         }
         this.host = None;
-        this.around = ManualOutside::default();
+        this.env = ManualEnvironment::default();
     }
 
     fn start(&mut self, member: usize) {
         let this = &mut self.members[member];
         let id = this.config.id;
-        this.host = Some(Host::start(id, &this.config, &this.disk, &mut this.around));
+        this.host = Some(Host::start(id, &this.config, &this.disk, &mut this.env));
         self.settle(member, 0);
     }
 }

@@ -16,7 +16,7 @@ proptest! {
         let mut group = Group::new(3, window);
         for choice in choices {
             group.random_step(choice);
-            group.check_restated(choice as usize % MEMBERS);
+            group.check_compacted(choice as usize % MEMBERS);
         }
         group.heal();
         prop_assert_eq!(group.unsettled(), Vec::<String>::new());

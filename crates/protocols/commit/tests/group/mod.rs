@@ -3,7 +3,7 @@
 use quorate_commit::{
     Command, Commit, Config, Durable, Message, Mode, Output, RequestId, Timer, TxnId, Vote,
 };
-use quorate_machine::{Effects, Event, Host, ManualOutside, NodeId, Promise};
+use quorate_machine::{Effects, Event, Host, ManualEnvironment, NodeId, Promise};
 use std::collections::{BTreeMap, VecDeque};
 
 type Node = Commit<()>;
@@ -20,7 +20,7 @@ pub(crate) struct Group {
 
 struct Up {
     host: Host<Node>,
-    around: ManualOutside<Node>,
+    env: ManualEnvironment<Node>,
 }
 
 type Result<T = ()> = std::result::Result<T, String>;
@@ -108,23 +108,23 @@ impl Group {
 
     fn start(&mut self, id: NodeId) -> Result {
         let (config, disk) = (&self.configs[&id], &self.disks[&id]);
-        let mut around = ManualOutside::default();
-        let host = Host::start(id, config, disk, &mut around);
-        self.up.insert(id, Up { host, around });
+        let mut env = ManualEnvironment::default();
+        let host = Host::start(id, config, disk, &mut env);
+        self.up.insert(id, Up { host, env });
         self.settle(id, 0)
     }
 
     fn step(&mut self, id: NodeId, event: Event<Node>) -> Result {
-        let Up { host, around } = self.up.get_mut(&id).ok_or("it is down")?;
-        let written = around.unsynced.len();
-        host.step(&self.configs[&id], event, &mut Effects::new(), around);
+        let Up { host, env } = self.up.get_mut(&id).ok_or("it is down")?;
+        let written = env.unsynced.len();
+        host.step(&self.configs[&id], event, &mut Effects::new(), env);
         self.settle(id, written)
     }
 
     /// Tells what a step did; before it, the records of so many steps were not durable.
     fn settle(&mut self, id: NodeId, unsynced: usize) -> Result {
         let up = self.up.get_mut(&id).ok_or("it is down")?;
-        let written = up.around.unsynced.iter().skip(unsynced).flatten();
+        let written = up.env.unsynced.iter().skip(unsynced).flatten();
         let written = written.map(|record| format!("{id} writes {record:?}"));
         self.journal.extend(written);
         // A prepare request to the node itself leaves before the promises of its step.
@@ -133,23 +133,23 @@ impl Group {
             _ => false,
         };
         let (requests, own): (Vec<_>, Vec<_>) = self.own(id)?.into_iter().partition(is_request);
-        let left = std::mem::take(&mut self.up.get_mut(&id).ok_or("it is down")?.around.left);
+        let left = std::mem::take(&mut self.up.get_mut(&id).ok_or("it is down")?.env.left);
         for event in requests {
             self.step(id, event)?;
         }
-        self.up.get_mut(&id).ok_or("it is down")?.around.left = left;
+        self.up.get_mut(&id).ok_or("it is down")?.env.left = left;
         self.tell(id)?;
         own.into_iter().try_for_each(|event| self.step(id, event))
     }
 
     fn sync(&mut self, id: NodeId) -> Result {
-        let Up { host, around } = self.up.get_mut(&id).ok_or("it is down")?;
+        let Up { host, env } = self.up.get_mut(&id).ok_or("it is down")?;
         let disk = self.disks.entry(id).or_default();
         let mut records = 0;
-        while let Some(written) = around.write_oldest(disk) {
+        while let Some(written) = env.write_oldest(disk) {
             records += written.len() as u64;
         }
-        host.synced(records, around);
+        host.synced(records, env);
         self.journal.push(format!("{id} has it on disk"));
         self.release(id)
     }
@@ -168,7 +168,7 @@ impl Group {
 
     fn tell(&mut self, id: NodeId) -> Result {
         let up = self.up.get_mut(&id).ok_or("it is down")?;
-        for promise in std::mem::take(&mut up.around.left) {
+        for promise in std::mem::take(&mut up.env.left) {
             match promise {
                 Promise::Send { to, message } => {
                     self.journal.push(format!("{id} -> {to} {message:?}"));
@@ -198,10 +198,7 @@ impl Group {
             self.receive(link, message)?;
             return Ok(true);
         }
-        let busy = self
-            .up
-            .iter()
-            .find(|(_, up)| !up.around.unsynced.is_empty());
+        let busy = self.up.iter().find(|(_, up)| !up.env.unsynced.is_empty());
         let Some(busy) = busy.map(|(id, _)| *id) else {
             return Ok(false);
         };

@@ -1,6 +1,6 @@
 //! A group of nodes that a script directs step by step: a network of wires, and disks that sync when told.
 
-use quorate_machine::{Effects, Event, Host, Machine, ManualOutside, NodeId, Promise};
+use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};
 use quorate_paxos::{Ballot, Command, Config, Durable, Message, Paxos, Slot, Timer, invariants};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,7 +14,7 @@ struct Node {
     disk: Durable<String, String>,
     /// `None` while it is down.
     host: Option<Host<Member>>,
-    around: ManualOutside<Member>,
+    env: ManualEnvironment<Member>,
 }
 
 /// The nodes and what is between them.
@@ -120,7 +120,7 @@ impl Group {
                 config,
                 disk: Durable::default(),
                 host: None,
-                around: ManualOutside::default(),
+                env: ManualEnvironment::default(),
             };
             self.nodes.insert(*own, node);
             self.recover(*own)?;
@@ -139,9 +139,9 @@ impl Group {
         let node = self.node(id)?;
         let host = node.host.as_mut();
         let host = host.ok_or_else(|| format!("{id} is down"))?;
-        let (before, written) = (host.machine.clone(), node.around.unsynced.len());
+        let (before, written) = (host.machine.clone(), node.env.unsynced.len());
         let held = host.gate().waiting().len();
-        host.step(&node.config, event, &mut Effects::new(), &mut node.around);
+        host.step(&node.config, event, &mut Effects::new(), &mut node.env);
         invariants::step(&before, &host.machine)?;
         invariants::node(&node.config, &host.machine)?;
         self.settle(id, written, held)
@@ -149,7 +149,7 @@ impl Group {
 
     /// Tells what a step did; before it, the records of so many steps were not durable, and so many promises held.
     fn settle(&mut self, id: NodeId, unsynced: usize, held: usize) -> Result {
-        let written = self.node(id)?.around.unsynced.iter().skip(unsynced);
+        let written = self.node(id)?.env.unsynced.iter().skip(unsynced);
         let written = written.flatten().map(|one| format!("{id} writes {one:?}"));
         let written: Vec<String> = written.collect();
         self.journal.extend(written);
@@ -172,7 +172,7 @@ impl Group {
 
     /// Tells what has left; what a node told itself is its next event.
     fn release(&mut self, id: NodeId) -> Result {
-        for promise in std::mem::take(&mut self.node(id)?.around.left) {
+        for promise in std::mem::take(&mut self.node(id)?.env.left) {
             match promise {
                 Promise::Send { to, message } => {
                     self.journal.push(format!("{id} -> {to} {message:?}"));
@@ -212,11 +212,11 @@ impl Group {
     fn sync(&mut self, id: NodeId) -> Result {
         loop {
             let node = self.node(id)?;
-            let Some(records) = node.around.write_oldest(&mut node.disk) else {
+            let Some(records) = node.env.write_oldest(&mut node.disk) else {
                 break;
             };
             if let Some(host) = &mut node.host {
-                host.synced(records.len() as u64, &mut node.around);
+                host.synced(records.len() as u64, &mut node.env);
             }
             self.journal.push(format!("{id} has on disk what it wrote"));
             self.release(id)?;
@@ -242,7 +242,7 @@ impl Group {
 
     fn fire(&mut self, id: NodeId, slot: u32) -> Result {
         let timer = Timer::Retry(Slot(slot));
-        if !self.node(id)?.around.take_timer(timer) {
+        if !self.node(id)?.env.take_timer(timer) {
             return Err(format!("{id} has not armed {timer:?}"));
         }
         self.step(id, Event::Timeout(timer))
@@ -251,7 +251,7 @@ impl Group {
     fn crash(&mut self, id: NodeId) -> Result {
         let node = self.node(id)?;
         node.host = None;
-        let lost = std::mem::take(&mut node.around).unsynced.len();
+        let lost = std::mem::take(&mut node.env).unsynced.len();
         self.journal
             .push(format!("{id} crashes, {lost} writes lost"));
         Ok(())
@@ -259,7 +259,7 @@ impl Group {
 
     fn recover(&mut self, id: NodeId) -> Result {
         let node = self.node(id)?;
-        let host = Host::start(id, &node.config, &node.disk, &mut node.around);
+        let host = Host::start(id, &node.config, &node.disk, &mut node.env);
         node.host = Some(host);
         self.journal.push(format!("{id} starts"));
         self.settle(id, 0, 0)

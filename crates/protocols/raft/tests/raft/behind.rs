@@ -2,7 +2,7 @@
 //! the leader is short; and what it lacks is sent once.
 
 use bytes::{BufMut, Bytes};
-use quorate_machine::{Effects, Event, Host, Machine, ManualOutside, NodeId, Promise};
+use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};
 use quorate_raft::{
     Config, Durable, Entry, Index, Message, Part, Payload, Position, Raft, Record, Replicated,
     SessionId, SnapshotFormat, StateMachine, Term, Timer,
@@ -42,37 +42,37 @@ struct Member {
     config: Config<Stored>,
     disk: Durable<usize>,
     host: Host<Node>,
-    outside: ManualOutside<Node>,
+    env: ManualEnvironment<Node>,
 }
 
 impl Member {
     fn start(id: u32, disk: Durable<usize>) -> Self {
         let config = Config::new(NodeId(id), [1, 2].map(NodeId), Stored::default());
-        let mut outside = ManualOutside::default();
-        let host = Host::start(config.id, &config, &disk, &mut outside);
+        let mut env = ManualEnvironment::default();
+        let host = Host::start(config.id, &config, &disk, &mut env);
         Member {
             config,
             disk,
             host,
-            outside,
+            env,
         }
     }
 
     /// One event and all that follows from it on this member; returns what it sends.
     fn step(&mut self, event: Event<Node>) -> Vec<Message<usize>> {
         let mut fx = Effects::new();
-        let (config, host, outside) = (&self.config, &mut self.host, &mut self.outside);
+        let (config, host, env) = (&self.config, &mut self.host, &mut self.env);
         let mut next = Some(event);
         while let Some(event) = next {
-            host.step(config, event, &mut fx, outside);
-            while let Some(records) = outside.write_oldest(&mut self.disk) {
-                host.synced(records.len() as u64, outside);
+            host.step(config, event, &mut fx, env);
+            while let Some(records) = env.write_oldest(&mut self.disk) {
+                host.synced(records.len() as u64, env);
             }
             let replicate = || Event::Timeout(Timer::Replicate);
             let own = host.next_own();
-            next = own.or_else(|| outside.take_timer(Timer::Replicate).then(replicate));
+            next = own.or_else(|| env.take_timer(Timer::Replicate).then(replicate));
         }
-        let left = std::mem::take(&mut outside.left).into_iter();
+        let left = std::mem::take(&mut env.left).into_iter();
         let sent = left.filter_map(|promise| match promise {
             Promise::Send { message, .. } => Some(message),
             Promise::Output(_) => None,

@@ -1,7 +1,7 @@
 //! A start has the whole log after the snapshot to apply: not in one step, in which a leader would be silent.
 
 use crate::nothing::Nothing;
-use quorate_machine::{Effects, Event, Host, ManualOutside, NodeId};
+use quorate_machine::{Effects, Event, Host, ManualEnvironment, NodeId};
 use quorate_raft::{Config, Durable, Entry, Index, Payload, Raft, SessionId, Term, Timer};
 
 #[test]
@@ -17,20 +17,20 @@ fn a_long_log_is_applied_in_many_steps() {
     let mut disk = Durable::default();
     disk.log.splice(Index(0), (1..=500_000).map(entry));
     let config = Config::new(NodeId(1), [NodeId(1)], Nothing);
-    let mut outside = ManualOutside::default();
-    let mut host = Host::<Raft<Nothing>>::start(NodeId(1), &config, &disk, &mut outside);
+    let mut env = ManualEnvironment::default();
+    let mut host = Host::<Raft<Nothing>>::start(NodeId(1), &config, &disk, &mut env);
     let mut fx = Effects::new();
     let mut longest = 0;
     let mut timer = Timer::Election;
     loop {
         let before = host.machine.commit().0;
-        if let Some(records) = outside.write_oldest(&mut disk) {
-            host.synced(records.len() as u64, &mut outside);
-        } else if outside.take_timer(timer) {
-            host.step(&config, Event::Timeout(timer), &mut fx, &mut outside);
+        if let Some(records) = env.write_oldest(&mut disk) {
+            host.synced(records.len() as u64, &mut env);
+        } else if env.take_timer(timer) {
+            host.step(&config, Event::Timeout(timer), &mut fx, &mut env);
             timer = Timer::Replicate;
         } else if let Some(event) = host.next_own() {
-            host.step(&config, event, &mut fx, &mut outside);
+            host.step(&config, event, &mut fx, &mut env);
         } else {
             break;
         }

@@ -2,7 +2,7 @@
 //! its own disk is slow, another one leads.
 
 use crate::nothing::Nothing;
-use quorate_machine::{Delays, Effects, Event, Host, NodeId, Outside, Ticks, Timers, Turn};
+use quorate_machine::{Delays, Effects, Environment, Event, Host, NodeId, Ticks, Timers, Turn};
 use quorate_raft::{Command, Config, Durable, Message, Output, Raft, Record, Timer};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,8 +13,8 @@ type Time = u64;
 const TICK: Time = 10;
 const LATENCY: Time = 1;
 
-/// What is around one member.
-struct Around {
+/// The environment of one member.
+struct NodeEnvironment {
     now: Time,
     random: u64,
     timers: Timers<Timer, Duration>,
@@ -24,7 +24,7 @@ struct Around {
     answered: u64,
 }
 
-impl Outside<Raft<Nothing>> for Around {
+impl Environment<Raft<Nothing>> for NodeEnvironment {
     fn arm(&mut self, timer: Timer, ticks: Ticks) {
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005) + 1;
         let span = u64::from(ticks.end() - ticks.start()) + 1;
@@ -53,7 +53,7 @@ impl Outside<Raft<Nothing>> for Around {
 struct Member {
     config: Config<Nothing>,
     host: Host<Raft<Nothing>>,
-    around: Around,
+    env: NodeEnvironment,
     inbox: VecDeque<(Time, Event<Raft<Nothing>>)>,
     /// How long a sync takes.
     sync: Time,
@@ -69,7 +69,7 @@ impl Member {
         let config = Config::new(id, (1..=3).map(NodeId), Nothing);
         // Members whose generators began at the same distance for every seed would never draw the same.
         let random = (seed * 1_000 + u64::from(id.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut around = Around {
+        let mut env = NodeEnvironment {
             now: 0,
             random: random ^ (random >> 29),
             timers: Timers::default(),
@@ -78,9 +78,9 @@ impl Member {
             answered: 0,
         };
         Member {
-            host: Host::start(id, &config, &Durable::default(), &mut around),
+            host: Host::start(id, &config, &Durable::default(), &mut env),
             config,
-            around,
+            env,
             inbox: VecDeque::new(),
             sync,
             syncing: None,
@@ -91,12 +91,12 @@ impl Member {
 
     /// When the member has something to do.
     fn next(&self, now: Time) -> Time {
-        if self.host.own().len() > 0 || self.around.timers.zeros() > 0 {
+        if self.host.own().len() > 0 || self.env.timers.zeros() > 0 {
             return now;
         }
         let event = self.inbox.front().map(|(at, _)| *at);
         let synced = self.syncing.map(|(end, _)| end);
-        let timer = self.around.timers.earliest();
+        let timer = self.env.timers.earliest();
         let moments = [timer, self.delays.next_notices(&self.host)];
         let moments = moments.into_iter().flatten();
         let moments = moments.map(|at| at.as_millis() as Time);
@@ -106,28 +106,28 @@ impl Member {
 
     /// Returns the members that are due a notice.
     fn turn(&mut self, now: Time) -> Vec<NodeId> {
-        self.around.now = now;
+        self.env.now = now;
         let synced = self.syncing.take_if(|(end, _)| *end <= now);
         let synced = synced.map_or(0, |(_, records)| records);
         let time = Duration::from_millis(now);
         let valid = self.delays.valid();
         self.notices.retain(|(at, _)| *at + valid >= time);
         let delayed = self.notices.iter().map(|(_, from)| *from).collect();
-        let (config, timers) = (&self.config, &mut self.around.timers);
+        let (config, timers) = (&self.config, &mut self.env.timers);
         self.delays
             .begin_turn(time, delayed, synced, &self.host, config, timers);
-        self.host.synced(synced, &mut self.around);
+        self.host.synced(synced, &mut self.env);
         let mut fx = Effects::new();
-        let (host, around) = (&mut self.host, &mut self.around);
+        let (host, env) = (&mut self.host, &mut self.env);
         while let Some((_, event)) = self.inbox.pop_front_if(|(at, _)| *at <= now) {
-            host.step(&self.config, event, &mut fx, around);
+            host.step(&self.config, event, &mut fx, env);
         }
-        let mut turn = Turn::new(time, &around.timers);
-        while let Some(event) = turn.next(host, &mut around.timers) {
-            host.step(&self.config, event, &mut fx, around);
+        let mut turn = Turn::new(time, &env.timers);
+        while let Some(event) = turn.next(host, &mut env.timers) {
+            host.step(&self.config, event, &mut fx, env);
         }
-        if self.syncing.is_none() && around.written > 0 {
-            self.syncing = Some((now + self.sync, std::mem::take(&mut around.written)));
+        if self.syncing.is_none() && env.written > 0 {
+            self.syncing = Some((now + self.sync, std::mem::take(&mut env.written)));
         }
         self.delays.notices(time, &self.host)
     }
@@ -182,7 +182,7 @@ impl Group {
                     .notices
                     .push((arrival, from));
             }
-            for (to, message) in std::mem::take(&mut self.members[at].around.sent) {
+            for (to, message) in std::mem::take(&mut self.members[at].env.sent) {
                 let event = Event::Receive { from, message };
                 let inbox = &mut self.members[to.0 as usize - 1].inbox;
                 inbox.push_back((now + LATENCY, event));
@@ -225,7 +225,7 @@ impl Group {
 
     fn answered(&self) -> Vec<u64> {
         let members = self.members.iter();
-        members.map(|member| member.around.answered).collect()
+        members.map(|member| member.env.answered).collect()
     }
 }
 

@@ -153,9 +153,9 @@ async fn a_program_that_does_not_speak_grpc_is_named_as_such() {
         }
     });
     let members = members(&[&address]);
-    let patience = Duration::from_secs(9);
+    let max_wait = Duration::from_secs(9);
     let failed = members
-        .call(Instant::now() + patience, patience, nothing)
+        .call(Instant::now() + max_wait, max_wait, nothing)
         .await
         .unwrap_err();
     assert!(!failed.unknown, "{failed:?}");
@@ -184,9 +184,9 @@ async fn a_member_that_speaks_tls_is_not_asked_again_in_plain_text() {
         }
     });
     let members = members(&[&address]);
-    let patience = Duration::from_secs(180);
-    let deadline = Instant::now() + patience;
-    let failed = members.call(deadline, patience, nothing).await.unwrap_err();
+    let max_wait = Duration::from_secs(180);
+    let deadline = Instant::now() + max_wait;
+    let failed = members.call(deadline, max_wait, nothing).await.unwrap_err();
     assert!(!failed.unknown, "{failed:?}");
     assert!(failed.tried[0].answer.starts_with(SPEAKS_TLS), "{failed:?}");
 }

@@ -182,8 +182,8 @@ async fn released_records_are_not_missed() {
         node.disk.sync();
         settle().await;
         // All in one turn, and the checkpoint still begins a batch.
-        let restated = [Command::Add(0), Command::Restate, Command::Add(3)];
-        node.submit(restated).await;
+        let compacted = [Command::Add(0), Command::Compact, Command::Add(3)];
+        node.submit(compacted).await;
         assert_eq!(node.disk.in_flight(), [1, 3]);
         node.disk.sync();
         node.disk.sync();

@@ -34,7 +34,7 @@ pub(super) enum Command {
     Toil(u32),
     Panic,
     /// Writes the sum anew: earlier records are not needed.
-    Restate,
+    Compact,
 }
 
 /// Beyond any number that tests add: the rest is the sum.
@@ -89,8 +89,8 @@ impl Machine for Toy {
     fn apply(sum: &mut u64, record: &Record) {
         match record.0 {
             COMPLETE | FILLING.. => {}
-            restated @ ASKED..FILLING => *sum = restated - ASKED,
-            restated @ SUM..COMPLETE => *sum = restated - SUM,
+            compacted @ ASKED..FILLING => *sum = compacted - ASKED,
+            compacted @ SUM..COMPLETE => *sum = compacted - SUM,
             number => *sum = sum.wrapping_add(number),
         }
     }
@@ -139,7 +139,7 @@ impl Machine for Toy {
         }
     }
 
-    fn restate(&self, _me: &NodeId, last: Option<&Record>) -> Vec<Record> {
+    fn compact(&self, _me: &NodeId, last: Option<&Record>) -> Vec<Record> {
         match last.map(|last| last.0) {
             None => vec![Record(ASKED + self.sum)],
             Some(ASKED..FILLING) => vec![Record(FILLING)],
@@ -182,7 +182,7 @@ impl Toy {
                 fx.arm(Timer::Toil, 0..=0);
             }
             Command::Panic => panic!("as told"),
-            Command::Restate => {
+            Command::Compact => {
                 fx.persist(Record(SUM + self.sum));
                 fx.persist(Record(COMPLETE));
             }

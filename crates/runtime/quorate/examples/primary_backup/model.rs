@@ -49,7 +49,7 @@ pub fn progress(copies: usize) -> Scenario<Register> {
         .leads_to(ACKNOWLEDGED, is_written, |state| {
             acknowledged(state).next().is_some()
         })
-        .lively(|liveness| {
+        .with_liveness(|liveness| {
             liveness.without("repeating", ACKNOWLEDGED, Pattern::timers(), Fairness::None)
         })
 }

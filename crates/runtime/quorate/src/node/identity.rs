@@ -250,7 +250,7 @@ fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<
 mod tests {
     use super::*;
     use crate::NodeId;
-    use quorate_transport::{Roster, Seat};
+    use quorate_transport::{Roster, RosterEntry};
 
     fn options(cluster: &str, id: u32, members: u32, dir: &Path) -> NodeOptions {
         let members = (1..=members).map(|id| (NodeId(id), format!("127.0.0.1:{id}")));
@@ -299,9 +299,9 @@ mod tests {
             cluster_id: 7,
             seats: [(
                 NodeId(1),
-                Seat {
+                RosterEntry {
                     incarnation: Some(fresh.incarnation),
-                    ..Seat::default()
+                    ..RosterEntry::default()
                 },
             )]
             .into(),

@@ -3,7 +3,7 @@
 use super::{Node, identity};
 use crate::{Member, NodeId, NodeOptions};
 use quorate_transport::tls::host;
-use quorate_transport::{Address, Applicant, Origin, PeerTls, Stage};
+use quorate_transport::{Address, Joiner, Origin, PeerTls, Stage};
 use std::collections::BTreeMap;
 
 impl Node {
@@ -13,10 +13,10 @@ impl Node {
         let Some(roster) = self.0.transport.roster() else {
             return listed.clone();
         };
-        let members = roster.present().map(|(id, seat)| {
+        let members = roster.present().map(|(id, entry)| {
             // As this member reaches those who have founded the cluster with it.
-            let own_way = listed.get(&id).filter(|_| seat.origin == Origin::Founder);
-            let announced = seat.address.as_ref().map(|address| Member {
+            let own_way = listed.get(&id).filter(|_| entry.origin == Origin::Founder);
+            let announced = entry.address.as_ref().map(|address| Member {
                 peer: address.peer.clone(),
                 client: address.client.clone(),
             });
@@ -54,8 +54,8 @@ impl Node {
     }
 
     /// The nodes that have recently asked this one to add them to the cluster.
-    pub fn applicants(&self) -> Vec<Applicant> {
-        self.0.transport.applicants()
+    pub fn joiners(&self) -> Vec<Joiner> {
+        self.0.transport.joiners()
     }
 
     /// Warns of members that the configuration has and the cluster does not.

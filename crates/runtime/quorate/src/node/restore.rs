@@ -5,8 +5,8 @@ use crate::{GroupError, GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, Handle, StartError};
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog};
 use quorate_transport::{
-    Address, Answer, Bytes, BytesMut, Identity, Incarnation, PeerConfig, RecallError,
-    RestoreFuture, RestoreSource, Roster, Stage, Wire, Witness,
+    Address, Answer, Bytes, BytesMut, FetchError, Identity, Incarnation, PeerConfig, RestoreFuture,
+    RestoreSource, Roster, Stage, Wire, Witness,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -53,7 +53,7 @@ pub enum RestoreError {
         /// The member that did not answer.
         member: NodeId,
         /// The reason.
-        reason: RecallError,
+        reason: FetchError,
     },
     /// The member was removed from the cluster.
     #[error(
@@ -259,7 +259,7 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
     let mut known: Option<(NodeId, Roster)> = None;
     for (member, mut witness) in witnesses {
         let mut told: BTreeMap<GroupId, Vec<Bytes>> = BTreeMap::new();
-        let answer = witness.recall(|group, records| {
+        let answer = witness.fetch_records(|group, records| {
             told.entry(group).or_default().extend(records);
         });
         let no_answer = |reason| RestoreError::NoAnswer { member, reason };
@@ -269,7 +269,7 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
         }
         incarnations.push((member, peer.incarnation));
         let Stage::Founded(roster) = peer.stage else {
-            let reason = RecallError::Refused("it belongs to no founded cluster".to_owned());
+            let reason = FetchError::Refused("it belongs to no founded cluster".to_owned());
             return Err(no_answer(reason));
         };
         known = match known {
@@ -294,7 +294,7 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
         let why = "it runs with a data directory that another one has replaced".to_owned();
         return Err(RestoreError::NoAnswer {
             member: *member,
-            reason: RecallError::Refused(why),
+            reason: FetchError::Refused(why),
         });
     }
     let stage = Stage::Founded(roster);
@@ -315,7 +315,7 @@ async fn find_witnesses(
         if member == own.member {
             continue;
         }
-        match meet(config, tls, own, member, None).await {
+        match connect_witness(config, tls, own, member, None).await {
             Ok((witness, identity)) => {
                 if let Stage::Founded(theirs) = identity.stage {
                     known = Some(known.map_or(theirs.clone(), |known| known.merged(&theirs)));
@@ -333,11 +333,11 @@ async fn find_witnesses(
         }
         found.retain(|member, _| roster.has(*member));
         silent.retain(|member, _| roster.has(*member));
-        for (member, seat) in roster.present() {
+        for (member, entry) in roster.present() {
             if member == own.member || config.peers.contains_key(&member) {
                 continue;
             }
-            match meet(config, tls, own, member, seat.address.as_ref()).await {
+            match connect_witness(config, tls, own, member, entry.address.as_ref()).await {
                 Ok((witness, _)) => {
                     found.insert(member, witness);
                 }
@@ -353,15 +353,15 @@ async fn find_witnesses(
     }
 }
 
-async fn meet(
+async fn connect_witness(
     config: &PeerConfig,
     tls: Option<&PeerTls>,
     own: &Identity,
     member: NodeId,
     announced: Option<&Address>,
-) -> Result<(Witness, Identity), RecallError> {
+) -> Result<(Witness, Identity), FetchError> {
     let mut witness = Witness::connect(config, tls, own, member, announced).await?;
-    let identity = witness.meet().await?;
+    let identity = witness.fetch_identity().await?;
     Ok((witness, identity))
 }
 

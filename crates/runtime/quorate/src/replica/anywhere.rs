@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 /// How many election timeouts a caller waits for an answer: as long as it takes to elect a leader, and another one if
 /// that crashes too.
-const PATIENCE: u32 = 5;
+const REQUEST_ELECTION_TIMEOUTS: u32 = 5;
 
 /// Queries that are answered from one state, and for which a majority confirms the leader once.
 const QUERIES_MAX: usize = 1024;
@@ -50,7 +50,11 @@ where
             return Err(RequestError::TooLong { bytes, most });
         }
         let mut taken = false;
-        let applied = timeout(self.patience(), self.apply_once(command, bytes, &mut taken)).await;
+        let applied = timeout(
+            self.request_timeout(),
+            self.apply_once(command, bytes, &mut taken),
+        )
+        .await;
         let late = match taken {
             true => SubmitError::Unknown,
             false => SubmitError::NotLeader { leader: None },
@@ -136,7 +140,7 @@ where
     /// directly.
     pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
         if self.status().role == RoleName::Leader {
-            match timeout(self.patience(), self.read_at(query.clone())).await {
+            match timeout(self.request_timeout(), self.read_at(query.clone())).await {
                 Ok(Err(SubmitError::NotLeader { .. } | SubmitError::Unknown)) => {}
                 Ok(answered) => return answered,
                 Err(_) => return Err(SubmitError::NotLeader { leader: None }),
@@ -148,14 +152,14 @@ where
             mpsc::error::TrySendError::Full(_) => SubmitError::Busy,
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
         })?;
-        match timeout(self.patience(), answered).await {
+        match timeout(self.request_timeout(), answered).await {
             Ok(answered) => answered.unwrap_or(Err(SubmitError::Stopped)),
             Err(_) => Err(SubmitError::NotLeader { leader: None }),
         }
     }
 
-    fn patience(&self) -> Duration {
-        self.election_timeout() * PATIENCE
+    fn request_timeout(&self) -> Duration {
+        self.election_timeout() * REQUEST_ELECTION_TIMEOUTS
     }
 }
 

@@ -35,7 +35,7 @@ where
     /// See [`Replica::hand_over`].
     pub(super) async fn hand_over(&self, to: Option<NodeId>) -> Result<(), SubmitError> {
         // Members of release 0.1 cannot read what a leader says then.
-        if self.standing().borrow().all_upgraded() != Some(true) {
+        if self.membership_status().borrow().all_upgraded() != Some(true) {
             return Err(SubmitError::Busy);
         }
         // A deposed leader abandons the requests that wait, this one included: a closed channel is success.

@@ -1,9 +1,9 @@
 //! Membership of a replica's group: the members according to its log, and membership changes.
 
 use super::{Relay, Replica, SubmitError};
-use crate::{Bytes, Index, NodeId, RoleName, Standing, StateMachine, View, Wire, majority};
+use crate::{Bytes, Index, MembershipStatus, NodeId, RoleName, StateMachine, View, Wire, majority};
 use quorate_raft::{Command, Members};
-use quorate_transport::{Applicant, Roster, Seat};
+use quorate_transport::{Joiner, Roster, RosterEntry};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Members to add and to remove in one change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembersChange {
-    /// Nodes that have asked to become members, see [`Node::applicants`](crate::Node::applicants).
-    pub add: Vec<Applicant>,
+    /// Nodes that have asked to become members, see [`Node::joiners`](crate::Node::joiners).
+    pub add: Vec<Joiner>,
     /// Members to remove.
     pub remove: BTreeSet<NodeId>,
 }
@@ -31,7 +31,7 @@ pub enum ChangeError {
     Submit(#[from] SubmitError),
     /// Members can be changed once the cluster is founded, and all members run a release that can do it.
     #[error("members cannot be changed now: {0}")]
-    NotFounded(Standing),
+    NotFounded(MembershipStatus),
     /// There is no such member.
     #[error("there is no member {}", .0.0)]
     NoMember(NodeId),
@@ -82,9 +82,9 @@ impl Known {
         self.is_committed && self.members.is_settled()
     }
 
-    /// The entry's context: the members' seats, and the number of changes.
-    fn context(&self) -> (BTreeMap<NodeId, Seat>, u64) {
-        let context = Roster::decode_seats(self.members.context.clone());
+    /// The entry's context: the roster entries, and the number of changes.
+    fn context(&self) -> (BTreeMap<NodeId, RosterEntry>, u64) {
+        let context = Roster::decode_entries(self.members.context.clone());
         context.unwrap_or_else(|error| {
             tracing::error!(index = %self.index, %error, "cannot decode the members' addresses in a membership entry");
             Default::default()
@@ -93,29 +93,29 @@ impl Known {
 
     /// The membership as a view for groups of other protocols; `None` while a change is under way.
     pub(super) fn view(&self) -> Option<View> {
-        let (seats, changes) = self.context();
+        let (entries, changes) = self.context();
         let voters = self.members.voters.iter().copied();
-        let names = seats
+        let names = entries
             .into_iter()
-            .filter_map(|(member, seat)| Some((member, seat.name?)));
+            .filter_map(|(member, entry)| Some((member, entry.name?)));
         self.is_settled()
             .then(|| View::new(changes, voters).with_names(names))
     }
 
-    /// The seats of the cluster, according to this entry. Non-members, including new ones that did not answer, count as
+    /// The roster entries, according to this log entry. Non-members, including new ones that did not answer, count as
     /// having left once the change cannot be undone.
-    pub(crate) fn seats(&self) -> BTreeMap<NodeId, Seat> {
-        let (seats, _) = self.context();
-        let seats = seats.into_iter().filter_map(|(member, seat)| {
+    pub(crate) fn roster_entries(&self) -> BTreeMap<NodeId, RosterEntry> {
+        let (entries, _) = self.context();
+        let entries = entries.into_iter().filter_map(|(member, entry)| {
             if self.members.contains(member) {
-                Some((member, seat))
-            } else if seat.left || self.is_settled() {
-                Some((member, seat.vacated()))
+                Some((member, entry))
+            } else if entry.left || self.is_settled() {
+                Some((member, entry.marked_as_left()))
             } else {
                 None
             }
         });
-        seats.collect()
+        entries.collect()
     }
 }
 
@@ -123,7 +123,7 @@ impl MembersChange {
     /// The voters after the change.
     fn applied_to(&self, voters: &[NodeId]) -> Vec<NodeId> {
         let mut changed: BTreeSet<NodeId> = voters.iter().copied().collect();
-        changed.extend(self.add.iter().map(|applicant| applicant.member));
+        changed.extend(self.add.iter().map(|joiner| joiner.member));
         changed.retain(|member| !self.remove.contains(member));
         changed.into_iter().collect()
     }
@@ -131,7 +131,7 @@ impl MembersChange {
     /// Whether a new member is not among the voters.
     fn lacks_new(&self, voters: &[NodeId]) -> bool {
         let mut new = self.add.iter();
-        new.any(|applicant| !voters.contains(&applicant.member))
+        new.any(|joiner| !voters.contains(&joiner.member))
     }
 
     /// Whether to go from `old` to `new` members is a part of this change.
@@ -139,7 +139,7 @@ impl MembersChange {
         let mut comes = new.iter().filter(|member| !old.contains(member));
         let mut goes = old.iter().filter(|member| !new.contains(member));
         old != new
-            && comes.all(|member| self.add.iter().any(|applicant| applicant.member == *member))
+            && comes.all(|member| self.add.iter().any(|joiner| joiner.member == *member))
             && goes.all(|member| self.remove.contains(member))
     }
 }
@@ -211,11 +211,11 @@ where
                     return Err(ChangeError::GivenUp);
                 }
                 // An impossible change is refused before its first step.
-                let whole = self.seats_for(change, &target, &known)?;
+                let whole = self.roster_entries_for(change, &target, &known)?;
                 let step = self.next_step(&known, &target);
                 let context = match step == target {
                     true => whole,
-                    false => self.seats_for(change, &step, &known)?,
+                    false => self.roster_entries_for(change, &step, &known)?,
                 };
                 match relay.propose_members(&known, step, context).await {
                     // The leader has just been elected, or a new member did not answer.
@@ -248,24 +248,27 @@ where
         unknown.map_or(Ok(()), |member| Err(ChangeError::NoMember(*member)))
     }
 
-    /// The seats of the members that there will be, for the log.
-    fn seats_for(
+    /// The roster entries of the future members, for the log.
+    fn roster_entries_for(
         &self,
         change: &MembersChange,
         target: &[NodeId],
         known: &Known,
     ) -> Result<Bytes, ChangeError> {
         let transport = self.node().transport();
-        let standing = transport.standing().borrow().clone();
-        let Some(mut roster) = transport.roster().filter(|_| standing == Standing::Founded) else {
-            return Err(ChangeError::NotFounded(standing));
+        let status = transport.membership_status().borrow().clone();
+        let Some(mut roster) = transport
+            .roster()
+            .filter(|_| status == MembershipStatus::Founded)
+        else {
+            return Err(ChangeError::NotFounded(status));
         };
-        for applicant in &change.add {
-            let member = applicant.member;
+        for joiner in &change.add {
+            let member = joiner.member;
             match roster.incarnation(member) {
-                Some(incarnation) if incarnation == applicant.incarnation => {}
+                Some(incarnation) if incarnation == joiner.incarnation => {}
                 _ if roster.has(member) => return Err(ChangeError::Exists(member)),
-                _ => roster.admit(applicant.clone()),
+                _ => roster.admit(joiner.clone()),
             }
         }
         let peers = transport.stats();
@@ -283,7 +286,7 @@ where
         }
         // A change that takes another one back ends with the number of that one.
         let (_, changes) = known.context();
-        Ok(roster.encode_seats(changes + u64::from(known.members.is_settled())))
+        Ok(roster.encode_entries(changes + u64::from(known.members.is_settled())))
     }
 
     /// The voting members, as known to this member.

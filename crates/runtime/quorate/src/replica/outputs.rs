@@ -8,7 +8,7 @@ use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
 use quorate_raft::{Output, Request};
-use quorate_transport::Seat;
+use quorate_transport::RosterEntry;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -168,12 +168,12 @@ pub(crate) struct Outputs<S: StateMachine> {
     growth: Growth<S>,
     members: watch::Sender<Known>,
     /// Takes what the log says of the members.
-    seats: TakeSeats,
+    update_roster: UpdateRoster,
     /// The length of a command in the log.
     length: fn(&S::Command) -> usize,
 }
 
-type TakeSeats = Box<dyn Fn(BTreeMap<NodeId, Seat>) + Send>;
+type UpdateRoster = Box<dyn Fn(BTreeMap<NodeId, RosterEntry>) + Send>;
 
 impl<S: StateMachine> Outputs<S> {
     pub(crate) fn new(
@@ -181,7 +181,7 @@ impl<S: StateMachine> Outputs<S> {
         tuning: &Tuning,
         growth: Growth<S>,
         founders: Known,
-        seats: TakeSeats,
+        update_roster: UpdateRoster,
     ) -> Self {
         let (members, watched_members) = watch::channel(founders);
         let (changes, _) = broadcast::channel(CHANGES_BEHIND);
@@ -207,7 +207,7 @@ impl<S: StateMachine> Outputs<S> {
             changes,
             growth,
             members,
-            seats,
+            update_roster,
             length: S::size_bytes,
         }
     }
@@ -281,7 +281,7 @@ impl<S: StateMachine> Outputs<S> {
                     members,
                     is_committed,
                 };
-                (self.seats)(known.seats());
+                (self.update_roster)(known.roster_entries());
                 let is_settled = known.is_settled();
                 self.members.send_replace(known);
                 if is_settled {

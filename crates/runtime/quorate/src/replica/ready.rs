@@ -1,7 +1,7 @@
 //! Whether a member can serve, and if not, why.
 
 use crate::replica::{Replica, SubmitError};
-use crate::{FoundingError, NodeId, Standing, StateMachine, Wire, majority};
+use crate::{FoundingError, MembershipStatus, NodeId, StateMachine, Wire, majority};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub enum NotReady {
     /// The cluster is not founded yet (all its members must meet first), or has not added this member yet.
     #[error("{0}")]
-    NotFounded(Standing),
+    NotFounded(MembershipStatus),
     /// The member cannot take part with its data directory.
     #[error(transparent)]
     Refused(#[from] FoundingError),
@@ -69,10 +69,10 @@ where
     ///
     /// # Errors
     ///
-    /// The reason why the member is not ready after `patience`; at once if it never will be. Once the member has been
-    /// ready, a `patience` of zero checks whether it still is.
-    pub async fn ready(&self, patience: Duration) -> Result<(), NotReady> {
-        let ready = timeout(patience, self.becomes_ready()).await;
+    /// The reason why the member is not ready after `max_wait`; at once if it never will be. Once the member has been
+    /// ready, a `max_wait` of zero checks whether it still is.
+    pub async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
+        let ready = timeout(max_wait, self.becomes_ready()).await;
         ready.unwrap_or_else(|_| Err(self.what_is_missing()))
     }
 
@@ -113,8 +113,8 @@ impl<S: StateMachine> Replica<S> {
     /// answer.
     pub fn why_no_leader(&self) -> NotReady {
         match self.node().check_founded() {
-            Err(Standing::Refused(error)) => return NotReady::Refused(error),
-            Err(standing) => return NotReady::NotFounded(standing),
+            Err(MembershipStatus::Refused(error)) => return NotReady::Refused(error),
+            Err(status) => return NotReady::NotFounded(status),
             Ok(()) => {}
         }
         let peers = self.node().transport().stats();

@@ -22,7 +22,8 @@ mod format;
 use crate::replica::SubmitError;
 use crate::replica::outputs::{Answer, Shared, Verdict};
 use crate::{
-    Bytes, BytesMut, GroupId, Index, Malformed, NodeId, Pending, Standing, StateMachine, Wire,
+    Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, StateMachine,
+    Wire,
 };
 use quorate_driver::{Handle, TrySubmitError};
 use quorate_raft::{Command, Flow, Raft, Refusal, Request, Role, Timer};
@@ -71,7 +72,7 @@ struct Inner<S: StateMachine> {
     shared: Arc<Shared<S>>,
     handle: Handle<Raft<S>>,
     /// The time after which a request that was handed to another member is handed over again: it may have got lost.
-    patience: Duration,
+    attempt_timeout: Duration,
     /// Whether a heartbeat will come that has not been waited for.
     announced: Arc<AtomicBool>,
 }
@@ -86,14 +87,14 @@ where
         transport: Transport,
         shared: Arc<Shared<S>>,
         handle: Handle<Raft<S>>,
-        patience: Duration,
+        attempt_timeout: Duration,
     ) -> Self {
         let relay = Relay(Arc::new(Inner {
             group: GroupId(group.0 ^ RELAYED),
             transport,
             shared,
             handle,
-            patience,
+            attempt_timeout,
             announced: Arc::default(),
         }));
         let transport = &relay.0.transport;
@@ -110,8 +111,8 @@ where
         self.0.shared.number()
     }
 
-    pub(super) fn standing(&self) -> watch::Receiver<Standing> {
-        self.0.transport.standing()
+    pub(super) fn membership_status(&self) -> watch::Receiver<MembershipStatus> {
+        self.0.transport.membership_status()
     }
 
     /// Gives a request of `bytes` to this member's machine, and says where its answer will be.
@@ -185,7 +186,7 @@ where
                 verdict = receiver => verdict,
                 _ = leadership.changed(), if !own => continue,
                 // The request or its answer may have got lost.
-                () = sleep(self.0.patience), if !own => continue,
+                () = sleep(self.0.attempt_timeout), if !own => continue,
             };
             place.is_held = false;
             answer = None;
@@ -201,7 +202,7 @@ where
 
     /// Sends a request to the member that leads.
     fn forward(&self, leader: NodeId, command: &Command<S>) -> Result<(), SubmitError> {
-        if self.standing().borrow().all_upgraded() == Some(false) {
+        if self.membership_status().borrow().all_upgraded() == Some(false) {
             let leader = Some(leader);
             return Err(SubmitError::NotLeader { leader });
         }

@@ -8,7 +8,7 @@
 //! Output::Saved ◄────────  Command::Save, part by part ◄─────┘
 //! ```
 
-use crate::{Standing, StateMachine};
+use crate::{MembershipStatus, StateMachine};
 use quorate_driver::{Closed, Handle};
 use quorate_raft::{Command, Position, Raft, Snapshot, StateCopy};
 use std::sync::Arc;
@@ -159,12 +159,12 @@ impl<S: StateMachine> Snapshots<S> {
     pub(crate) async fn run(
         mut self,
         raft: Handle<Raft<S>>,
-        standing: watch::Receiver<Standing>,
+        status: watch::Receiver<MembershipStatus>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
     ) {
         // An error means that the driver has stopped.
-        let _ = self.take(&raft, standing, held_back, is_short).await;
+        let _ = self.take(&raft, status, held_back, is_short).await;
     }
 
     /// The next event; `None` once the driver has stopped.
@@ -208,7 +208,7 @@ impl<S: StateMachine> Snapshots<S> {
     async fn take(
         &mut self,
         raft: &Handle<Raft<S>>,
-        mut standing: watch::Receiver<Standing>,
+        mut status: watch::Receiver<MembershipStatus>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
     ) -> Result<(), Closed> {
@@ -224,8 +224,8 @@ impl<S: StateMachine> Snapshots<S> {
             match told {
                 Told::Due => {
                     // Members of release 0.1 need the whole log: they cannot read a snapshot.
-                    let upgraded = |standing: &Standing| standing.all_upgraded() == Some(true);
-                    if standing.wait_for(upgraded).await.is_err() {
+                    let upgraded = |status: &MembershipStatus| status.all_upgraded() == Some(true);
+                    if status.wait_for(upgraded).await.is_err() {
                         return Ok(()); // the node has gone
                     }
                     // After a start all that came after the last snapshot is yet to be committed.

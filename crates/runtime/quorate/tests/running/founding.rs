@@ -1,7 +1,7 @@
 //! Which data directories belong to a cluster: three nodes on loopback.
 
 use quorate::{
-    FoundingError, GroupId, Index, Node, NodeId, NodeOptions, Outcome, Replica, Standing,
+    FoundingError, GroupId, Index, MembershipStatus, Node, NodeId, NodeOptions, Outcome, Replica,
     StateMachine, Tuning,
 };
 use std::collections::BTreeMap;
@@ -112,12 +112,14 @@ async fn soon<T>(future: impl Future<Output = T>) -> T {
 async fn a_cluster_is_founded_once_all_members_are_there() {
     let mut cluster = Cluster::new();
     cluster.start(1, &[]).await;
-    let mut standing = cluster.start(3, &[]).await.standing();
-    let only_two_is_missing = |standing: &Standing| match standing {
-        Standing::Waiting(missing) => matches!(&missing[..], [one] if one.member == NodeId(2)),
+    let mut status = cluster.start(3, &[]).await.membership_status();
+    let only_two_is_missing = |status: &MembershipStatus| match status {
+        MembershipStatus::Waiting(missing) => {
+            matches!(&missing[..], [one] if one.member == NodeId(2))
+        }
         _ => false,
     };
-    soon(standing.wait_for(only_two_is_missing)).await.unwrap();
+    soon(status.wait_for(only_two_is_missing)).await.unwrap();
     let second = cluster.start(2, &[]).await;
     assert_eq!(soon(second.founded()).await, Ok(()));
     assert_eq!(cluster.add(5).await, 5);

@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 /// Longer than anything here takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 
 const COMMANDS: u64 = 60;
 const COMMAND_BYTES: usize = 300_000;
@@ -50,17 +50,17 @@ async fn a_member_that_was_away_gets_more_than_fits_a_message() {
     };
     let [first, second, third] = [1, 2, 3].map(|id| start(options(id)));
     let (first, second, third) = tokio::join!(first, second, third);
-    third.ready(PATIENCE).await.unwrap();
+    third.ready(TEST_TIMEOUT).await.unwrap();
     third.node().clone().shutdown().await.unwrap();
     drop(third);
-    first.ready(PATIENCE).await.unwrap();
+    first.ready(TEST_TIMEOUT).await.unwrap();
     let long = Bytes::from(vec![0; COMMAND_BYTES]);
     let mut sum = 0;
     while sum < COMMANDS * COMMAND_BYTES as u64 {
         sum = first.apply(long.clone()).await.unwrap_or(sum);
     }
     let third = start(options(3)).await;
-    third.ready(PATIENCE).await.unwrap();
+    third.ready(TEST_TIMEOUT).await.unwrap();
     assert!(third.query(()).await.unwrap() >= sum);
 
     let too_long = first.apply(Bytes::from(vec![0; 9 << 20])).await;

@@ -2,8 +2,8 @@
 
 use quorate::storage::{Disk, OpenError, Options, RecordLog};
 use quorate::{
-    GroupId, Index, Node, NodeError, NodeId, NodeOptions, NotReady, Outcome, Replica, RequestError,
-    RoleName, Standing, StateMachine, Status, Tuning,
+    GroupId, Index, MembershipStatus, Node, NodeError, NodeId, NodeOptions, NotReady, Outcome,
+    Replica, RequestError, RoleName, StateMachine, Status, Tuning,
 };
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// Longer than anything here takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How often each number was given as a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -85,7 +85,7 @@ impl Cluster {
             self.start(3).await,
         ];
         for member in &members {
-            member.ready(PATIENCE).await.unwrap();
+            member.ready(TEST_TIMEOUT).await.unwrap();
         }
         members
     }
@@ -96,7 +96,7 @@ async fn stop(member: Replica<Counts>) {
 }
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future).await.expect("soon")
+    timeout(TEST_TIMEOUT, future).await.expect("soon")
 }
 
 /// Has `member` apply a new number until it is answered, and returns that number.
@@ -221,7 +221,7 @@ async fn a_member_that_is_not_ready_says_why() {
     let first = cluster.start(1).await;
     let why = first.ready(Duration::ZERO).await;
     assert!(
-        matches!(why, Err(NotReady::NotFounded(Standing::Waiting(_)))),
+        matches!(why, Err(NotReady::NotFounded(MembershipStatus::Waiting(_)))),
         "{why:?}"
     );
     let (applied, answered) = tokio::join!(first.apply(1), first.query(1));
@@ -230,7 +230,7 @@ async fn a_member_that_is_not_ready_says_why() {
         assert!(error.to_string().starts_with(missing), "{error}");
     }
     let others = [cluster.start(2).await, cluster.start(3).await];
-    first.ready(PATIENCE).await.unwrap();
+    first.ready(TEST_TIMEOUT).await.unwrap();
     for other in others {
         stop(other).await;
     }
@@ -299,7 +299,7 @@ async fn a_member_that_may_run_the_first_release_is_given_no_commands() {
     }
     let mut members = vec![cluster.start(1).await, cluster.start(2).await];
     for member in &members {
-        member.ready(PATIENCE).await.unwrap();
+        member.ready(TEST_TIMEOUT).await.unwrap();
     }
     for member in &members {
         let answered = async {
@@ -323,9 +323,9 @@ async fn a_member_that_may_run_the_first_release_is_given_no_commands() {
     members.push(cluster.start(3).await);
     let mut numbers = 6..;
     for member in &members {
-        let founded = |standing: &Standing| *standing == Standing::Founded;
-        let mut standing = member.node().standing();
-        soon(standing.wait_for(founded)).await.unwrap();
+        let founded = |status: &MembershipStatus| *status == MembershipStatus::Founded;
+        let mut status = member.node().membership_status();
+        soon(status.wait_for(founded)).await.unwrap();
         apply(member, &mut numbers).await;
     }
     for member in members {

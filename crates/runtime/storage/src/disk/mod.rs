@@ -101,7 +101,7 @@ fn copy(error: &io::Error) -> io::Error {
     }
 }
 
-/// The engine's door to the disk.
+/// The engine's interface to the disk.
 #[derive(Clone, Debug)]
 pub(crate) struct LogFiles(Arc<State>);
 

@@ -1,7 +1,7 @@
 //! Three members that meet, restart and lose their data directories in any order.
 
 use super::*;
-use crate::identity::Applicant;
+use crate::identity::Joiner;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::rc::Rc;
@@ -193,9 +193,9 @@ fn a_readmitted_member_takes_part_and_its_old_directory_does_not() {
     let Stage::Founded(mut roster) = state.disks[0].stage.clone() else {
         panic!("founded");
     };
-    let seat = roster.seats.get_mut(&NodeId(2)).unwrap();
-    seat.incarnation = Some(incarnation(9));
-    seat.changes += 1;
+    let entry = roster.seats.get_mut(&NodeId(2)).unwrap();
+    entry.incarnation = Some(incarnation(9));
+    entry.changes += 1;
     state.disks[0] = identity(NodeId(1), 1, Stage::Founded(roster.clone()));
     let old = state.disks[1].clone();
     state.disks[1] = identity(NodeId(2), 9, Stage::Fresh);
@@ -275,12 +275,12 @@ fn a_member_comes_after_the_founding_and_leaves_again() {
     assert_eq!(alone(&new, false, &[&first]), unknown);
 
     let mut roster = first.stage.roster().unwrap().clone();
-    let applicant = |number| Applicant {
+    let joiner = |number| Joiner {
         member,
         incarnation: incarnation(number),
         address: Address::default(),
     };
-    roster.admit(applicant(9));
+    roster.admit(joiner(9));
     let next = Next::Become(Stage::Founded(roster.clone()));
     assert_eq!(alone(&new, true, &[&with(&roster)]), next);
     // A member that was away learns of the new one, if need be from the new one itself.
@@ -296,8 +296,8 @@ fn a_member_comes_after_the_founding_and_leaves_again() {
         Next::Refuse(FoundingError::NoMemory { .. })
     ));
 
-    let vacated = roster.seats[&member].vacated();
-    roster.seats.insert(member, vacated);
+    let entry = roster.seats[&member].marked_as_left();
+    roster.seats.insert(member, entry);
     let left = Stage::Founded(roster.clone());
     let next = Next::Become(left.clone());
     assert_eq!(alone(&new, false, &[&with(&roster)]), next);
@@ -309,7 +309,7 @@ fn a_member_comes_after_the_founding_and_leaves_again() {
         let next = alone(directory, true, &[&with(&roster)]);
         assert_eq!(next, Next::Apply(Vec::new()));
         let mut roster = roster.clone();
-        roster.admit(applicant(directory.incarnation.get()));
+        roster.admit(joiner(directory.incarnation.get()));
         let next = alone(directory, true, &[&with(&roster)]);
         assert_eq!(next, Next::Become(Stage::Founded(roster.clone())));
         let next = alone(&founded.disks[1], false, &[&former, &with(&roster)]);
@@ -321,9 +321,9 @@ fn a_member_comes_after_the_founding_and_leaves_again() {
 fn who_takes_the_number_of_a_founder_is_none() {
     let founded = settle(State::first(&Stage::Fresh));
     let mut roster = founded.disks[0].stage.roster().unwrap().clone();
-    let vacated = roster.seats[&NodeId(3)].vacated();
-    roster.seats.insert(NodeId(3), vacated);
-    roster.admit(Applicant {
+    let entry = roster.seats[&NodeId(3)].marked_as_left();
+    roster.seats.insert(NodeId(3), entry);
+    roster.admit(Joiner {
         member: NodeId(3),
         incarnation: incarnation(9),
         address: Address::default(),
@@ -334,9 +334,9 @@ fn who_takes_the_number_of_a_founder_is_none() {
     assert!(!identity(NodeId(1), 1, stage).has_joined());
 
     // A founder that returns with its old data directory is a founder again.
-    let vacated = roster.seats[&NodeId(2)].vacated();
-    roster.seats.insert(NodeId(2), vacated);
-    roster.admit(Applicant {
+    let entry = roster.seats[&NodeId(2)].marked_as_left();
+    roster.seats.insert(NodeId(2), entry);
+    roster.admit(Joiner {
         member: NodeId(2),
         incarnation: incarnation(2),
         address: Address::default(),

@@ -1,7 +1,7 @@
 //! Client operations on leases, and on the claims and keys attached to them.
 
 use super::{Client, ClientError, Stub};
-use crate::state::{Command, Terms};
+use crate::state::{Command, WriteOptions};
 use crate::wire::Invalid;
 use crate::{NOT_HELD, proto};
 use quorate_claims::{Answer, LeaseId};
@@ -23,13 +23,13 @@ pub(super) fn is_fenced(failed: &Failed) -> bool {
 }
 
 impl Client {
-    /// A clone of this client whose writes are fenced by the lock of `terms`, and whose keys expire with its lease. A
+    /// A clone of this client whose writes are fenced by the lock of `write_options`, and whose keys expire with its lease. A
     /// refused write returns [`ClientError::Unexpected`] and changes nothing.
-    pub fn on(&self, terms: Terms) -> Client {
+    pub fn on(&self, write_options: WriteOptions) -> Client {
         Client {
             inner: self.inner.clone(),
             any_member: self.any_member,
-            terms,
+            write_options,
         }
     }
 
@@ -51,13 +51,12 @@ impl Client {
     /// If no leader can be reached.
     pub async fn keep_alive(&self, lease: LeaseId) -> Result<bool, ClientError> {
         let request = proto::KeepAliveRequest { lease: lease.0 };
-        let patience = self.inner.options.attempt_timeout;
-        let kept =
-            self.inner
-                .members
-                .call(self.deadline(), patience, |mut stub: Stub| async move {
-                    stub.keep_alive(request).await
-                });
+        let attempt_timeout = self.inner.options.attempt_timeout;
+        let kept = self.inner.members.call(
+            self.deadline(),
+            attempt_timeout,
+            |mut stub: Stub| async move { stub.keep_alive(request).await },
+        );
         match kept.await {
             Ok(_) => Ok(true),
             Err(failed) if failed.code == Some(Code::NotFound) => Ok(false),
@@ -74,10 +73,10 @@ impl Client {
         &self,
         subject: proto::await_request::Subject,
     ) -> Result<proto::await_response::Kind, ClientError> {
-        let patience = self.inner.options.attempt_timeout;
+        let attempt_timeout = self.inner.options.attempt_timeout;
         let request = proto::AwaitRequest {
             subject: Some(subject),
-            patience_ms: (patience / 2).as_millis() as u32,
+            patience_ms: (attempt_timeout / 2).as_millis() as u32,
         };
         let answer = self.read(|mut stub| {
             let request = request.clone();
@@ -95,9 +94,9 @@ impl Client {
     pub async fn ending_after(&self, ttl: Duration) -> Result<Client, ClientError> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         match self.claim(quorate_claims::Command::Open { ttl_ms }).await? {
-            Answer::Opened(lease) => Ok(self.on(Terms {
+            Answer::Opened(lease) => Ok(self.on(WriteOptions {
                 lease: Some(lease),
-                guard: self.terms.guard.clone(),
+                guard: self.write_options.guard.clone(),
             })),
             _ => Err(ClientError::Unexpected(
                 "there are too many leases".to_owned(),

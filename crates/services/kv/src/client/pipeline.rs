@@ -14,7 +14,7 @@ use crate::proto::{
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_client::{elsewhere, words};
+use quorate_client::{describe, elsewhere};
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::pin::pin;
@@ -138,7 +138,7 @@ async fn run(mut member: KvClient<Channel>, calls: UnboundedReceiver<Call>) {
     let mut outgoing = Request::new(UnboundedReceiverStream::new(outgoing));
     let unsent = outgoing.cancellation_handle();
     // Once the stream is open its requests may have been applied, whatever the code that it ends with.
-    let unknown = |status: Status| Status::aborted(words(&status));
+    let unknown = |status: Status| Status::aborted(describe(&status));
     let responses = member
         .pipeline(outgoing)
         .map_ok(|opened| opened.into_inner().map_err(unknown))

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::{Replica, RoleName, SubmitError, Term};
 use quorate_claims::{
-    Answer, Claims, Command as Change, Holder, Keeper, LeaseId, Notice, Place, Standing,
+    Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
 };
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,12 +22,12 @@ use tonic::Status;
 const LOOK: Duration = Duration::from_millis(100);
 
 /// A client that waits is answered after this time at the latest, and asks again: it may be waiting at a member that is cut off.
-const PATIENCE_MAX: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The times of all leases, as long as this member leads. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Leases {
-    keeper: Arc<Mutex<Keeper>>,
+    tracker: Arc<Mutex<LeaseTracker>>,
     begun: Instant,
 }
 
@@ -35,10 +35,10 @@ impl Leases {
     /// Keeps them until the replica stops.
     pub(crate) fn keep(replica: Replica<Map>) -> Self {
         let leases = Leases {
-            keeper: Arc::default(),
+            tracker: Arc::default(),
             begun: Instant::now(),
         };
-        tokio::spawn(leases.clone().reign(replica));
+        tokio::spawn(leases.clone().track_deadlines(replica));
         leases
     }
 
@@ -47,14 +47,14 @@ impl Leases {
     }
 
     fn renew(&self, lease: LeaseId) -> bool {
-        self.keeper.lock().renew(self.now_ms(), lease)
+        self.tracker.lock().renew(self.now_ms(), lease)
     }
 
-    async fn reign(self, replica: Replica<Map>) {
+    async fn track_deadlines(self, replica: Replica<Map>) {
         let mut look = interval(LOOK);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The term, and the entry with which the reign has begun in it.
-        let mut reign: Option<(Term, u64)> = None;
+        // The term, and the leader epoch: the index of the entry with which tracking began in that term.
+        let mut epoch: Option<(Term, u64)> = None;
         loop {
             tokio::select! {
                 () = replica.stopped() => return,
@@ -62,46 +62,46 @@ impl Leases {
             }
             let status = replica.status();
             if status.role != RoleName::Leader {
-                reign = None;
-                *self.keeper.lock() = Keeper::default();
+                epoch = None;
+                *self.tracker.lock() = LeaseTracker::default();
                 continue;
             }
             let Ok((map, _)) = replica.state().await else {
                 return;
             };
             let claims = map.claims();
-            let begun = (status.term, claims.reign());
-            if reign != Some(begun) {
-                *self.keeper.lock() = Keeper::default();
-                reign = None;
+            let begun = (status.term, claims.leader_epoch());
+            if epoch != Some(begun) {
+                *self.tracker.lock() = LeaseTracker::default();
+                epoch = None;
                 if claims.leases().next().is_some() {
-                    reign = begin(&replica).await.map(|entry| (status.term, entry));
+                    epoch = begin(&replica).await.map(|entry| (status.term, entry));
                 }
-                if reign.is_some() {
-                    // Keep-alives wait until the keeper follows their leases.
+                if epoch.is_some() {
+                    // Keep-alives wait until the tracker follows their leases.
                     look.reset_immediately();
                 }
                 continue;
             }
             let now = self.now_ms();
             let due = {
-                let mut keeper = self.keeper.lock();
-                keeper.follow(now, claims);
-                keeper.take_due(now)
+                let mut tracker = self.tracker.lock();
+                tracker.follow(now, claims);
+                tracker.take_due(now)
             };
             for lease in due {
                 tracing::info!(
                     "lease {} ends: its client has not renewed it in time",
                     lease.0
                 );
-                let (replica, keeper) = (replica.clone(), self.keeper.clone());
+                let (replica, tracker) = (replica.clone(), self.tracker.clone());
                 let expire = Change::Expire {
                     lease,
                     reign: begun.1,
                 };
                 tokio::spawn(async move {
                     if replica.apply(Command::Claim(expire)).await.is_err() {
-                        keeper.lock().put_back(lease);
+                        tracker.lock().put_back(lease);
                     }
                 });
             }
@@ -114,7 +114,7 @@ impl Leases {
 async fn begin(replica: &Replica<Map>) -> Option<u64> {
     replica.apply(Command::Claim(Change::Reign)).await.ok()?;
     let (map, _) = replica.state().await.ok()?;
-    Some(map.claims().reign())
+    Some(map.claims().leader_epoch())
 }
 
 /// The condition that a client waits for.
@@ -145,9 +145,9 @@ impl Awaited {
     fn look(&self, claims: &Claims) -> (Kind, bool) {
         match self {
             Awaited::Claim(id) => {
-                let standing = claims.standing(*id);
-                let waits = matches!(standing, Standing::Waiting { .. });
-                (Kind::Claim(standing.into()), !waits)
+                let status = claims.claim_status(*id);
+                let waits = matches!(status, ClaimStatus::Waiting { .. });
+                (Kind::Claim(status.into()), !waits)
             }
             Awaited::Place {
                 lease,
@@ -175,7 +175,7 @@ impl Awaited {
 
 /// A grant is committed and lasts as long as the client's lease, so it is reported without a round to the other members.
 fn is_grant(kind: &Kind) -> bool {
-    matches!(kind, Kind::Claim(standing) if matches!(Standing::from(*standing), Standing::Held { .. }))
+    matches!(kind, Kind::Claim(status) if matches!(ClaimStatus::from(*status), ClaimStatus::Held { .. }))
 }
 
 fn awaited(subject: Option<Subject>) -> Result<Awaited, Status> {
@@ -219,7 +219,7 @@ impl KvService {
             if renewed {
                 return Ok(());
             }
-            // The expiry of the lease is in flight, or the keeper does not follow it yet.
+            // The expiry of the lease is in flight, or the tracker does not follow it yet.
             if Instant::now() > deadline {
                 return Err(self.refusal(SubmitError::NotLeader { leader: None }));
             }
@@ -233,8 +233,8 @@ impl KvService {
         request: proto::AwaitRequest,
     ) -> Result<proto::AwaitResponse, Status> {
         let awaited = awaited(request.subject)?;
-        let patience = Duration::from_millis(request.patience_ms.into()).min(PATIENCE_MAX);
-        let deadline = tokio::time::Instant::now() + patience;
+        let max_wait = Duration::from_millis(request.patience_ms.into()).min(WAIT_MAX);
+        let deadline = tokio::time::Instant::now() + max_wait;
         let waiter: Waiter = self.recent.waiters().wait_for(awaited.notice());
         let mut confirmed = false;
         loop {

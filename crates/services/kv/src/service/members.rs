@@ -2,7 +2,7 @@
 
 use super::KvService;
 use crate::proto;
-use quorate::node::{Address, Applicant, Incarnation};
+use quorate::node::{Address, Incarnation, Joiner};
 use quorate::transport::Origin;
 use quorate::{ChangeError, MembersChange, NodeId};
 use quorate_client::elsewhere;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 /// A change that takes longer is answered as under way: the client asks again, and can tell how far it is.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl KvService {
     /// See `ChangeMembers` in `kv.proto`.
@@ -19,7 +19,7 @@ impl KvService {
         &self,
         request: proto::ChangeMembersRequest,
     ) -> Result<proto::ChangeMembersResponse, Status> {
-        let add = request.add.into_iter().map(applicant);
+        let add = request.add.into_iter().map(joiner);
         let change = MembersChange {
             add: add.collect::<Result<_, _>>()?,
             remove: request.remove.into_iter().map(NodeId).collect(),
@@ -30,7 +30,7 @@ impl KvService {
                 false => self.replica.change_members(&change).await,
             }
         };
-        match timeout(PATIENCE, changed).await {
+        match timeout(CHANGE_TIMEOUT, changed).await {
             Ok(Ok(members)) => Ok(proto::ChangeMembersResponse {
                 done: true,
                 voters: members.into_iter().map(|member| member.0).collect(),
@@ -62,8 +62,8 @@ impl KvService {
         let node = self.replica.node();
         let roster = node.transport().roster();
         let has_founded = |id| {
-            let seat = roster.as_ref().and_then(|roster| roster.seats.get(&id));
-            seat.is_none_or(|seat| seat.origin == Origin::Founder)
+            let entry = roster.as_ref().and_then(|roster| roster.seats.get(&id));
+            entry.is_none_or(|entry| entry.origin == Origin::Founder)
         };
         let members = node.members().into_iter();
         let members = members.map(|(id, member)| proto::Member {
@@ -75,29 +75,29 @@ impl KvService {
     }
 
     /// The nodes that ask to become members.
-    pub(super) fn applicants(&self) -> Vec<proto::Applicant> {
-        let applicants = self.replica.node().applicants().into_iter();
-        let applicants = applicants.map(|applicant| proto::Applicant {
-            id: applicant.member.0,
-            incarnation: applicant.incarnation.get(),
-            peer: applicant.address.peer,
-            client: applicant.address.client,
-            certificate_name: applicant.address.certificate_name,
+    pub(super) fn joiners(&self) -> Vec<proto::Applicant> {
+        let joiners = self.replica.node().joiners().into_iter();
+        let joiners = joiners.map(|joiner| proto::Applicant {
+            id: joiner.member.0,
+            incarnation: joiner.incarnation.get(),
+            peer: joiner.address.peer,
+            client: joiner.address.client,
+            certificate_name: joiner.address.certificate_name,
         });
-        applicants.collect()
+        joiners.collect()
     }
 }
 
-fn applicant(applicant: proto::Applicant) -> Result<Applicant, Status> {
-    let incarnation = Incarnation::new(applicant.incarnation);
-    Ok(Applicant {
-        member: NodeId(applicant.id),
+fn joiner(joiner: proto::Applicant) -> Result<Joiner, Status> {
+    let incarnation = Incarnation::new(joiner.incarnation);
+    Ok(Joiner {
+        member: NodeId(joiner.id),
         incarnation: incarnation
             .ok_or_else(|| Status::invalid_argument("a new member without an incarnation"))?,
         address: Address {
-            peer: applicant.peer,
-            client: applicant.client,
-            certificate_name: applicant.certificate_name,
+            peer: joiner.peer,
+            client: joiner.client,
+            certificate_name: joiner.certificate_name,
         },
     })
 }

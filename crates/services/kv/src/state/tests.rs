@@ -145,7 +145,7 @@ fn keys_end_with_their_lease_unless_they_were_set_again() {
     };
     let on = |lease, command| {
         let guard = None;
-        Command::On(Terms { guard, lease }, Box::new(command))
+        Command::On(WriteOptions { guard, lease }, Box::new(command))
     };
     map.apply(Index(3), &on(lease, put("a")));
     map.apply(Index(4), &on(lease, put("b")));
@@ -187,7 +187,7 @@ fn who_has_lost_a_lock_changes_nothing() {
         });
         let lease = None;
         Command::On(
-            Terms { guard, lease },
+            WriteOptions { guard, lease },
             Box::new(Command::Put { key, value }),
         )
     };

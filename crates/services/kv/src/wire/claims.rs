@@ -5,8 +5,8 @@ use crate::proto;
 use bytes::Bytes;
 use prost::Message;
 use quorate_claims::{
-    Answer, Applied, ClaimId, Claims, Command, Holder, LeaseId, NAME_BYTES_MAX, Notice, Outcome,
-    Part, Place, Standing, VALUE_BYTES_MAX,
+    Answer, Applied, ClaimId, ClaimStatus, Claims, Command, Holder, LeaseId, NAME_BYTES_MAX,
+    Notice, Outcome, Part, Place, VALUE_BYTES_MAX,
 };
 
 const NOTHING: proto::Nothing = proto::Nothing {};
@@ -166,25 +166,25 @@ impl From<Command> for proto::Claiming {
     }
 }
 
-impl From<Standing> for proto::Standing {
-    fn from(standing: Standing) -> Self {
+impl From<ClaimStatus> for proto::Standing {
+    fn from(status: ClaimStatus) -> Self {
         use proto::standing::Kind;
-        let kind = match standing {
-            Standing::Held { token } => Kind::Held(token),
-            Standing::Waiting { ahead } => Kind::Waiting(ahead),
-            Standing::None => Kind::None(NOTHING),
+        let kind = match status {
+            ClaimStatus::Held { token } => Kind::Held(token),
+            ClaimStatus::Waiting { ahead } => Kind::Waiting(ahead),
+            ClaimStatus::None => Kind::None(NOTHING),
         };
         proto::Standing { kind: Some(kind) }
     }
 }
 
-impl From<proto::Standing> for Standing {
-    fn from(standing: proto::Standing) -> Self {
+impl From<proto::Standing> for ClaimStatus {
+    fn from(status: proto::Standing) -> Self {
         use proto::standing::Kind;
-        match standing.kind {
-            Some(Kind::Held(token)) => Standing::Held { token },
-            Some(Kind::Waiting(ahead)) => Standing::Waiting { ahead },
-            Some(Kind::None(_)) | None => Standing::None,
+        match status.kind {
+            Some(Kind::Held(token)) => ClaimStatus::Held { token },
+            Some(Kind::Waiting(ahead)) => ClaimStatus::Waiting { ahead },
+            Some(Kind::None(_)) | None => ClaimStatus::None,
         }
     }
 }
@@ -241,7 +241,7 @@ impl From<Answer> for proto::Claimed {
         use proto::claimed::Kind;
         let kind = match answer {
             Answer::Opened(lease) => Kind::Opened(lease.0),
-            Answer::Claim(standing) => Kind::Claim(standing.into()),
+            Answer::Claim(status) => Kind::Claim(status.into()),
             Answer::Place(place) => Kind::Place(place.into()),
             Answer::Done => Kind::Done(NOTHING),
             Answer::NoLease => Kind::NoLease(NOTHING),
@@ -258,7 +258,7 @@ impl TryFrom<proto::Claimed> for Answer {
         use proto::claimed::Kind;
         Ok(match claimed.kind.ok_or(Invalid::Missing("an answer"))? {
             Kind::Opened(lease) => Answer::Opened(LeaseId(lease)),
-            Kind::Claim(standing) => Answer::Claim(standing.into()),
+            Kind::Claim(status) => Answer::Claim(status.into()),
             Kind::Place(place) => Answer::Place(place.into()),
             Kind::Done(_) => Answer::Done,
             Kind::NoLease(_) => Answer::NoLease,
@@ -341,7 +341,7 @@ pub(crate) fn load_claims(bytes: Bytes) -> Option<Claims> {
 fn saved_part(part: Part) -> proto::Part {
     use proto::part::Kind;
     let kind = match part {
-        Part::Reign(reign) => Kind::Reign(reign),
+        Part::Reign(epoch) => Kind::Reign(epoch),
         Part::Lease {
             id,
             ttl_ms,
@@ -387,7 +387,7 @@ fn saved_part(part: Part) -> proto::Part {
 fn part(saved: proto::Part) -> Option<Part> {
     use proto::part::Kind;
     Some(match saved.kind? {
-        Kind::Reign(reign) => Part::Reign(reign),
+        Kind::Reign(epoch) => Part::Reign(epoch),
         Kind::Lease(lease) => Part::Lease {
             id: LeaseId(lease.id),
             ttl_ms: lease.ttl_ms,

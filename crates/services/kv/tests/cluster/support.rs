@@ -15,7 +15,7 @@ use tonic::service::Routes;
 use tonic::transport::Channel;
 
 /// How long clients wait for a machine with much else to do.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A member that runs.
 pub(crate) struct Running {
@@ -119,8 +119,8 @@ impl Cluster {
 
     pub(crate) async fn client(&self) -> Client {
         let options = ClientOptions {
-            timeout: PATIENCE,
-            attempt_timeout: PATIENCE / 18,
+            timeout: TEST_TIMEOUT,
+            attempt_timeout: TEST_TIMEOUT / 18,
             ..ClientOptions::default()
         };
         Client::new(self.addresses(), options).unwrap()
@@ -171,7 +171,7 @@ impl Cluster {
 
 fn tuning() -> Tuning {
     Tuning {
-        // Patient enough for a machine that is busy, and no longer than a test likes to wait.
+        // Long enough for a machine that is busy, and no longer than a test likes to wait.
         election_ticks: 40..=80,
         heartbeat_ticks: 5,
         ..Tuning::default()

@@ -44,12 +44,12 @@ fn run(callers: &Callers, id: TransactionId, txn: TxnId, outcome: Outcome) {
 fn a_request_that_is_repeated_is_the_same_transaction() {
     let callers = recovered(&Durable::default());
     let id = id(&callers, 7);
-    assert_eq!(callers.standing(id), Standing::NotKnown);
+    assert_eq!(callers.transaction_status(id), TransactionStatus::NotKnown);
     let Ok(Admission::New(mut first)) = callers.admit(id) else {
         panic!("it is new");
     };
     assert_eq!(callers.open(), 1);
-    assert_eq!(callers.standing(id), Standing::Open);
+    assert_eq!(callers.transaction_status(id), TransactionStatus::Open);
     let Ok(Admission::Waiting(mut second)) = callers.admit(id) else {
         panic!("it is under way");
     };
@@ -59,7 +59,10 @@ fn a_request_that_is_repeated_is_the_same_transaction() {
     assert_eq!(second.try_recv().unwrap(), Ok(aborted()));
     // Also one that was aborted: its caller was told so.
     assert!(matches!(callers.admit(id), Ok(Admission::Ended(outcome)) if outcome == aborted()));
-    assert_eq!(callers.standing(id), Standing::Ended(aborted()));
+    assert_eq!(
+        callers.transaction_status(id),
+        TransactionStatus::Ended(aborted())
+    );
     assert_eq!(callers.open(), 0);
 }
 
@@ -77,9 +80,15 @@ fn an_id_older_than_what_is_remembered_is_refused() {
     assert_eq!(callers.0.lock().known.len(), OUTCOMES_MAX);
     for forgotten in [old, unused] {
         assert!(matches!(callers.admit(forgotten), Err(RunError::Forgotten)));
-        assert_eq!(callers.standing(forgotten), Standing::Forgotten);
+        assert_eq!(
+            callers.transaction_status(forgotten),
+            TransactionStatus::Forgotten
+        );
     }
-    assert_eq!(callers.standing(later), Standing::NotKnown);
+    assert_eq!(
+        callers.transaction_status(later),
+        TransactionStatus::NotKnown
+    );
     assert!(matches!(callers.admit(later), Ok(Admission::New(_))));
 }
 
@@ -106,13 +115,19 @@ fn a_restart_knows_what_was_committed_and_what_may_have_been_forgotten() {
         ..Durable::default()
     };
     let callers = recovered(&durable);
-    let committed = Standing::Ended(Outcome::Committed);
-    assert_eq!(callers.standing(ended), committed);
-    assert_eq!(callers.standing(open), committed);
-    assert_eq!(callers.standing(proposed), Standing::Open);
+    let committed = TransactionStatus::Ended(Outcome::Committed);
+    assert_eq!(callers.transaction_status(ended), committed);
+    assert_eq!(callers.transaction_status(open), committed);
+    assert_eq!(
+        callers.transaction_status(proposed),
+        TransactionStatus::Open
+    );
     // Consensus says.
     callers.ended(proposed.request(), txn(1, 4), aborted());
-    assert_eq!(callers.standing(proposed), Standing::Ended(aborted()));
+    assert_eq!(
+        callers.transaction_status(proposed),
+        TransactionStatus::Ended(aborted())
+    );
     // Nobody knows of these two which is which.
     assert!(matches!(callers.admit(forgotten), Err(RunError::Forgotten)));
     assert!(matches!(callers.admit(lost), Err(RunError::Forgotten)));
@@ -136,7 +151,10 @@ fn what_is_open_is_limited_and_a_refusal_leaves_nothing() {
     let one_more = id(&callers, u64::MAX);
     assert!(matches!(callers.admit(one_more), Err(RunError::Busy)));
     callers.refused(RequestId(0), RunError::Busy);
-    assert_eq!(callers.standing(id(&callers, 0)), Standing::NotKnown);
+    assert_eq!(
+        callers.transaction_status(id(&callers, 0)),
+        TransactionStatus::NotKnown
+    );
     let Ok(Admission::New(mut last)) = callers.admit(one_more) else {
         panic!("there is room");
     };

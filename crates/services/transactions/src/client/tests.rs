@@ -2,13 +2,13 @@
 
 use super::*;
 
-fn aborted() -> Standing {
+fn aborted() -> TransactionStatus {
     let reason = String::new();
-    Standing::Ended(Outcome::Aborted { reason })
+    TransactionStatus::Ended(Outcome::Aborted { reason })
 }
 
-fn committed() -> Standing {
-    Standing::Ended(Outcome::Committed)
+fn committed() -> TransactionStatus {
+    TransactionStatus::Ended(Outcome::Committed)
 }
 
 /// Of several answers the one that is told is the same in whatever order they come.
@@ -16,29 +16,38 @@ fn committed() -> Standing {
 fn a_commit_counts_most_then_the_coordinator_then_who_knows_anything() {
     for (answers, told) in [
         (
-            vec![(Standing::Open, false), (committed(), false)],
+            vec![(TransactionStatus::Open, false), (committed(), false)],
             committed(),
         ),
         (
-            vec![(Standing::Open, true), (committed(), false)],
+            vec![(TransactionStatus::Open, true), (committed(), false)],
             committed(),
         ),
         (
-            vec![(Standing::Open, true), (aborted(), false)],
-            Standing::Open,
+            vec![(TransactionStatus::Open, true), (aborted(), false)],
+            TransactionStatus::Open,
         ),
         (
-            vec![(Standing::NotKnown, false), (aborted(), false)],
+            vec![(TransactionStatus::NotKnown, false), (aborted(), false)],
             aborted(),
         ),
-        (vec![(Standing::Open, false), (aborted(), false)], aborted()),
         (
-            vec![(Standing::NotKnown, true), (Standing::Open, false)],
-            Standing::NotKnown,
+            vec![(TransactionStatus::Open, false), (aborted(), false)],
+            aborted(),
         ),
         (
-            vec![(Standing::Forgotten, false), (Standing::Open, false)],
-            Standing::Open,
+            vec![
+                (TransactionStatus::NotKnown, true),
+                (TransactionStatus::Open, false),
+            ],
+            TransactionStatus::NotKnown,
+        ),
+        (
+            vec![
+                (TransactionStatus::Forgotten, false),
+                (TransactionStatus::Open, false),
+            ],
+            TransactionStatus::Open,
         ),
     ] {
         let mut backwards = answers.clone();

@@ -113,7 +113,7 @@ impl State {
     }
 
     /// The status of a transaction, by its caller's id: unknown, open, or its outcome.
-    pub(crate) fn standing(&self, id: TransactionId) -> Option<Option<Decision>> {
+    pub(crate) fn transaction_status(&self, id: TransactionId) -> Option<Option<Decision>> {
         if self.prepared.values().any(|prepared| prepared.id == id) {
             return Some(None);
         }

@@ -106,9 +106,12 @@ async fn a_transaction_takes_effect_when_it_commits_and_its_locks_keep_others_aw
         .unwrap();
     embedded.carry_out(5, Decision::Abort);
     assert_eq!(value(&store, "a").unwrap(), "5");
-    assert_eq!(store.standing(id(1)), Some(Some(Decision::Commit)));
-    assert_eq!(store.standing(id(5)), Some(Some(Decision::Abort)));
-    assert_eq!(store.standing(id(6)), None);
+    assert_eq!(
+        store.transaction_status(id(1)),
+        Some(Some(Decision::Commit))
+    );
+    assert_eq!(store.transaction_status(id(5)), Some(Some(Decision::Abort)));
+    assert_eq!(store.transaction_status(id(6)), None);
     node.shutdown().await.unwrap();
 }
 

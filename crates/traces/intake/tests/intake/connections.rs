@@ -18,7 +18,7 @@ const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 const SETTINGS: u8 = 4;
 
-fn impatient() -> Limits {
+fn short_timeouts() -> Limits {
     Limits {
         header_timeout: Duration::from_millis(100),
         body_timeout: Duration::from_millis(100),
@@ -54,7 +54,7 @@ async fn flood(server: &Server, frames: impl Iterator<Item = Vec<u8>>) -> bool {
 
 #[tokio::test]
 async fn slow_bodies() {
-    let server = Server::start(impatient()).await;
+    let server = Server::start(short_timeouts()).await;
     let mut stream = server.connect().await;
     let head =
         format!("POST /v1/traces HTTP/1.1\r\nHost: x\r\n{PROTOBUF}Content-Length: 100\r\n\r\n");
@@ -82,7 +82,7 @@ async fn slow_bodies() {
 
 #[tokio::test]
 async fn slow_headers_and_silence() {
-    let server = Server::start(impatient()).await;
+    let server = Server::start(short_timeouts()).await;
     for start in [
         &b""[..],
         b"P",

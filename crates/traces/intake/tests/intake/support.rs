@@ -21,7 +21,7 @@ use tokio::time::timeout;
 pub(crate) const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
 /// Longer than anything here takes; what hangs fails by it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Remembers the names of the spans that it was given, and refuses when it is told to.
 #[derive(Default)]
@@ -108,7 +108,7 @@ impl Server {
     }
 
     pub(crate) async fn ended(self) {
-        timeout(PATIENCE, self.ended).await.unwrap().unwrap();
+        timeout(TEST_TIMEOUT, self.ended).await.unwrap().unwrap();
     }
 
     pub(crate) fn names(&self) -> Vec<String> {
@@ -136,7 +136,7 @@ impl Server {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> GrpcAnswer {
-        timeout(PATIENCE, call(self.address, path, headers, body))
+        timeout(TEST_TIMEOUT, call(self.address, path, headers, body))
             .await
             .unwrap()
     }
@@ -166,7 +166,7 @@ impl Server {
         let _ = stream.shutdown().await;
         let mut rest = Vec::new();
         let read = stream.read_to_end(&mut rest);
-        let _ = timeout(PATIENCE, read)
+        let _ = timeout(TEST_TIMEOUT, read)
             .await
             .expect("the server closes, too");
     }
@@ -283,7 +283,7 @@ impl HttpAnswer {
     pub(crate) async fn read(stream: &mut TcpStream) -> Self {
         let mut bytes = Vec::new();
         // After an early answer the connection may be reset; what came before counts.
-        let _ = timeout(PATIENCE, stream.read_to_end(&mut bytes))
+        let _ = timeout(TEST_TIMEOUT, stream.read_to_end(&mut bytes))
             .await
             .unwrap();
         let end = bytes.windows(4).position(|window| window == b"\r\n\r\n");

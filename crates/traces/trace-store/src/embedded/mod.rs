@@ -87,7 +87,7 @@ const WORKERS: usize = 1;
 /// the disk gets their space back only then.
 const FILES_MAX: usize = 0;
 /// How long all memory may take to be in files when the store is opened again after a failure.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(30);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 const FLUSH_POLL: Duration = Duration::from_millis(5);
 /// Spans that are read to know which tags there are.
 const TAGS_BYTES: usize = 16 << 20;
@@ -180,7 +180,7 @@ impl Tree {
         for keyspace in &keyspaces {
             keyspace.rotate_memtable()?;
         }
-        let end = Instant::now() + FLUSH_PATIENCE;
+        let end = Instant::now() + FLUSH_TIMEOUT;
         for keyspace in keyspaces {
             while keyspace.tree.sealed_memtable_count() > 0 {
                 // Refused if those who write the files have failed.

@@ -303,7 +303,7 @@ fn a_killed_process_loses_nothing() {
 
 /// How long a store may take to notice that there is room.
 #[cfg(target_os = "linux")]
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(target_os = "linux")]
 fn make_room() {
@@ -327,7 +327,7 @@ fn a_full_disk_is_an_error_until_there_is_room_and_nothing_is_half_there() {
         make_room();
         let begun = Instant::now();
         while let Err(error) = store.put(&fragments_with(failed, NOISE)) {
-            assert!(begun.elapsed() < PATIENCE, "{error}");
+            assert!(begun.elapsed() < TEST_TIMEOUT, "{error}");
         }
         assert_eq!(puts_with(&store, NOISE).len() as u64, failed + 1);
         store.put(&fragments_with(failed + 1, NOISE)).unwrap();

@@ -491,7 +491,7 @@ fn status_code(message: &[u8], before: StatusCode) -> Result<StatusCode, Malform
     Ok(status)
 }
 
-/// Positions fit: a body of more than 4 GiB is refused at the door.
+/// Positions fit: a body of more than 4 GiB is refused before it is scanned.
 fn range(from: usize, to: usize) -> Range {
     (from as u32, to as u32)
 }

@@ -16,7 +16,7 @@ use quorate_paxos::{Acceptor, Ballot, Durable, Instance, Message, Phase, Proposa
 
 /// What of a state makes a difference.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct Essence {
+pub(super) struct CanonicalState {
     nodes: Vec<u128>,
     /// Sorted: the order in a state is that of its own hashes.
     network: Vec<u128>,
@@ -24,8 +24,8 @@ pub(super) struct Essence {
     crashes: u8,
 }
 
-/// The essence of a state.
-pub(super) fn essence(state: &State<PaxosLiveness>) -> Essence {
+/// The canonical form of a state.
+pub(super) fn canonical_state(state: &State<PaxosLiveness>) -> CanonicalState {
     let down = lowest(state).saturating_sub(1);
     let network = state.network().map(|envelope| {
         let message = message(&envelope.message, down);
@@ -33,7 +33,7 @@ pub(super) fn essence(state: &State<PaxosLiveness>) -> Essence {
     });
     let mut network: Vec<u128> = network.collect();
     network.sort_unstable();
-    Essence {
+    CanonicalState {
         nodes: state
             .nodes()
             .map(|node| digest(&moved(node, down)))

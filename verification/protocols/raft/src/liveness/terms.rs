@@ -24,7 +24,7 @@ use std::sync::{Mutex, PoisonError};
 
 /// What of a state makes a difference: digests of its parts after renumbering.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct Essence {
+pub(super) struct CanonicalState {
     nodes: Vec<u128>,
     /// Sorted: the order in a state is that of its own hashes.
     network: Vec<u128>,
@@ -32,8 +32,8 @@ pub(super) struct Essence {
     crashes: u8,
 }
 
-/// The essence of a state. Crashes count if there is a limit to them.
-pub(super) fn essence(model: &RaftLiveness, state: &State<RaftLiveness>) -> Essence {
+/// The canonical form of a state. Crashes count if there is a limit to them.
+pub(super) fn canonical_state(model: &RaftLiveness, state: &State<RaftLiveness>) -> CanonicalState {
     let renumbering = Renumbering::of(state);
     let mut known = model
         .digests
@@ -56,7 +56,7 @@ pub(super) fn essence(model: &RaftLiveness, state: &State<RaftLiveness>) -> Esse
     let mut network: Vec<u128> = network.collect();
     network.sort_unstable();
     let unlimited = model.limits.crashes == u8::MAX;
-    Essence {
+    CanonicalState {
         nodes,
         network,
         clients: state.hashed_clients().cached_hash(),
@@ -383,7 +383,7 @@ mod tests {
         System::new(Arc::new(model))
     }
 
-    /// The steps from a state: what is done, told without terms, the essence and the state that follow.
+    /// The steps from a state: what is done, told without terms, the canonical form and the state that follow.
     fn steps(
         system: &System<RaftLiveness>,
         state: &State<RaftLiveness>,
@@ -399,8 +399,8 @@ mod tests {
         let steps = system.next_steps(state).into_iter();
         let mut steps: Vec<_> = steps
             .map(|(action, next)| {
-                let essence = digest_of(&essence(system.protocol(), &next));
-                (told(&action), essence, next)
+                let canonical = digest_of(&canonical_state(system.protocol(), &next));
+                (told(&action), canonical, next)
             })
             .collect();
         steps.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
@@ -421,13 +421,13 @@ mod tests {
             looked_at += 1;
             led += usize::from(one.machines().any(Raft::is_leader));
             let (from_one, from_other) = (steps(&low, &one), steps(&high, &other));
-            let same = |(told, essence, _): &(String, u128, _)| (told.clone(), *essence);
+            let same = |(told, canonical, _): &(String, u128, _)| (told.clone(), *canonical);
             let left: Vec<_> = from_one.iter().map(same).collect();
             let right: Vec<_> = from_other.iter().map(same).collect();
             assert_eq!(left, right, "{one:#?}\n{other:#?}");
-            for ((_, essence, one), (_, _, other)) in from_one.into_iter().zip(from_other) {
+            for ((_, canonical, one), (_, _, other)) in from_one.into_iter().zip(from_other) {
                 let within = low.protocol().within(&one) && one.network().len() <= 2;
-                if within && seen.len() < PAIRS && seen.insert(essence) {
+                if within && seen.len() < PAIRS && seen.insert(canonical) {
                     pairs.push_back((one, other));
                 }
             }
@@ -441,13 +441,16 @@ mod tests {
     /// What does make a difference is not renumbered away.
     #[test]
     fn distances_of_elections_and_the_order_of_entries_count() {
-        let essence_of = |system: System<RaftLiveness>| {
-            digest_of(&essence(system.protocol(), &system.init_states()[0]))
+        let digest_of_initial = |system: System<RaftLiveness>| {
+            digest_of(&canonical_state(
+                system.protocol(),
+                &system.init_states()[0],
+            ))
         };
-        let base = essence_of(system([1, 2], [3, 4]));
-        assert_eq!(base, essence_of(system([1, 3], [4, 5])));
-        assert_ne!(base, essence_of(system([1, 2], [3, 5])));
-        assert_ne!(base, essence_of(system([1, 1], [3, 4])));
-        assert_ne!(base, essence_of(system([1, 3], [3, 4])));
+        let base = digest_of_initial(system([1, 2], [3, 4]));
+        assert_eq!(base, digest_of_initial(system([1, 3], [4, 5])));
+        assert_ne!(base, digest_of_initial(system([1, 2], [3, 5])));
+        assert_ne!(base, digest_of_initial(system([1, 1], [3, 4])));
+        assert_ne!(base, digest_of_initial(system([1, 3], [3, 4])));
     }
 }

@@ -1,7 +1,9 @@
 //! One node: the machine while it runs, and the disk that outlives it.
 
 use super::{Member, Op, Register, Result, render};
-use quorate_machine::{Checkpoint, Effects, Event, Host, Machine, NodeId, Outside, Promise, Ticks};
+use quorate_machine::{
+    Checkpoint, Effects, Environment, Event, Host, Machine, NodeId, Promise, Ticks,
+};
 use quorate_raft::{Config, Durable, Message, Output, Record, Timer};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,7 +15,7 @@ pub(crate) struct Node {
     records: Vec<Record<Op>>,
     /// `None` while the node is down.
     host: Option<Host<Member>>,
-    around: Around,
+    env: NodeEnvironment,
     /// Whether there was another node of this name, whose messages may still arrive.
     pub(super) is_another: bool,
 }
@@ -26,7 +28,7 @@ impl Node {
             durable: Durable::default(),
             records: Vec::new(),
             host: None,
-            around: Around::default(),
+            env: NodeEnvironment::default(),
             is_another: false,
         }
     }
@@ -48,11 +50,11 @@ impl Node {
     }
 
     pub(crate) fn unsynced(&self) -> usize {
-        self.around.unsynced.len()
+        self.env.unsynced.len()
     }
 
     pub(super) fn disarm(&mut self, timer: Timer) -> bool {
-        self.around.timers.remove(&timer)
+        self.env.timers.remove(&timer)
     }
 
     pub(super) fn start(&mut self) {
@@ -62,7 +64,7 @@ impl Node {
             self.id(),
             &self.config,
             &self.durable,
-            &mut self.around,
+            &mut self.env,
         ));
     }
 
@@ -71,8 +73,8 @@ impl Node {
             self.write_one();
         }
         self.host = None;
-        self.around.timers.clear();
-        self.around.unsynced.drain(..).count()
+        self.env.timers.clear();
+        self.env.unsynced.drain(..).count()
     }
 
     pub(super) fn replace_disk(&mut self, durable: Durable<Op>) {
@@ -103,13 +105,16 @@ impl Node {
     }
 
     /// The records that the node would write anew come to what it has, with those before them and without.
-    fn check_restated(&self) {
+    fn check_compacted(&self) {
         let Some(raft) = self.raft() else {
             return;
         };
-        let records = raft.restate(&self.config, None);
+        let records = raft.compact(&self.config, None);
+        #[allow(deprecated, reason = "the former name must give the same records")]
+        let former = raft.restate(&self.config, None);
+        assert_eq!(former, records);
         let mut all = self.durable.clone();
-        for record in self.around.unsynced.iter().flatten() {
+        for record in self.env.unsynced.iter().flatten() {
             Member::apply(&mut all, record);
         }
         let mut alone = Durable::default();
@@ -128,16 +133,16 @@ impl Node {
     pub(super) fn step(&mut self, event: Event<Member>) -> Result<&Member> {
         let id = self.config.id;
         let host = self.host.as_mut().ok_or_else(|| format!("{id} is down"))?;
-        host.step(&self.config, event, &mut Effects::new(), &mut self.around);
+        host.step(&self.config, event, &mut Effects::new(), &mut self.env);
         Ok(&host.machine)
     }
 
     /// Takes the effects of the latest start, step or sync.
     pub(super) fn take_turn(&mut self) -> Turn {
-        if !self.around.turn.written.is_empty() {
-            self.check_restated();
+        if !self.env.turn.written.is_empty() {
+            self.check_compacted();
         }
-        std::mem::take(&mut self.around.turn)
+        std::mem::take(&mut self.env.turn)
     }
 
     /// Makes the oldest unsynced write durable and says so.
@@ -145,12 +150,12 @@ impl Node {
         let records = self.write_one()?;
         self.host
             .as_mut()?
-            .synced(records.len() as u64, &mut self.around);
+            .synced(records.len() as u64, &mut self.env);
         Some(records)
     }
 
     fn write_one(&mut self) -> Option<Vec<Record<Op>>> {
-        let records = self.around.unsynced.pop_front()?;
+        let records = self.env.unsynced.pop_front()?;
         for record in &records {
             Member::apply(&mut self.durable, record);
         }
@@ -190,14 +195,14 @@ pub(super) struct Turn {
 }
 
 #[derive(Default)]
-struct Around {
+struct NodeEnvironment {
     /// Written and not durable, by step: a step's records become durable together.
     unsynced: VecDeque<Vec<Record<Op>>>,
     timers: BTreeSet<Timer>,
     turn: Turn,
 }
 
-impl Outside<Member> for Around {
+impl Environment<Member> for NodeEnvironment {
     fn effects(&mut self, effects: &Effects<Member>) {
         self.turn.promised.extend(effects.promises().cloned());
     }

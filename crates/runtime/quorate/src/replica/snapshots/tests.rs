@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Longer than anything here takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 const PAGE_BYTES: u64 = 1 << 20;
 
@@ -61,7 +61,7 @@ async fn start(data: &Path, address: &str) -> Replica<Book> {
     };
     let replica = Replica::start(&node, GroupId(1), Tuning::default(), Book::default()).unwrap();
     node.connect();
-    replica.ready(PATIENCE).await.unwrap();
+    replica.ready(TEST_TIMEOUT).await.unwrap();
     replica
 }
 

@@ -32,7 +32,7 @@ type Count<P> = Box<dyn Fn(&State<P>, &P) -> u64>;
 type CountEvents<P> = Box<dyn FnMut(&State<P>, &P, &RunEvent<'_, <P as Protocol>::Machine>) -> u64>;
 type IsOptional<P> = Box<dyn Fn(&State<P>, &P, &Request<<P as Protocol>::Machine>) -> bool>;
 
-/// An event in a run of the simulator, for [`Described::count_events`].
+/// An event in a run of the simulator, for [`SimulatedModel::count_events`].
 pub enum RunEvent<'a, M: Machine> {
     /// A node has made a step; with its machine after the step.
     Stepped(&'a M),
@@ -47,7 +47,7 @@ pub enum RunEvent<'a, M: Machine> {
 ///
 /// A run is longer than a path of the model, so the protocol that is given here has longer scripts than those whose
 /// states are searched. Its bounds ([`Protocol::within`], [`Protocol::fires`]) do not apply.
-pub struct Described<P: Protocol> {
+pub struct SimulatedModel<P: Protocol> {
     protocol: P,
     /// Each node as it was after its latest event. Like in the model, what has become durable is known to the
     /// node, and what it said has been heard. Of the messages in flight it has those of each node's latest turn.
@@ -71,7 +71,7 @@ pub struct Described<P: Protocol> {
     /// Each with its sum so far.
     event_counts: Vec<(&'static str, u64, CountEvents<P>)>,
     think: Time,
-    patience: Time,
+    liveness_timeout: Time,
     core: usize,
     is_optional: IsOptional<P>,
     recovered: fn(Durable<P>) -> Durable<P>,
@@ -80,14 +80,14 @@ pub struct Described<P: Protocol> {
     calm: Option<u32>,
 }
 
-impl<P: Protocol> Described<P> {
+impl<P: Protocol> SimulatedModel<P> {
     /// A run of `protocol` in which clients make some ten requests a second, all nodes are needed for progress, and
     /// every liveness property must be satisfied within a minute of the last fault.
     pub fn new(protocol: P) -> Self {
         let nodes = protocol.nodes().iter();
         let nodes = nodes.map(|id| Node::seen(None, Vec::new(), &protocol.disk(*id)));
         let properties = protocol.properties();
-        Described {
+        SimulatedModel {
             state: State::seen(nodes.collect(), protocol.clients()),
             sent: Vec::new(),
             in_turn: vec![false; protocol.nodes().len()],
@@ -101,7 +101,7 @@ impl<P: Protocol> Described<P> {
             counts: Vec::new(),
             event_counts: Vec::new(),
             think: Time::millis(200),
-            patience: Time::seconds(60),
+            liveness_timeout: Time::seconds(60),
             core: protocol.nodes().len(),
             is_optional: Box::new(|_, _, _| false),
             recovered: |durable| durable,
@@ -114,14 +114,14 @@ impl<P: Protocol> Described<P> {
     /// The longest time between two requests.
     #[must_use]
     pub fn think(self, think: Time) -> Self {
-        Described { think, ..self }
+        SimulatedModel { think, ..self }
     }
 
     /// Spreads few requests over the run: the first comes at `begins`, and others up to `think` after each other.
     ///
     /// Promises are not judged: faults that meet requests lose some, and a client that makes few does not repeat them.
     pub(crate) fn spread(self, begins: Time, think: Time) -> Self {
-        Described {
+        SimulatedModel {
             next: begins,
             think,
             promises: Followed::new(&Liveness::default()),
@@ -131,14 +131,17 @@ impl<P: Protocol> Described<P> {
 
     /// The time after the last fault within which every liveness property must be satisfied.
     #[must_use]
-    pub fn patience(self, patience: Time) -> Self {
-        Described { patience, ..self }
+    pub fn liveness_timeout(self, liveness_timeout: Time) -> Self {
+        SimulatedModel {
+            liveness_timeout,
+            ..self
+        }
     }
 
     /// How many nodes are enough for progress: in half of the runs no more are up after the last fault.
     #[must_use]
     pub fn core(self, nodes: usize) -> Self {
-        Described {
+        SimulatedModel {
             core: nodes,
             ..self
         }
@@ -150,7 +153,7 @@ impl<P: Protocol> Described<P> {
         self,
         is_optional: impl Fn(&State<P>, &P, &Request<P::Machine>) -> bool + 'static,
     ) -> Self {
-        Described {
+        SimulatedModel {
             is_optional: Box::new(is_optional),
             ..self
         }
@@ -183,13 +186,13 @@ impl<P: Protocol> Described<P> {
     /// A mutant: a starting node reads the result of `recovered` instead of its real durable state.
     #[must_use]
     pub fn recovered(self, recovered: fn(Durable<P>) -> Durable<P>) -> Self {
-        Described { recovered, ..self }
+        SimulatedModel { recovered, ..self }
     }
 
     /// A mutant: disks report records as durable that are not.
     #[must_use]
     pub fn lying_disks(self) -> Self {
-        Described {
+        SimulatedModel {
             disks_lie: true,
             ..self
         }
@@ -272,7 +275,7 @@ impl<P: Protocol> Described<P> {
     }
 }
 
-impl<P: Protocol> Subject for Described<P> {
+impl<P: Protocol> Subject for SimulatedModel<P> {
     type Machine = P::Machine;
 
     fn nodes(&self) -> &[NodeId] {
@@ -410,8 +413,13 @@ impl<P: Protocol> Subject for Described<P> {
         self.calm = Some(0);
     }
 
+    fn liveness_timeout(&self) -> Time {
+        self.liveness_timeout
+    }
+
+    // The deprecated name of `liveness_timeout`, for existing callers.
     fn patience(&self) -> Time {
-        self.patience
+        Subject::liveness_timeout(self)
     }
 
     fn settled(&self, _: View<'_, P::Machine>) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! Participants whose coordinator is no member any more.
+//! The termination protocol of participants whose coordinator is no longer a member.
 //!
 //! A non-blocking transaction is still decided by consensus. A blocking one was decided on the coordinator's disk, and
 //! only the participants that were notified know the decision. So the participants ask each other. One that has decided
@@ -26,8 +26,8 @@ impl<W: Work> Commit<W> {
         behind.collect()
     }
 
-    /// Has waited long enough.
-    pub(crate) fn on_waiting_alone(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
+    /// Handles a participant's timeout in a transaction whose coordinator has left.
+    pub(crate) fn on_termination_timeout(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;
         };
@@ -46,7 +46,7 @@ impl<W: Work> Commit<W> {
                 for node in self.behind(config, txn) {
                     fx.send(node, Message::Inquire { txn });
                 }
-                self.go_on_alone(config, txn, fx);
+                self.continue_termination(config, txn, fx);
             }
             (Phase::Decided { decision, .. }, _) => instruct(txn, decision, fx),
             (Phase::Preparing, _) => {}
@@ -96,12 +96,12 @@ impl<W: Work> Commit<W> {
             && part.participants.contains(&from)
         {
             part.as_far.insert(from);
-            self.go_on_alone(config, txn, fx);
+            self.continue_termination(config, txn, fx);
         }
     }
 
-    /// Goes on if all others are as far.
-    fn go_on_alone(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
+    /// Continues once all other participants have reached the same phase.
+    fn continue_termination(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Some(part) = self.participant.part(txn) else {
             return;
         };

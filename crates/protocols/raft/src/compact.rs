@@ -15,8 +15,8 @@ const ENTRY_BYTES: usize = 64;
 const ENTRIES_MAX: u64 = (BYTES_MAX / ENTRY_BYTES) as u64;
 
 impl<S: StateMachine> Raft<S> {
-    /// See [`Machine::restate`](quorate_machine::Machine::restate). Nothing if there is too much, or a snapshot under way.
-    pub(crate) fn restated(&self, config: &Config<S>) -> Vec<Record<S::Command>> {
+    /// See [`Machine::compact`](quorate_machine::Machine::compact). Nothing if there is too much, or a snapshot under way.
+    pub(crate) fn compacted(&self, config: &Config<S>) -> Vec<Record<S::Command>> {
         if self.log.last().index.0 - self.log.base().index.0 > ENTRIES_MAX {
             return Vec::new();
         }

@@ -13,7 +13,8 @@
 
 use crate::check::check_few;
 use crate::{
-    Effect, Lively, LivenessReport, Options, PropertyReport, Protocol, Report, Scope, Verdict,
+    Effect, LivenessCheck, LivenessReport, Options, PropertyReport, Protocol, Report, Scope,
+    Verdict,
 };
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,14 +24,14 @@ const TIME_MAX: Duration = Duration::from_secs(600);
 const MEMORY_MAX_BYTES: u64 = 12 << 30;
 
 /// The whole program: checks the configuration that the command line names.
-pub fn hunt<P: Protocol>(configurations: fn(Scope) -> Vec<P>) -> ExitCode {
-    hunt_with_liveness(configurations, |_| Vec::new())
+pub fn search_mutant<P: Protocol>(configurations: fn(Scope) -> Vec<P>) -> ExitCode {
+    search_mutant_with_liveness(configurations, |_| Vec::new())
 }
 
-/// [`hunt`] for a protocol with mutants that only a liveness property finds.
-pub fn hunt_with_liveness<P: Protocol>(
+/// [`search_mutant`] for a protocol with mutants that only a liveness property finds.
+pub fn search_mutant_with_liveness<P: Protocol>(
     configurations: fn(Scope) -> Vec<P>,
-    liveness: fn(Scope) -> Vec<Box<dyn Lively>>,
+    liveness: fn(Scope) -> Vec<Box<dyn LivenessCheck>>,
 ) -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [scope, title] = arguments.as_slice() else {

@@ -1,4 +1,4 @@
-//! Log compaction: records that restate the durable state, one transaction after the other.
+//! Log compaction: records that describe the durable state, one transaction after the other.
 //!
 //! Steps go on in between. A transaction that ends before its turn has come is found among those that have ended, whose turn
 //! comes later; what is forgotten is not missed.
@@ -7,7 +7,7 @@ use crate::{Commit, Mode, Phase, Record, Stage, TxnId, Work};
 use quorate_machine::NodeId;
 use std::ops::Bound;
 
-/// The parts of the state, in the order in which they are restated.
+/// The parts of the state, in the order in which a compaction writes them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     /// How far everything has come: a few numbers.
@@ -28,8 +28,8 @@ const PARTS: [Part; 5] = [
 ];
 
 impl<W: Work> Commit<W> {
-    /// See [`Machine::restate`](quorate_machine::Machine::restate).
-    pub(crate) fn restated_after(&self, last: Option<&Record>) -> Vec<Record> {
+    /// See [`Machine::compact`](quorate_machine::Machine::compact).
+    pub(crate) fn compacted_after(&self, last: Option<&Record>) -> Vec<Record> {
         let (part, txn) = match last {
             None => (Part::Marks, None),
             Some(Record::Committed { txn, .. }) => (Part::Committed, Some(txn)),
@@ -127,7 +127,7 @@ impl<W: Work> Commit<W> {
             .filter(|(coordinator, _)| *coordinator >= first);
         let records = parts.find_map(|(coordinator, part)| {
             let last = last.filter(|_| coordinator == first);
-            Some(part.state().restate(last)).filter(|records| !records.is_empty())
+            Some(part.state().compact(last)).filter(|records| !records.is_empty())
         });
         let records = records.into_iter().flatten();
         records.map(Record::Consensus).collect()

@@ -19,7 +19,7 @@ use quorate_verify_raft::abstraction::Abstraction;
 use std::collections::HashMap;
 
 /// All members, at the same step of the order.
-pub(crate) struct Second<'a, M: RaftLike> {
+pub(crate) struct CausalReplay<'a, M: RaftLike> {
     cluster: &'a Cluster<'a, M>,
     order: &'a Order,
     members: Vec<Member<'a, M>>,
@@ -36,7 +36,7 @@ pub(crate) struct Second<'a, M: RaftLike> {
     window: usize,
 }
 
-impl<'a, M: RaftLike> Second<'a, M> {
+impl<'a, M: RaftLike> CausalReplay<'a, M> {
     pub(crate) fn new(
         cluster: &'a Cluster<'a, M>,
         order: &'a Order,
@@ -60,7 +60,7 @@ impl<'a, M: RaftLike> Second<'a, M> {
             Ok(tools) if all_disks => Some(Validation::new(tools, parameters(cluster.config()))?),
             _ => None,
         };
-        Ok(Second {
+        Ok(CausalReplay {
             cluster,
             order,
             members,

@@ -112,7 +112,7 @@ impl Answer {
 /// Why a peer's records could not be fetched.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum RecallError {
+pub enum FetchError {
     /// The peer cannot be reached.
     #[error("it cannot be reached")]
     Unreachable,
@@ -127,12 +127,12 @@ pub enum RecallError {
     Refused(String),
 }
 
-impl From<Status> for RecallError {
+impl From<Status> for FetchError {
     fn from(status: Status) -> Self {
         match status.code() {
-            Code::Unavailable => RecallError::Unreachable,
-            Code::Unimplemented => RecallError::Earlier,
-            _ => RecallError::Refused(status.message().to_owned()),
+            Code::Unavailable => FetchError::Unreachable,
+            Code::Unimplemented => FetchError::Earlier,
+            _ => FetchError::Refused(status.message().to_owned()),
         }
     }
 }
@@ -149,14 +149,14 @@ impl Witness {
     ///
     /// # Errors
     ///
-    /// See [`RecallError`].
+    /// See [`FetchError`].
     pub async fn connect(
         config: &PeerConfig,
         tls: Option<&PeerTls>,
         own: &Identity,
         peer: NodeId,
         announced: Option<&Address>,
-    ) -> Result<Self, RecallError> {
+    ) -> Result<Self, FetchError> {
         let place = match announced {
             Some(announced) if !config.peers.contains_key(&peer) => Place::announced(announced),
             _ => Place::listed(config, tls, peer),
@@ -164,8 +164,8 @@ impl Witness {
         let way = Way::new(&place, tls).map_err(|error| refused(error.to_string()))?;
         let channel = way.connect().await;
         let channel = channel.map_err(|error| match HandshakeError::behind(&error) {
-            Some(handshake) => RecallError::Insecure(handshake.clone()),
-            None => RecallError::Unreachable,
+            Some(handshake) => FetchError::Insecure(handshake.clone()),
+            None => FetchError::Unreachable,
         })?;
         let longest = longest_part(config.limits);
         Ok(Witness {
@@ -184,8 +184,8 @@ impl Witness {
     ///
     /// # Errors
     ///
-    /// See [`RecallError`].
-    pub async fn meet(&mut self) -> Result<Identity, RecallError> {
+    /// See [`FetchError`].
+    pub async fn fetch_identity(&mut self) -> Result<Identity, FetchError> {
         let answer = self.client.meet(self.introduction.clone());
         let answer = timeout(PART_TIMEOUT, answer).await.map_err(silent)??;
         let sender = answer.into_inner().sender.unwrap_or_default();
@@ -196,8 +196,8 @@ impl Witness {
     ///
     /// # Errors
     ///
-    /// See [`RecallError`].
-    pub async fn readmit(&mut self) -> Result<(), RecallError> {
+    /// See [`FetchError`].
+    pub async fn readmit(&mut self) -> Result<(), FetchError> {
         let answer = self.client.readmit(self.introduction.clone());
         timeout(PART_TIMEOUT, answer).await.map_err(silent)??;
         Ok(())
@@ -207,11 +207,11 @@ impl Witness {
     ///
     /// # Errors
     ///
-    /// See [`RecallError`].
-    pub async fn recall(
+    /// See [`FetchError`].
+    pub async fn fetch_records(
         &mut self,
         mut each: impl FnMut(GroupId, Vec<Bytes>),
-    ) -> Result<Identity, RecallError> {
+    ) -> Result<Identity, FetchError> {
         let answer = self.client.recall(self.introduction.clone());
         let answer = timeout(PART_TIMEOUT, answer).await;
         let mut parts = answer.map_err(silent)??.into_inner();
@@ -227,11 +227,11 @@ impl Witness {
     }
 }
 
-fn refused(reason: String) -> RecallError {
-    RecallError::Refused(reason)
+fn refused(reason: String) -> FetchError {
+    FetchError::Refused(reason)
 }
 
-fn silent(_: Elapsed) -> RecallError {
+fn silent(_: Elapsed) -> FetchError {
     refused("it does not answer".to_owned())
 }
 

@@ -12,20 +12,20 @@ use std::sync::Arc;
 const RECORD_BYTES: usize = 1 << 20;
 
 impl<P: Payload> Ledger<P> {
-    /// See [`Machine::restate`](quorate_machine::Machine::restate): all at once, or what follows on `last`, for another member that has got
+    /// See [`Machine::compact`](quorate_machine::Machine::compact): all at once, or what follows on `last`, for another member that has got
     /// only a part. If that record is not there any more, it gets all once again.
-    pub(crate) fn restated_after(&self, last: Option<&Record<P>>) -> Vec<Record<P>> {
+    pub(crate) fn compacted_after(&self, last: Option<&Record<P>>) -> Vec<Record<P>> {
         if last.is_some_and(|last| last.batches.is_empty() && last.causes.is_empty()) {
             return Vec::new(); // as the last of them is
         }
-        let mut records = self.restate();
+        let mut records = self.compact();
         let known = records.iter().position(|record| Some(record) == last);
         records.drain(..known.map_or(0, |at| at + 1));
         records
     }
 
     /// All of them; none if there is nothing.
-    fn restate(&self) -> Vec<Record<P>> {
+    fn compact(&self) -> Vec<Record<P>> {
         let senders: Vec<NodeId> = self.received().iter().map(|(sender, _)| sender).collect();
         if senders.is_empty() {
             return Vec::new();

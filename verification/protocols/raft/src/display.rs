@@ -50,7 +50,7 @@ impl RaftModel {
         sentences.join(" ")
     }
 
-    /// See [`Protocol::glance`].
+    /// See [`Protocol::display_machine`].
     pub(super) fn line(&self, raft: &Raft<Digits>) -> String {
         let role = match raft.role() {
             Role::Follower => "follower",
@@ -99,7 +99,7 @@ impl RaftModel {
         copy.log().last().index.0 - raft.log().last().index.0
     }
 
-    /// See [`Protocol::glance_clients`].
+    /// See [`Protocol::display_clients`].
     pub(super) fn clients_line(&self, clients: &Clients) -> String {
         let clients = clients.clients.iter().enumerate();
         let asked = clients.flat_map(|(slot, client)| {

@@ -1,4 +1,4 @@
-//! Log compaction: records that restate the durable state, one decision after the other.
+//! Log compaction: records that describe the durable state, one decision after the other.
 //!
 //! They may stand after any number of other records, whose decisions they bring to where they are: so it does not matter which of
 //! the records before them are still there.
@@ -9,8 +9,8 @@ use std::ops::Bound;
 
 impl<K: Value + Ord, V: Value> Durable<K, V> {
     /// The records of the first decision after that of `last`, in the order of their keys; none after the last one. See
-    /// [`Machine::restate`](quorate_machine::Machine::restate).
-    pub fn restate(&self, last: Option<&Record<K, V>>) -> Vec<Record<K, V>> {
+    /// [`Machine::compact`](quorate_machine::Machine::compact).
+    pub fn compact(&self, last: Option<&Record<K, V>>) -> Vec<Record<K, V>> {
         let after = match last {
             None => {
                 if let Some(below) = self.released.clone() {

@@ -1,4 +1,4 @@
-//! Members introduce themselves to each other, before they exchange packets.
+//! Discovery: members exchange their identities before they exchange packets.
 
 use crate::founding::{Introduced, Met};
 use crate::frame::Hello;
@@ -19,11 +19,11 @@ use tonic::{Code, Status};
 /// How long a peer may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most times that a removed member is notified, a second apart, until one attempt succeeds.
-const FAREWELLS: u32 = 30;
+const REMOVAL_NOTICES_MAX: u32 = 30;
 
-/// Meets `peer` until the cluster is founded and the peer knows it, and again whenever something has changed. A member that
-/// was away learns in this way which members were readmitted, have come and have left.
-pub(crate) async fn keep_meeting(shared: Arc<Shared>, members: Arc<Members>, peer: NodeId) {
+/// Exchanges identities with `peer` until the cluster is founded and the peer knows it, and again whenever
+/// something has changed. A member that was away learns in this way which members were readmitted, added or removed.
+pub(crate) async fn keep_discovering(shared: Arc<Shared>, members: Arc<Members>, peer: NodeId) {
     let mut changes = members.identity_changes();
     let mut warned = None;
     loop {
@@ -35,7 +35,7 @@ pub(crate) async fn keep_meeting(shared: Arc<Shared>, members: Arc<Members>, pee
         while place == shared.place(peer) {
             let done = members.is_settled();
             changes.mark_unchanged();
-            let met = meet(&shared, &members, &mut client, peer).await;
+            let met = exchange_identities(&shared, &members, &mut client, peer).await;
             let answered = !matches!(met, Met::Unreachable(_));
             // Before the cluster is founded, the reason is in the list of members that it waits for.
             if let (true, Met::Unreachable(reason)) = (done, &met)
@@ -61,21 +61,21 @@ pub(crate) async fn keep_meeting(shared: Arc<Shared>, members: Arc<Members>, pee
     }
 }
 
-/// Tells a member that was removed so, if it can be reached soon. Later it learns of it when it starts again.
-pub(crate) async fn take_leave(shared: Arc<Shared>, members: Arc<Members>, peer: NodeId) {
+/// Notifies a member of its removal, if it can be reached soon. Otherwise the member finds out when it starts again.
+pub(crate) async fn notify_removed(shared: Arc<Shared>, members: Arc<Members>, peer: NodeId) {
     let Ok(way) = Way::new(&shared.place(peer), shared.tls.as_ref()) else {
         return;
     };
     let mut client = PeerClient::new(way.connect_lazy());
-    for _ in 0..FAREWELLS {
-        if let Met::Member(_) = meet(&shared, &members, &mut client, peer).await {
+    for _ in 0..REMOVAL_NOTICES_MAX {
+        if let Met::Member(_) = exchange_identities(&shared, &members, &mut client, peer).await {
             return;
         }
         sleep(members.pause()).await;
     }
 }
 
-async fn meet(
+async fn exchange_identities(
     shared: &Shared,
     members: &Members,
     client: &mut PeerClient<Channel>,

@@ -4,7 +4,7 @@ use crate::{Config, Durable, Record, View, Views};
 use quorate_machine::Machine;
 
 /// The records that bring a disk to this view, whatever it had before.
-fn standing<M: Machine>(
+fn view_records<M: Machine>(
     view: Option<&View>,
     next: Option<&View>,
     is_member: bool,
@@ -19,12 +19,12 @@ fn standing<M: Machine>(
 }
 
 impl<M: Machine> Views<M> {
-    /// See [`Machine::restate`].
-    pub(crate) fn restated_after(&self, last: Option<&Record<M>>) -> Vec<Record<M>> {
+    /// See [`Machine::compact`].
+    pub(crate) fn compacted_after(&self, last: Option<&Record<M>>) -> Vec<Record<M>> {
         let inner = match last {
             None => {
                 let changed = (self.view.number > 0).then_some(&self.view);
-                let first = standing(changed, self.next.as_ref(), self.part.is_some());
+                let first = view_records(changed, self.next.as_ref(), self.part.is_some());
                 if !first.is_empty() {
                     return first;
                 }
@@ -36,7 +36,7 @@ impl<M: Machine> Views<M> {
         let Some(part) = &self.part else {
             return Vec::new();
         };
-        let records = part.machine.restate(&part.config, inner);
+        let records = part.machine.compact(&part.config, inner);
         records.into_iter().map(Record::Part).collect()
     }
 }
@@ -55,7 +55,7 @@ pub(crate) fn restored<M: Machine>(
     };
     let view = latest.cloned().unwrap_or_else(|| config.first_view());
     if peer.number() > durable.number() {
-        records.extend(standing(latest, None, view.has(config.id)));
+        records.extend(view_records(latest, None, view.has(config.id)));
     }
     let next = peer.next.as_ref();
     if let Some(next) = next.filter(|next| next.number > durable.heard_of().max(view.number)) {

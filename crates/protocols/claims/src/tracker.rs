@@ -1,7 +1,7 @@
 //! Lease deadlines, which the leader tracks.
 //!
 //! Clocks of two members are never compared. A leader gives every lease its full time to live from the moment in which
-//! its reign is in the log, so a change of leader only makes leases longer. A client counts its lease from the moment
+//! its epoch is in the log, so a change of leader only makes leases longer. A client counts its lease from the moment
 //! in which it *sent* the last keep-alive that was answered, and the leader from when that keep-alive arrived: the
 //! client stops first, unless its clock runs slower than the leader's by more than what it leaves as a margin.
 
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The lease deadlines that a leader tracks, in milliseconds on any monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Keeper {
+pub struct LeaseTracker {
     leases: BTreeMap<LeaseId, Kept>,
     /// The leases that are not ending yet, by the time at which they will.
     due: BTreeSet<(u64, LeaseId)>,
@@ -25,7 +25,7 @@ struct Kept {
     ending: bool,
 }
 
-impl Keeper {
+impl LeaseTracker {
     /// Updates the tracked leases from `claims`. New ones get their full time to live from now on.
     pub fn follow(&mut self, now_ms: u64, claims: &Claims) {
         let gone: Vec<LeaseId> = self
@@ -54,7 +54,7 @@ impl Keeper {
 
     /// Renews a lease on a keep-alive. False if the keep-alive must not be confirmed: the lease is expiring, or is not followed yet.
     pub fn renew(&mut self, now_ms: u64, id: LeaseId) -> bool {
-        // A leader follows leases once its reign is in the log. Until then an expiry by the previous leader is still valid.
+        // A leader follows leases once its epoch is in the log. Until then an expiry by the previous leader is still valid.
         let Some(kept) = self.leases.get_mut(&id) else {
             return false;
         };
