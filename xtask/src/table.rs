@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 
 /// The page of results.
-const PAGE: &str = "verification/CHECKS.md";
+const PAGE: &str = "docs/verification/results.md";
 const BEGIN: &str = "<!-- checks: begin -->\n";
 const END: &str = "<!-- checks: end -->";
 
-/// Replaces what stands between the marks.
+/// Replaces the text between the page's markers with the contents of `table`.
 pub(crate) fn update(root: &Path, table: &Path) -> Result<(), String> {
     let page = root.join(PAGE);
     let read = |path: &Path| {

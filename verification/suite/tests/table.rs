@@ -58,7 +58,7 @@ fn the_documents_list_every_protocol() {
     let page = |path: &str| std::fs::read_to_string(format!("../../{path}")).unwrap();
     let readme = page("README.md");
     let mutants = page("verification/mutants/README.md");
-    let results = page("verification/CHECKS.md");
+    let results = page("docs/verification/results.md");
     for name in PROTOCOLS.iter().map(|protocol| protocol.name) {
         assert!(results.contains(&format!("\n| {name} |")), "{name}");
         if name != "known-bad-designs" {
