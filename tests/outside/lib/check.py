@@ -11,7 +11,7 @@ import documents
 import workspace
 
 ROOT = Path(__file__).resolve().parents[3]
-FACADE = ROOT / "crates/runtime/quorate"
+GUIDES = ROOT / "docs/library"
 # Where the documents say that Quorate is.
 PUBLISHED = "https://github.com/quorate/quorate"
 
@@ -79,12 +79,13 @@ def main(binary, reuse):
         # That test had all engines.
         crates.cargo("my-protocol", "run", "--", "check", "--list")
 
-        documents.write_files(FACADE / "README.md", directory / "inventory")
+        documents.write_files(GUIDES / "embedding.md", directory / "inventory")
+        documents.declare_modules(directory / "inventory")
         crates.add("inventory")
         crates.cargo("inventory", "test")
         crates.cargo("inventory", "build")
 
-        documents.write_files(FACADE / "TUTORIAL.md", directory / "primary-backup")
+        documents.write_files(GUIDES / "tutorial.md", directory / "primary-backup")
         crates.add("primary-backup")
         found = crates.cargo("primary-backup", "run", "--", "check", status=1, stdout=subprocess.PIPE)
         if "violated: a later primary has every acknowledged write" not in found:
@@ -98,7 +99,7 @@ def main(binary, reuse):
         if subprocess.run([*alone, "true"], check=False, stderr=subprocess.DEVNULL).returncode == 0:
             running = alone + running
         crates.run(directory, running)
-    print("passed: the crates of `new`, the README and the tutorial")
+    print("passed: the crates of `new`, the embedding guide and the tutorial")
 
 
 main(Path(sys.argv[1]).resolve(), "--reuse" in sys.argv[2:])

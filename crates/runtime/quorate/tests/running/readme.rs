@@ -1,53 +1,47 @@
-//! The README and the tutorial quote the files of two examples, whole. That a crate made of them compiles and runs is checked
-//! by `tests/outside/check`.
+//! The embedding guide and the tutorial in `docs/library` quote whole files of the examples. `tests/outside/check` builds
+//! and runs crates from the quoted files.
 
-/// Asserts that `document` has each file, as a block of its language.
-fn assert_quoted(document: &str, files: &[(&str, String)]) {
-    for (language, file) in files {
-        let quoted = document.contains(&format!("```{language}\n{file}```\n"));
-        assert!(quoted, "the document has something else than:\n{file}");
+use std::path::Path;
+
+/// Reads a file of the repository at run time, because a packaged crate cannot include files outside its directory.
+fn read(path: &str) -> String {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    std::fs::read_to_string(root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+/// Asserts that the page at `path` contains `code` as a whole code block.
+fn assert_quoted(path: &str, language: &str, code: &str) {
+    let is_quoted = read(path).contains(&format!("```{language}\n{code}```\n"));
+    assert!(is_quoted, "{path} does not quote this code:\n{code}");
+}
+
+#[test]
+fn embedding_guide_quotes_the_current_examples() {
+    let page = "docs/library/embedding.md";
+    let by_path = r#"path = "../../crates/runtime/quorate", version = "0.2.0""#;
+    let by_git = r#"git = "https://github.com/quorate/quorate""#;
+    let manifest = read("examples/inventory/Cargo.toml");
+    assert_quoted(page, "toml", &manifest.replace(by_path, by_git));
+    for file in [
+        "examples/inventory/src/lib.rs",
+        "examples/inventory/src/main.rs",
+        "examples/inventory/tests/replicated.rs",
+        "crates/services/kv/examples/embedded.rs",
+    ] {
+        assert_quoted(page, "rust", &read(file));
     }
 }
 
 #[test]
-fn the_readme_has_the_service_as_it_is() {
-    let here = r#"path = "../../crates/runtime/quorate", version = "0.2.0""#;
-    let elsewhere = r#"git = "https://github.com/quorate/quorate""#;
-    let manifest = include_str!("../../../../../examples/inventory/Cargo.toml");
-    let files = [
-        ("toml", manifest.replace(here, elsewhere)),
-        (
-            "rust",
-            include_str!("../../../../../examples/inventory/src/lib.rs").to_owned(),
-        ),
-        (
-            "rust",
-            include_str!("../../../../../examples/inventory/src/main.rs").to_owned(),
-        ),
-        (
-            "rust",
-            include_str!("../../../../../examples/inventory/tests/replicated.rs").to_owned(),
-        ),
-    ];
-    assert_quoted(include_str!("../../README.md"), &files);
-}
-
-#[test]
-fn the_tutorial_has_the_protocol_as_it_is() {
-    // Lints of this workspace, which other crates do not have.
+fn tutorial_quotes_the_current_example() {
+    let page = "docs/library/tutorial.md";
+    let example = "crates/runtime/quorate/examples/primary_backup";
+    for file in ["register.rs", "model.rs"] {
+        assert_quoted(page, "rust", &read(&format!("{example}/{file}")));
+    }
+    // The tutorial omits this line, because only this workspace enables these lints.
     let lints = "#![allow(unreachable_pub, clippy::print_stdout)]\n\n";
-    let main = include_str!("../../examples/primary_backup/main.rs");
+    let main = read(&format!("{example}/main.rs"));
     assert!(main.contains(lints));
-    let files = [
-        (
-            "rust",
-            include_str!("../../examples/primary_backup/register.rs").to_owned(),
-        ),
-        (
-            "rust",
-            include_str!("../../examples/primary_backup/model.rs").to_owned(),
-        ),
-        ("rust", main.replace(lints, "")),
-    ];
-    assert_quoted(include_str!("../../TUTORIAL.md"), &files);
+    assert_quoted(page, "rust", &main.replace(lints, ""));
 }
