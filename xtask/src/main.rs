@@ -2,12 +2,14 @@
 //!
 //! - `tidy` checks the rules that the compiler cannot check.
 //! - `mutants` inserts known bugs and checks that each is detected.
+//! - `mutant_pages` (`mutants --pages`) generates the manual's lists of these bugs.
 //! - `table` copies the results of the checks into the manual.
 //! - `dist` builds the archive and the Debian package.
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 
 mod dist;
+mod mutant_pages;
 mod mutants;
 mod table;
 mod tidy;
@@ -19,6 +21,7 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask tidy
        cargo xtask mutants [PROTOCOL] [--quick | --sample] [--only PART-OF-A-NAME] [--tsv]
+       cargo xtask mutants --pages
        cargo xtask table TABLE.md
        cargo xtask dist [--binary FILE] [--out DIR]";
 
@@ -28,13 +31,10 @@ fn main() -> ExitCode {
     match arguments.split_first() {
         Some((task, [])) if task == "tidy" => tidy::run(&root),
         Some((task, [table])) if task == "table" || task == "readme" => {
-            match table::update(&root, Path::new(table)) {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(why) => {
-                    println!("{why}");
-                    ExitCode::from(2)
-                }
-            }
+            finish(table::update(&root, Path::new(table)))
+        }
+        Some((task, [flag])) if task == "mutants" && flag == "--pages" => {
+            finish(mutant_pages::write(&root))
         }
         Some((task, which)) if task == "mutants" => match mutants::Selection::parse(which) {
             Some(selection) => mutate(&root, &selection),
@@ -51,6 +51,17 @@ fn main() -> ExitCode {
 fn usage() -> ExitCode {
     println!("{USAGE}");
     ExitCode::from(2)
+}
+
+/// Prints the error of a task, if any, and returns the exit status.
+fn finish(result: Result<(), String>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            println!("{why}");
+            ExitCode::from(2)
+        }
+    }
 }
 
 fn mutate(root: &Path, selection: &mutants::Selection) -> ExitCode {

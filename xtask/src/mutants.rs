@@ -1,25 +1,22 @@
-//! `cargo xtask mutants`: makes the mutants of all protocols, one at a time, in a copy of the
-//! tree, and has the model look for each. Production code knows nothing of them.
+//! `cargo xtask mutants`: applies each mutant to a copy of the tree, and checks that the named property or test fails.
 //!
-//! A bug is a file `verification/protocols/<protocol>/mutants/<name>.patch`: what it is in its first line, why it is one, what
-//! must find it, and the change.
+//! A mutant is a file `verification/protocols/<protocol>/mutants/<name>.patch`. Its header has a title, a description
+//! and the fields that say what must detect it. `docs/verification/mutants.md` describes every field.
 //!
 //! ```text
-//! Half of an even group elects
+//! Half of an even group elects a leader
 //!
-//! violates: two leaders in one term       part of the property's name, or of why the step is refused;
-//! configuration: two nodes                or `unreached: an entry of a later term is committed`
+//! Two halves do not intersect.
+//!
+//! topic: Elections
+//! violates: election safety: two leaders in one term
+//! step-property
+//! configuration: two nodes
 //! steps: 4
-//! quick                                   it is among those that `--quick` tries
+//! quick
 //!
 //! --- a/crates/protocols/raft/src/…
 //! ```
-//!
-//! A configuration of liveness is named `liveness: NAME`, and its steps are those of the lasso.
-//!
-//! Where there is nothing to model, a test must find it: `test: PACKAGE TARGET NAME`, whose target is `lib` or a file of
-//! the package's tests. Bugs between threads are in `verification/concurrency/mutants`, and found by a test under loom:
-//! `loom: FILE TEST`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,32 +31,53 @@ const FOLDERS: [&str; 2] = ["verification/protocols", "crates/protocols"];
 /// Bugs that take two threads.
 const CONCURRENT: &str = "verification/concurrency/mutants";
 
-/// A mutant: a known bug that a patch puts back.
+/// The prefixes of the header lines that have a value.
+const FIELDS: [&str; 7] = [
+    "topic:",
+    "violates:",
+    "unreached:",
+    "test:",
+    "loom:",
+    "configuration:",
+    "steps:",
+];
+
+/// The header lines that are flags.
+const FLAGS: [&str; 2] = ["quick", "step-property"];
+
+/// A known bug that a patch inserts.
 pub(crate) struct Mutant {
-    protocol: String,
+    pub(crate) protocol: String,
+    /// The patch's file name without its extension.
     name: String,
-    title: String,
-    finding: Finding,
-    configuration: String,
+    pub(crate) title: String,
+    /// The header's free text, as one line.
+    pub(crate) description: String,
+    /// The heading under which the manual lists the mutant.
+    pub(crate) topic: Option<String>,
+    pub(crate) finding: Finding,
+    pub(crate) configuration: String,
     is_quick: bool,
-    patch: PathBuf,
+    /// Whether the violated property is about a step and not about a state.
+    pub(crate) is_step_property: bool,
+    pub(crate) patch: PathBuf,
 }
 
-/// What must find it.
-enum Finding {
+/// The failure by which a mutant must be detected.
+pub(crate) enum Finding {
     Violates { reason: String, steps: usize },
     Unreached(String),
     Fails(Test),
 }
 
-/// A test.
-struct Test {
+/// A test that must fail.
+pub(crate) struct Test {
     package: String,
     /// `lib`, or a file in the package's `tests`.
     target: String,
-    name: String,
+    pub(crate) name: String,
     /// Built for loom.
-    is_loom: bool,
+    pub(crate) is_loom: bool,
 }
 
 impl fmt::Display for Finding {
@@ -116,7 +134,7 @@ impl Selection {
     }
 }
 
-/// All mutants, and complaints about files that are none.
+/// All mutants, and an error message for each patch whose header is invalid.
 pub(crate) fn all(root: &Path) -> (Vec<Mutant>, Vec<String>) {
     let (mut mutants, mut complaints) = (Vec::new(), Vec::new());
     let protocols = FOLDERS
@@ -142,6 +160,12 @@ pub(crate) fn all(root: &Path) -> (Vec<Mutant>, Vec<String>) {
 }
 
 fn read(file: &Path) -> Result<Mutant, String> {
+    let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
+    parse(file, &text)
+}
+
+/// Parses the header of the patch `text`, which is the contents of `file`.
+pub(crate) fn parse(file: &Path, text: &str) -> Result<Mutant, String> {
     let name_of = |path: Option<&Path>| {
         let name = path
             .and_then(Path::file_stem)
@@ -150,7 +174,6 @@ fn read(file: &Path) -> Result<Mutant, String> {
     };
     let folder = file.parent();
     let is_concurrent = folder.is_some_and(|folder| folder.ends_with(CONCURRENT));
-    let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
     let (head, _) = text
         .split_once("\n--- ")
         .ok_or("there is no change in it")?;
@@ -182,11 +205,22 @@ fn read(file: &Path) -> Result<Mutant, String> {
         },
         name: name_of(Some(file))?,
         title: head.lines().next().unwrap_or_default().to_owned(),
+        description: description(head),
+        topic: field("topic:"),
         finding,
         configuration,
         is_quick: head.lines().any(|line| line == "quick"),
+        is_step_property: head.lines().any(|line| line == "step-property"),
         patch: file.to_owned(),
     })
+}
+
+/// The lines of a header that are neither its title nor fields or flags.
+fn description(head: &str) -> String {
+    let is_field = |line: &str| FIELDS.iter().any(|field| line.starts_with(field));
+    let lines = head.lines().skip(1);
+    let text = lines.filter(|line| !line.is_empty() && !FLAGS.contains(line) && !is_field(line));
+    text.collect::<Vec<_>>().join(" ")
 }
 
 /// The test that must fail, if one is named.

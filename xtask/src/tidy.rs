@@ -1,6 +1,6 @@
 //! `cargo xtask tidy`: checks the rules of the workspace that the compiler cannot check.
 
-use crate::{children, mutants};
+use crate::{children, mutant_pages, mutants};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -51,6 +51,7 @@ pub(crate) fn run(root: &Path) -> ExitCode {
     purity(root, &mut complaints);
     profiles(root, &mut complaints);
     mutants::apply_to(root, &mut complaints);
+    mutant_pages::check(root, &mut complaints);
     let sources = sources(root);
     named_tests(root, &sources, &mut complaints);
     assertions(root, &sources, &mut complaints);
