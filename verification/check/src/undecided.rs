@@ -7,7 +7,7 @@ use quorate_model::{Stop, Verdict};
 
 const TUTORIAL: &str = concat!(
     env!("CARGO_PKG_REPOSITORY"),
-    "/blob/HEAD/crates/runtime/quorate/TUTORIAL.md#when-a-search-does-not-end"
+    "/blob/HEAD/docs/library/tutorial.md#when-a-search-does-not-end"
 );
 
 /// The undecided properties of each run, with why it stopped, how far it got, and advice; empty if there are none.
