@@ -329,11 +329,6 @@ impl Cluster {
         Client::new(self.endpoints(), options).expect("addresses of members are addresses")
     }
 
-    #[deprecated(since = "0.3.0", note = "renamed to `retrying_client`")]
-    pub fn patient_client(&self) -> Client {
-        self.retrying_client()
-    }
-
     /// A client that retries until there is a leader.
     pub fn retrying_client(&self) -> Client {
         self.client(ClientOptions {

@@ -84,8 +84,14 @@ impl Collector {
     ///
     /// If it runs already.
     pub fn launch(&mut self) {
+        self.launch_under(&["env"]);
+    }
+
+    /// Like [`Collector::launch`], as the last argument of the command `outer`, which must `exec` it.
+    pub fn launch_under(&mut self, outer: &[&str]) {
         assert!(self.process.is_none(), "the collector runs");
-        let mut command = Command::new(binary::quorate());
+        let mut command = Command::new(outer[0]);
+        command.args(&outer[1..]).arg(binary::quorate());
         command.arg("collector").arg("--config");
         command.arg(self.dir.path().join("collector.toml"));
         self.process = Some(Process::start(&mut command, &self.log()));
@@ -226,11 +232,6 @@ impl Collector {
             self.json(&path).filter(|found| found["phase"] == "sealed")
         })
         .await
-    }
-
-    #[deprecated(since = "0.3.0", note = "renamed to `log_text`")]
-    pub fn words(&self) -> io::Result<String> {
-        self.log_text()
     }
 
     /// The collector's log so far.

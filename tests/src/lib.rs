@@ -16,6 +16,7 @@
 //! - [`nemesis`]: a cluster with kills, pauses, partitions and clock jumps; [`process`]: a client as a process.
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`disks`]: full and slow disks.
+//! - [`manual`]: the code blocks and links of the manual.
 //! - [`wait`]: nothing sleeps and hopes; what is expected is waited for, with a deadline.
 
 pub mod binary;
@@ -27,6 +28,7 @@ pub mod feed;
 pub mod history;
 pub mod linearizability;
 pub mod load;
+pub mod manual;
 pub mod namespaces;
 pub mod nemesis;
 pub mod process;

@@ -74,7 +74,7 @@ impl Drop for Process {
 }
 
 /// Pairs of addresses on which nobody listens now.
-pub(crate) fn free_addresses<const N: usize>() -> [[String; 2]; N] {
+pub fn free_addresses<const N: usize>() -> [[String; 2]; N] {
     // Held until all are found, so that none is found twice.
     let mut held = Vec::new();
     let mut address = || {

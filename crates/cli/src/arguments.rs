@@ -131,7 +131,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::Cli;
+    use crate::grammar::Cli;
 
     fn order(line: &[&str]) -> Vec<String> {
         let mut cli = Cli::command();

@@ -1,7 +1,6 @@
 //! The commands, one file each.
 
 pub(crate) mod barrier;
-pub(crate) mod bench;
 pub(crate) mod broadcast;
 mod client;
 pub(crate) mod clock;
@@ -9,7 +8,6 @@ pub(crate) mod cluster;
 pub(crate) mod collector;
 pub(crate) mod conform;
 pub(crate) mod counter;
-pub(crate) mod demo;
 pub(crate) mod elect;
 mod held;
 pub(crate) mod kv;
@@ -17,15 +15,14 @@ pub(crate) mod lock;
 pub(crate) mod member;
 pub(crate) mod node;
 pub(crate) mod paxos;
+mod reference;
 pub(crate) mod replay;
 pub(crate) mod saga;
 pub(crate) mod trace;
 pub(crate) mod txn;
 
 use clap::Subcommand;
-
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use quorate_tool_support::{Failure, Outcome};
 
 /// The subcommands of `quorate`.
 #[derive(Debug, Subcommand)]
@@ -39,7 +36,7 @@ pub(crate) enum Command {
     Member(member::Member),
     /// Receive spans from OpenTelemetry SDKs, assemble traces, and report their faults.
     Collector(collector::CollectorArgs),
-    /// See whether a cluster works.
+    /// Run a local cluster, show the status of a cluster, or transfer leadership.
     Cluster(cluster::ClusterArgs),
     /// Talk to a replicated key-value store.
     Kv(kv::KvArgs),
@@ -55,13 +52,15 @@ pub(crate) enum Command {
     /// Run steps that are undone if one of them cannot be done.
     Saga(saga::SagaArgs),
     /// Talk to write-once registers, each decided by Paxos.
+    #[command(visible_alias = "register")]
     Paxos(paxos::PaxosArgs),
     /// Run transactions over the stores of several members.
     Txn(txn::TxnArgs),
     /// Publish and read messages in a causally ordered feed.
+    #[command(visible_alias = "feed")]
     Broadcast(broadcast::BroadcastArgs),
-    /// Start three members, kill one in the middle of its work, and see that every guarantee holds.
-    Demo(demo::DemoArgs),
+    /// Start three members, kill one under load, and verify that nothing is lost.
+    Demo(quorate_demo::DemoArgs),
     /// Replay a member's event logs through its state machines.
     Replay(replay::ReplayArgs),
     /// Check the event logs of all members against the state machine and its specification.
@@ -74,7 +73,11 @@ pub(crate) enum Command {
     Clock(clock::Clock),
     /// Measure a running cluster.
     #[command(subcommand)]
-    Bench(bench::Bench),
+    Bench(quorate_bench::Bench),
+    /// Print the completion script for a shell.
+    Completions(reference::CompletionsArgs),
+    /// Write the man pages of all commands into a directory.
+    Manpages(reference::ManpagesArgs),
 }
 
 impl Command {
@@ -101,6 +104,8 @@ impl Command {
             Command::Trace(trace) => trace.run(),
             Command::Clock(clock) => clock.run(),
             Command::Bench(bench) => bench.run(),
+            Command::Completions(completions) => completions.run(),
+            Command::Manpages(manpages) => manpages.run(),
         }
     }
 }

@@ -32,10 +32,10 @@ fn server(ahead_seconds: i64) -> String {
 fn offset(servers: &[&str], more: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     // A busy machine may be slow to answer.
-    let patience = ["--timeout", "20000", "--max-distance", "20000"];
+    let max_wait = ["--timeout", "20000", "--max-distance", "20000"];
     command
         .args(["clock", "offset", "--servers", &servers.join(",")])
-        .args(patience);
+        .args(max_wait);
     command.args(more).output().expect("the binary runs")
 }
 

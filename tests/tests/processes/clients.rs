@@ -69,7 +69,7 @@ impl Drop for Running {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_range_of_several_pages_is_printed_whole() {
     let cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let keys = ["a", "b", "c", "d", "e"];
     for key in keys {
         client.put(key, vec![b'x'; 1 << 20]).await.unwrap();
@@ -98,7 +98,7 @@ async fn a_range_of_several_pages_is_printed_whole() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_goes_on_over_restarts_with_each_change_once() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let endpoints = cluster.endpoints();
     client.put("k/old", "0").await.unwrap();
     let (_, output, errors) = run(&endpoints, &["kv", "range", "--revision"]);
@@ -158,7 +158,7 @@ async fn a_watch_goes_on_over_restarts_with_each_change_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_from_changes_that_are_not_kept_is_refused() {
     let cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let first = client.put("a", "1").await.unwrap().revision;
     let mut last = first;
     for _ in 0..17 {
@@ -179,7 +179,7 @@ async fn a_watch_from_changes_that_are_not_kept_is_refused() {
 async fn a_member_without_a_majority_ends_its_watches_and_commands_say_why() {
     let mut cluster = Cluster::start(Setup::default());
     let endpoints = cluster.endpoints();
-    cluster.patient_client().put("a", "1").await.unwrap();
+    cluster.retrying_client().put("a", "1").await.unwrap();
     let (code, output, _) = run(&endpoints, &["cluster", "status"]);
     assert_eq!(code, 0, "{output}");
     assert!(
@@ -294,7 +294,7 @@ async fn a_member_serves_health_and_metrics() {
     for id in cluster.ids() {
         cluster.start_member(id);
     }
-    cluster.patient_client().put("a", "1").await.unwrap();
+    cluster.retrying_client().put("a", "1").await.unwrap();
     cluster.caught_up(1, cluster.applied().await).await;
     let get = |path: &str| {
         let mut response = ureq::get(format!("http://{address}{path}")).call().unwrap();
@@ -309,7 +309,7 @@ async fn a_member_serves_health_and_metrics() {
         "quorate_peer_connected{peer=\"2\"} 1",
         "quorate_peer_messages_dropped_total{peer=\"3\",reason=\"queue_full\"} 0",
         "quorate_peer_queue_bytes{peer=\"3\"} ",
-        "# TYPE quorate_log_syncs counter",
+        "# TYPE quorate_log_syncs_total counter",
         "quorate_log_syncs_total ",
         "quorate_log_size_bytes ",
         "quorate_disk_free_bytes ",

@@ -132,7 +132,7 @@ async fn what_is_open_when_it_stops_is_assembled_on_after_the_next_start() {
     assert_eq!(collector.send(&leaf).unwrap(), 200);
     collector.signal(Signal::TERM);
     assert_eq!(collector.ended().await.code, Some(0));
-    let words = collector.words().unwrap();
+    let words = collector.log_text().unwrap();
     assert!(
         words.contains("1 open traces go on after the next start"),
         "{words}"
@@ -293,7 +293,7 @@ async fn a_collector_for_this_host_says_how_others_can_send() {
     let port = collector.grpc.rsplit(':').next().unwrap();
     let how = format!("--grpc 0.0.0.0:{port} --http 0.0.0.0:");
     eventually("it says so", || async {
-        collector.words().unwrap().contains(&how).then_some(())
+        collector.log_text().unwrap().contains(&how).then_some(())
     })
     .await;
 }

@@ -19,7 +19,7 @@ struct Writer {
 
 impl Writer {
     fn start(cluster: &Cluster) -> Self {
-        let (client, written) = (cluster.patient_client(), Arc::new(AtomicUsize::new(0)));
+        let (client, written) = (cluster.retrying_client(), Arc::new(AtomicUsize::new(0)));
         let stop = Arc::new(AtomicBool::new(false));
         let (counts, stopped) = (written.clone(), stop.clone());
         tokio::spawn(async move {

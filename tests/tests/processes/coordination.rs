@@ -9,7 +9,7 @@ use quorate_kv::client::is_not_held;
 use quorate_kv::proto::Seen;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
-use quorate_kv::{Client, ClientOptions, Guard, Terms};
+use quorate_kv::{Client, ClientOptions, Guard, WriteOptions};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::wait::{eventually, until};
 use rustix::process::{Pid, Signal, kill_process};
@@ -59,7 +59,7 @@ async fn a_holder_that_was_paused_changes_nothing_when_it_wakes_up() {
     let hold = session.lock("deploy").await.unwrap();
     assert!(hold.token() > token);
     hold.store().put("version", "8").await.unwrap();
-    let of_the_paused = store.on(Terms {
+    let of_the_paused = store.on(WriteOptions {
         guard: Some(Guard {
             lock: "deploy".into(),
             token,

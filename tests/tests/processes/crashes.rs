@@ -7,7 +7,7 @@ use std::time::Instant;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_takes_nothing_with_it_and_returns() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let first = cluster.leader().await;
     let load = Load::start(&client, "load", 8);
     load.more(300).await;
@@ -38,7 +38,7 @@ async fn a_killed_leader_takes_nothing_with_it_and_returns() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_members_killed_at_once_have_everything_when_they_return() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 8);
     load.more(500).await;
     for id in cluster.ids() {
@@ -73,7 +73,7 @@ async fn catch_up(behind: usize, writers: usize) {
         election_ticks: [100, 200],
         ..Setup::default()
     });
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let leader = cluster.leader().await;
     let follower = cluster.others(leader.id)[0];
     client.put("before", "all").await.unwrap();

@@ -19,7 +19,7 @@ fn newest_segment(data: &Path) -> PathBuf {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_torn_tail_is_cut_off_and_fetched_again() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 4);
     load.more(300).await;
     let mut acknowledged = load.stop().await;
@@ -58,7 +58,7 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flipped_bit_is_refused_by_name_and_nothing_is_changed() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let leader = cluster.leader().await;
     let follower = cluster.others(leader.id)[0];
     let needle = "a value that can be found on the disk";
@@ -95,7 +95,7 @@ async fn a_flipped_bit_is_refused_by_name_and_nothing_is_changed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_process_on_a_data_directory_is_refused() {
     let cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("key", "value").await.unwrap();
 
     // Addresses of its own, so that nothing but the directory is in its way.

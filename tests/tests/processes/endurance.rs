@@ -256,7 +256,7 @@ async fn endurance() {
         cluster.write_config(id, |_| format!("{config}lease_reads = {}\n", id < 3));
         cluster.start_member(id);
     }
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let mut earlier = Items::new();
     for round in 1..=chance::scale() {
         let began = Instant::now();

@@ -23,7 +23,7 @@ fn registers(cluster: &Cluster) -> register::Client {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_members_without_memory_of_a_write_do_not_replace_it() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("before", "1").await.unwrap();
     cluster.kill(3);
     client.put("key", "value").await.unwrap();
@@ -59,7 +59,7 @@ async fn two_members_without_memory_of_a_write_do_not_replace_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_lost_its_directory_ends_and_the_others_serve() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let leader = cluster.leader().await;
     let follower = cluster.others(leader.id)[0];
     let load = Load::start(&client, "load", 4);
@@ -88,14 +88,14 @@ async fn the_first_start_needs_all_members_and_names_those_that_are_missing() {
     cluster
         .says(1, "quorate: member 1: the cluster is founded")
         .await;
-    cluster.patient_client().put("key", "value").await.unwrap();
+    cluster.retrying_client().put("key", "value").await.unwrap();
     // From now on a majority is enough.
     for id in cluster.ids() {
         cluster.kill(id);
     }
     cluster.start_member(1);
     cluster.start_member(2);
-    let held = cluster.patient_client().get("key").await.unwrap();
+    let held = cluster.retrying_client().get("key").await.unwrap();
     assert_eq!(held.unwrap().value, "value");
     cluster.finish().await;
 }
@@ -141,7 +141,7 @@ async fn clients_learn_whom_a_new_cluster_waits_for() {
     }
     // Nothing of it is there later.
     cluster.start_member(3);
-    let held = cluster.patient_client().get("a").await.unwrap();
+    let held = cluster.retrying_client().get("a").await.unwrap();
     assert_eq!(held, None);
     assert_eq!(registers(&cluster).read("a").await.unwrap(), None);
     cluster.finish().await;
@@ -162,7 +162,7 @@ async fn a_member_with_another_list_of_members_is_named() {
     cluster.kill(3);
     cluster.write_config(3, |config| config);
     cluster.start_member(3);
-    cluster.patient_client().put("key", "value").await.unwrap();
+    cluster.retrying_client().put("key", "value").await.unwrap();
     cluster.finish().await;
 }
 
@@ -170,7 +170,7 @@ async fn a_member_with_another_list_of_members_is_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_of_a_directory_is_refused() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("before", "1").await.unwrap();
     cluster.kill(2);
     let copy = cluster.dir().join("copy");
@@ -211,7 +211,7 @@ async fn an_older_copy_of_a_directory_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_without_its_own_log_is_refused() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("key", "value").await.unwrap();
     cluster.kill(2);
     let aside = cluster.dir().join("aside");
@@ -273,7 +273,7 @@ async fn directories_of_other_members_and_clusters_are_refused() {
     for id in cluster.ids() {
         cluster.start_member(id);
     }
-    cluster.patient_client().put("key", "value").await.unwrap();
+    cluster.retrying_client().put("key", "value").await.unwrap();
     cluster.kill(1);
     cluster.kill(2);
     let aside = cluster.dir().join("aside");
@@ -304,7 +304,7 @@ fn log_mib(cluster: &Cluster, member: u32) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_of_release_0_1_are_bound_to_their_directories_when_all_are_upgraded() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("key", "value").await.unwrap();
     for id in cluster.ids() {
         cluster.kill(id);

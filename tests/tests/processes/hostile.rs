@@ -11,7 +11,7 @@ use tokio::time::timeout;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_of_another_cluster_is_refused_and_the_others_serve() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let leader = cluster.leader().await;
     client.put("key", "value").await.unwrap();
     let stranger = cluster.others(leader.id)[0];
@@ -86,7 +86,7 @@ async fn send(address: &str, bytes: &[u8]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_on_the_ports_changes_nothing() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     cluster.leader().await;
     let load = Load::start(&client, "load", 4);
     for (name, bytes) in garbage() {

@@ -30,7 +30,7 @@ async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
     for id in cluster.ids() {
         cluster.start_member(id);
     }
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("a", "1").await.unwrap();
     let endpoints = cluster.endpoints();
     cluster.ids().into_iter().for_each(|id| disks.fill(id));
@@ -92,7 +92,7 @@ async fn a_leader_without_free_connections_says_so_and_stays() {
     for id in cluster.ids() {
         cluster.start_member_under(id, &["prlimit", "--nofile=40:40"]);
     }
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("a", "1").await.unwrap();
     let leader = cluster.leader().await;
     let address = cluster.client_address(leader.id).to_owned();
@@ -125,7 +125,7 @@ async fn writes_are_refused_while_memory_is_short_and_deleting_helps() {
         });
         cluster.start_member(id);
     }
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let key = |number: usize| format!("key/{number}");
     let mut stored = 0;
     let refused = loop {

@@ -55,7 +55,7 @@ async fn members(cluster: &Cluster, id: u32, count: usize) -> Vec<u32> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_members_are_replaced_under_load() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let options = register::ClientOptions::default();
     let registers = register::Client::new(cluster.endpoints(), options).unwrap();
     let first = registers.propose("first", "anna").await.unwrap();
@@ -78,7 +78,7 @@ async fn all_members_are_replaced_under_load() {
     for id in 4..=6 {
         cluster.start_member(id);
     }
-    all_there(&cluster.patient_client(), &acknowledged).await;
+    all_there(&cluster.retrying_client(), &acknowledged).await;
     // None of them was there when the first register was decided.
     let options = register::ClientOptions::default();
     let registers = register::Client::new(cluster.endpoints(), options).unwrap();
@@ -102,7 +102,7 @@ async fn all_members_are_replaced_under_load() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operators_mistakes_are_refused() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("key", "value").await.unwrap();
     refused(&cluster, "remove 9", "there is no member 9").await;
     refused(&cluster, "remove 1 2 3", "no member would be left").await;
@@ -154,7 +154,7 @@ async fn an_operators_mistakes_are_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_member_that_does_not_answer_is_given_up() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("key", "value").await.unwrap();
     let new = cluster.join_member(&[1, 2, 3]);
     asked(&cluster, 1).await;
@@ -180,7 +180,7 @@ async fn a_new_member_that_does_not_answer_is_given_up() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_survives_its_leader() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 2);
     load.more(50).await;
     let new = [
@@ -218,7 +218,7 @@ async fn a_change_survives_its_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_later_member_returns_without_its_disk() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("key", "value").await.unwrap();
     let new = cluster.join_member(&[1, 2, 3]);
     done(&cluster, "replace 3 4").await;

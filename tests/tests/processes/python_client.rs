@@ -84,7 +84,11 @@ async fn follows_redirects_and_skips_a_dead_member() {
 
     // Given only a follower, the client can reach the leader only through the redirect.
     assert_eq!(example.run(&cluster, &followers[..1]), EXPECTED_OUTPUT);
-    let stored = cluster.patient_client().get("python/colour").await.unwrap();
+    let stored = cluster
+        .retrying_client()
+        .get("python/colour")
+        .await
+        .unwrap();
     assert_eq!(&stored.unwrap().value[..], b"green");
 
     // The followers redirect to the dead leader until they have elected a new one.

@@ -50,7 +50,7 @@ fn run(cluster: &Cluster, words: &str) -> String {
 async fn records_that_nobody_needs_do_not_stay() {
     let mut cluster = Cluster::start(Setup::default());
     // A few old records of every service, which hold back all that comes after them.
-    cluster.patient_client().put("a", "1").await.unwrap();
+    cluster.retrying_client().put("a", "1").await.unwrap();
     run(&cluster, "paxos propose day anna");
     run(&cluster, "txn deposit 1/alice 100");
     run(&cluster, "txn transfer --from 1/alice --to 2/bob 10");
@@ -71,7 +71,7 @@ async fn records_that_nobody_needs_do_not_stay() {
     feed.publish("anna", ["the last one"]).await.unwrap();
 
     restart(&mut cluster);
-    let item = cluster.patient_client().get("a").await.unwrap().unwrap();
+    let item = cluster.retrying_client().get("a").await.unwrap().unwrap();
     assert_eq!(item.value, "1");
     assert!(run(&cluster, "paxos read day").contains("anna"));
     assert!(run(&cluster, "txn get 1/alice").contains("90"));
@@ -87,7 +87,7 @@ async fn records_that_nobody_needs_do_not_stay() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_is_set_again_and_again_takes_little_memory_and_disk() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     for _ in 0..WRITTEN / MIB {
         client.put("a", vec![b'x'; 1 << 20]).await.unwrap();
     }

@@ -36,7 +36,7 @@ fn feed(cluster: &Cluster, id: u32) -> quorate_feed::Client {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_lost_directory_had_acknowledged_is_there_again() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("before", "1").await.unwrap();
     let mut deposit = Cluster::quorate();
     deposit.env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
@@ -97,7 +97,7 @@ async fn what_a_lost_directory_had_acknowledged_is_there_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_is_restored_under_load() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 4);
     load.more(100).await;
     let leader = cluster.leader().await;

@@ -143,7 +143,7 @@ fn refused_step(saga: usize) -> Option<usize> {
 async fn every_saga_is_completed_or_compensated_under_faults() {
     let mut dice = StdRng::seed_from_u64(chance::seed());
     let mut nemesis = Nemesis::start();
-    let store = nemesis.cluster.patient_client();
+    let store = nemesis.cluster.retrying_client();
     let (shop, url) = Shop::serve(dice.random()).await;
     let (mut work, log) = (
         quorate(&nemesis.cluster),
@@ -225,7 +225,7 @@ async fn another_member_continues_the_saga_of_one_that_is_killed() {
     for id in cluster.ids() {
         cluster.start_member(id);
     }
-    let store = cluster.patient_client();
+    let store = cluster.retrying_client();
     let steps = |url| vec![json!({ "do": url, "undo": url }).to_string(); STEPS];
     shop.lock().stall_at = 2;
     for (name, url) in [("elsewhere", &unlisted_url), ("order", &url)] {
@@ -269,7 +269,7 @@ async fn another_member_continues_the_saga_of_one_that_is_killed() {
 async fn a_compensation_that_keeps_failing_waits_for_an_operator() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;
-    let store = cluster.patient_client();
+    let store = cluster.retrying_client();
     let (shop, url) = Shop::serve(0).await;
     shop.lock().refunds_fail = true;
     let step = |refuse| {

@@ -331,7 +331,7 @@ async fn members_listen_elsewhere_than_where_they_are_reached() {
     for id in cluster.ids() {
         cluster.start_member(id);
     }
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     client.put("colour", "blue").await.unwrap();
     // Members tell each other's addresses, and not where they listen.
     let status = cluster.status(1).await.unwrap();
@@ -359,7 +359,7 @@ async fn plain_text_in_a_network_is_warned_of_unless_it_is_meant() {
         assert_eq!(cluster.log(id).contains(warning), id != 2, "member {id}");
     }
     cluster
-        .patient_client()
+        .retrying_client()
         .put("colour", "blue")
         .await
         .unwrap();

@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_terminated_under_load_ends_in_good_order() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let leader = cluster.leader().await;
     let load = Load::start(&client, "load", 8);
     load.more(300).await;
@@ -58,7 +58,7 @@ async fn a_leader_that_was_stopped_for_longer_than_its_lease_serves_no_stale_rea
 async fn reads_around_stops(cluster: Cluster) {
     let mut leader = cluster.leader().await;
     let recording = Recording::start(clients(&cluster, 5), 3);
-    let writer = cluster.patient_client();
+    let writer = cluster.retrying_client();
     // The number of a client that is none of the others, and a key of its own.
     let (client, at) = (99, 3);
     let mut history = Vec::new();

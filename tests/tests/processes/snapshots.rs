@@ -52,7 +52,7 @@ async fn contents(client: &Client) -> Vec<[Vec<u8>; 2]> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_saved_is_restored_in_another_cluster() {
     let cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     // More than a message holds, in few and in many keys.
     for key in 0..6_u8 {
         let value = vec![key; MIB];
@@ -74,7 +74,7 @@ async fn what_was_saved_is_restored_in_another_cluster() {
     assert_eq!(done(snapshot(&cluster, &["status"], &file)), summary);
 
     let other = Cluster::start(Setup::default());
-    let restored = other.patient_client();
+    let restored = other.retrying_client();
     let mut damaged = fs::read(&file).unwrap();
     let damaged_file = cluster.dir().join("damaged");
     for (change, why) in [("bit", "damaged"), ("end", "cut off after 305 of 306 keys")] {
@@ -118,7 +118,7 @@ async fn what_was_saved_is_restored_in_another_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_one_member_has_survives_the_disks_of_the_others() {
     let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let mut last = 0;
     for key in 0..50 {
         last = client.put(format!("{key}"), "1").await.unwrap().revision;
@@ -141,7 +141,7 @@ async fn what_one_member_has_survives_the_disks_of_the_others() {
 
     let other = Cluster::start(Setup::default());
     done(snapshot(&other, &["restore"], &file));
-    assert_eq!(contents(&other.patient_client()).await, saved);
+    assert_eq!(contents(&other.retrying_client()).await, saved);
     other.finish().await;
 }
 
@@ -156,7 +156,7 @@ async fn restored_some(client: &Client) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_cannot_be_saved_leaves_the_last_one() {
     let mut cluster = Cluster::start(Setup::default());
-    cluster.patient_client().put("a", "1").await.unwrap();
+    cluster.retrying_client().put("a", "1").await.unwrap();
     let file = cluster.dir().join("backup");
     done(snapshot(&cluster, &["save"], &file));
     let before = fs::read(&file).unwrap();

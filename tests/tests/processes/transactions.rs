@@ -227,11 +227,11 @@ async fn outcome(
 ) -> Told {
     let began = Instant::now();
     while began.elapsed() < DEADLINE {
-        let patience = match random.random_ratio(1, 5) {
+        let max_wait = match random.random_ratio(1, 5) {
             true => Duration::from_millis(random.random_range(1..20)),
             false => Duration::from_secs(10),
         };
-        match tokio::time::timeout(patience, client.run(id, shares, mode)).await {
+        match tokio::time::timeout(max_wait, client.run(id, shares, mode)).await {
             Ok(Ok(Outcome::Committed)) => return Told::Committed,
             Ok(Ok(Outcome::Aborted { .. })) => return Told::Aborted,
             Err(_) | Ok(Err(ClientError::Unknown { .. } | ClientError::Unavailable { .. })) => {}

@@ -19,7 +19,7 @@ async fn upgrade(leader_first: bool) {
     for id in cluster.ids() {
         cluster.start_member_under(id, &RELEASED);
     }
-    let client = cluster.patient_client();
+    let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 4);
     let recording = Recording::start(vec![client.clone(); 3], 3);
     load.more(200).await;

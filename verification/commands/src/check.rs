@@ -119,7 +119,7 @@ pub struct CheckArgs {
     search: SearchName,
 
     /// Give up a configuration after this many seconds; its properties are then undecided.
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, value_name = "SECONDS", value_parser = crate::whole_seconds)]
     timeout: Option<u64>,
 
     /// Give up a configuration once the process uses this many MiB.
@@ -345,7 +345,8 @@ impl CheckArgs {
 /// Takes the steps of the counterexample in `file` again, in the configuration that it is of.
 fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> {
     let shown = file.display();
-    let text = fs::read_to_string(file).map_err(Failure::local(format!("reading {shown}")))?;
+    let text =
+        quorate_process::text::read(file).map_err(Failure::local(format!("reading {shown}")))?;
     let refused = |why: &dyn std::fmt::Display| Failure::Usage(format!("{shown}: {why}"));
     let counterexample: Counterexample = text.parse().map_err(|why| refused(&why))?;
     let name = &counterexample.configuration;

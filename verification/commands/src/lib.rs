@@ -163,3 +163,16 @@ impl Command {
         }
     }
 }
+
+/// Parses a time limit: a number of seconds, or a duration with units. A fraction of a second is rounded up.
+fn whole_seconds(text: &str) -> Result<u64, String> {
+    let limit = quorate_process::duration::parse_or_seconds(text);
+    match limit
+        .map_err(|error| error.to_string())?
+        .as_secs_f64()
+        .ceil() as u64
+    {
+        seconds @ 1..=1_000_000 => Ok(seconds),
+        _ => Err("from 1 to 1000000 seconds".to_owned()),
+    }
+}

@@ -61,7 +61,7 @@ pub struct SimulateArgs {
     seconds: u64,
 
     /// Begin no run after this many seconds on the wall clock.
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, value_name = "SECONDS", value_parser = crate::whole_seconds)]
     timeout: Option<u64>,
 
     /// Threads, each with a run of its own; as many as there are cores by default.

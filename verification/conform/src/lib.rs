@@ -23,7 +23,7 @@
 //! message. A leader that cut an append short because of that limit would be found to differ.
 
 mod causal_replay;
-mod critical_path;
+mod compat;
 mod history;
 mod member;
 mod order;
@@ -34,7 +34,8 @@ mod tlc;
 mod validation;
 mod windows;
 
-pub use critical_path::{Hop, Path, TransactionPath, transactions};
+#[allow(deprecated)]
+pub use compat::{Hop, Path, TransactionPath, transactions};
 pub use raft::RaftLike;
 pub use report::{Finding, MemberReport, Part, Report, Specification};
 pub use run::{MemberLogs, Options, conform};

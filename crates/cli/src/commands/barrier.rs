@@ -2,12 +2,11 @@
 
 use clap::Args;
 use quorate_coordination::{Barrier, Passed};
+use quorate_tool_support::{Failure, Outcome, print};
 
-use super::client::{ClientArgs, print};
+use super::client::ClientArgs;
 use super::held::{Ended, Running, in_session, unless_interrupted, with_store};
 use super::lock::wait_of;
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate barrier`.
 #[derive(Debug, Args)]

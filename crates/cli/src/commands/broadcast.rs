@@ -11,12 +11,11 @@ use clap::{Args, Subcommand};
 use quorate_feed::{
     AUTHOR_BYTES_MAX, BODY_BYTES_MAX, Client, ClientOptions, Follow, FollowError, From,
 };
+use quorate_tool_support::{Failure, Outcome, runtime};
 use tokio::sync::mpsc;
 
 use self::print::Printer;
-use super::client::{ClientArgs, Needs, explained, runtime, value_of};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use super::client::{ClientArgs, Needs, explained, value_of};
 
 /// Lines that were typed and wait to be published.
 const LINES_AHEAD: usize = 64;
@@ -107,7 +106,7 @@ impl BroadcastArgs {
             request,
             client: args,
         } = self;
-        let members = args.reached()?;
+        let members = args.cluster()?;
         runtime()?.block_on(async {
             let options = ClientOptions {
                 timeout: args.timeout,

@@ -6,11 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_sntp::{InvalidSurvey, Options, Server, ServerResult, Survey, survey};
+use quorate_tool_support::{Failure, Outcome, Runtime};
 use serde_json::{Value, json};
-
-use crate::outcome::Failure;
-use crate::runtime::Runtime;
-use quorate_checker::Outcome;
 
 /// The subcommands of `quorate clock`.
 #[derive(Debug, Subcommand)]

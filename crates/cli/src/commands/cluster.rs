@@ -1,15 +1,13 @@
-//! `quorate cluster`: whether a cluster works.
-
-pub(super) mod survey;
+//! `quorate cluster`: a local cluster, the status of a cluster, and leadership transfer.
 
 use clap::{Args, Subcommand};
+use quorate_admin::{MemberStatus, STATUS_TIMEOUT, Survey};
+use quorate_demo::LocalArgs;
+use quorate_kv::{Client, ClientOptions, Tls};
+use quorate_tool_support::{Failure, Outcome, print, runtime};
 use serde_json::{Value, json};
 
-use self::survey::{Seen, Survey};
-use super::client::{ClientArgs, print, runtime};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
-use quorate_kv::{Client, ClientOptions, Tls};
+use super::client::ClientArgs;
 
 /// Options of `quorate cluster`.
 #[derive(Debug, Args)]
@@ -23,15 +21,18 @@ pub(crate) struct ClusterArgs {
 }
 
 const HELP: &str = "\
-The exit status is 0 only if a majority of the members answers and follows one leader that takes writes, and 3 otherwise.
+The exit status of `status` is 0 only if a majority of the members answers and follows one leader that takes writes, and 3 otherwise.
 
 Examples:
+  quorate cluster local
   quorate cluster status
   quorate cluster hand-over --to 3
   quorate cluster status --endpoints 127.0.0.1:7201 --json";
 
 #[derive(Debug, Subcommand)]
 enum Request {
+    /// Run a cluster on this machine until Ctrl-C.
+    Local(LocalArgs),
     /// Print one line for every member, and whether the cluster works.
     Status,
     /// Transfer leadership to another member, within milliseconds and without losing a request.
@@ -49,15 +50,18 @@ impl ClusterArgs {
     /// Makes the request.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let ClusterArgs { request, client } = self;
-        let members = client.reached()?;
-        let patience = survey::PATIENCE.max(client.timeout / 5);
-        let patience = client.timeout.min(patience);
-        let runtime = runtime()?;
-        let survey = runtime.block_on(Survey::take(&members, patience))?;
+        let survey = || {
+            let max_wait = client.timeout.min(STATUS_TIMEOUT.max(client.timeout / 5));
+            let (cluster, runtime) = (client.cluster()?, runtime()?);
+            let survey = runtime.block_on(Survey::take(&cluster, max_wait))?;
+            Ok::<_, Failure>((survey, cluster, runtime))
+        };
         match request {
-            Request::Status => status(&client, &survey),
+            Request::Local(local) => local.run(),
+            Request::Status => status(&client, &survey()?.0),
             Request::HandOver { to } => {
-                runtime.block_on(hand_over(&client, members.tls, &survey, to))
+                let (survey, cluster, runtime) = survey()?;
+                runtime.block_on(hand_over(&client, cluster.tls, &survey, to))
             }
         }
     }
@@ -72,7 +76,7 @@ fn status(client: &ClientArgs, survey: &Survey) -> Result<Outcome, Failure> {
         };
         print(&line)?;
     }
-    for id in survey.applying() {
+    for id in survey.joiner_ids() {
         let why = format!("a node asks to become member {id}: quorate member add {id}");
         match client.json {
             true => print(&json!({ "id": id, "asks_to_join": true }).to_string())?,
@@ -132,7 +136,7 @@ async fn hand_over(
     Ok(Outcome::Holds)
 }
 
-fn line(seen: &Seen, applied: u64) -> String {
+fn line(seen: &MemberStatus, applied: u64) -> String {
     let member = seen
         .id
         .map_or_else(String::new, |id| format!("  member {id}"));
@@ -157,7 +161,7 @@ fn line(seen: &Seen, applied: u64) -> String {
     format!("{}{member}  {said}", seen.address)
 }
 
-fn json_of(seen: &Seen) -> Value {
+fn json_of(seen: &MemberStatus) -> Value {
     match &seen.answer {
         Ok(status) => json!({
             "endpoint": seen.address,

@@ -5,12 +5,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_client::Tls;
 use quorate_collector::{Collector, Config, ConfigError, DOCUMENTED, StartError};
-
-use super::node::Signals;
-use crate::outcome::Failure;
-use crate::runtime::Runtime;
-use quorate_checker::Outcome;
+use quorate_process::signals::Signals;
+use quorate_tool_support::{Failure, Outcome, Runtime};
 
 /// Options of `quorate collector`.
 #[derive(Debug, Args)]
@@ -64,8 +62,8 @@ http://127.0.0.1:16686, with Grafana's Jaeger data source at the same address, o
 http://127.0.0.1:16686/tempo.
 
 A client is answered when its spans are on disk. SIGTERM or SIGINT stop the collector in good order; traces
-that are open stay in its log and their assembly continues after the next start. Exit status 74 means that the disk
-failed.
+that are open stay in its log and their assembly continues after the next start. SIGHUP reloads its certificates.
+Exit status 74 means that the disk failed.
 
 Examples:
   quorate collector
@@ -142,8 +140,10 @@ async fn serve(config: Config) -> Result<Outcome, Failure> {
             addresses.http.port()
         );
     }
+    let certificates = collector.certificates();
+    let reload = || certificates.iter().for_each(Tls::reload);
     tokio::select! {
-        () = signals.next() => {}
+        () = signals.stop_requested(reload) => {}
         why = collector.ended() => return Err(Failure::fault(why)),
     }
     tokio::select! {
@@ -154,7 +154,7 @@ async fn serve(config: Config) -> Result<Outcome, Failure> {
             Ok(_) => eprintln!("quorate: the collector has stopped"),
             Err(error) => return Err(Failure::fault(error)),
         },
-        () = signals.next() => eprintln!("quorate: the collector stops at once"),
+        () = signals.stop_requested(reload) => eprintln!("quorate: the collector stops at once"),
     }
     Ok(Outcome::Holds)
 }

@@ -16,11 +16,8 @@ use quorate::driver::event_log_node;
 use quorate::raft::Raft;
 use quorate_conform::{ConformError, MemberLogs, Options, Tools, conform};
 use quorate_kv::Map;
-
-use super::node::{KV, NodeConfig};
-use super::replay::Recording;
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use quorate_server::{Config, KV, Recording};
+use quorate_tool_support::{Failure, Outcome};
 
 /// Options of `quorate conform`.
 #[derive(Debug, Args)]
@@ -149,7 +146,7 @@ impl ConformArgs {
                 recordings.collect::<Result<_, _>>()?
             }
             (configs, logs) => {
-                let members = configs.iter().map(|config| NodeConfig::read(config));
+                let members = configs.iter().map(Config::read);
                 return assigned(&members.collect::<Result<Vec<_>, _>>()?, logs);
             }
         };
@@ -159,7 +156,7 @@ impl ConformArgs {
 
 /// A member's event logs of the key-value store.
 fn life(recording: Recording) -> Result<MemberLogs<Raft<Map>>, Failure> {
-    let id = recording.member.node.id;
+    let id = recording.member.node_options().id;
     let logs = recording.logs(KV).to_vec();
     if logs.is_empty() {
         return Err(Failure::usage(format!(
@@ -167,15 +164,12 @@ fn life(recording: Recording) -> Result<MemberLogs<Raft<Map>>, Failure> {
             id.0
         )));
     }
-    let config = recording.member.kv(id);
+    let config = recording.member.kv_machine(id);
     Ok(MemberLogs { config, logs })
 }
 
 /// The logs by the members whose they are, in the order of the starts.
-fn assigned(
-    configs: &[NodeConfig],
-    logs: &[PathBuf],
-) -> Result<Vec<MemberLogs<Raft<Map>>>, Failure> {
+fn assigned(configs: &[Config], logs: &[PathBuf]) -> Result<Vec<MemberLogs<Raft<Map>>>, Failure> {
     let mut of_members: BTreeMap<NodeId, BTreeMap<u64, PathBuf>> = BTreeMap::new();
     for log in logs {
         let shown = log.display();
@@ -198,24 +192,24 @@ fn assigned(
         }
     }
     let life = |(id, starts): (NodeId, BTreeMap<u64, PathBuf>)| {
-        let own = configs.iter().find(|config| config.node.id == id);
+        let own = configs.iter().find(|config| config.node_options().id == id);
         let Some(config) = own.or(configs.first()) else {
             return Err(Failure::usage("--config is needed".into()));
         };
-        if !config.node.members.contains_key(&id) {
+        if !config.node_options().members.contains_key(&id) {
             let id = id.0;
             return Err(Failure::usage(format!(
                 "found an event log of node {id}, which is not a configured member"
             )));
         }
-        let config = config.kv(id);
+        let config = config.kv_machine(id);
         let logs = starts.into_values().collect();
         Ok(MemberLogs { config, logs })
     };
     of_members.into_iter().map(life).collect()
 }
 
-pub(super) fn failure(error: ConformError) -> Failure {
+fn failure(error: ConformError) -> Failure {
     match error {
         ConformError::Usage(why) => Failure::usage(why),
         ConformError::Local { attempt, source } => Failure::local(attempt)(source),

@@ -3,12 +3,11 @@
 use clap::Args;
 use quorate_coordination::{Counter, Error};
 use quorate_kv::client::is_not_held;
-use quorate_kv::{Guard, Terms};
+use quorate_kv::{Guard, WriteOptions};
+use quorate_tool_support::{Failure, Outcome, print};
 
-use super::client::{ClientArgs, print};
+use super::client::ClientArgs;
 use super::held::{LOCK, TOKEN, with_store};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate counter`.
 #[derive(Debug, Args)]
@@ -48,7 +47,7 @@ impl CounterArgs {
         with_store(&self.client, async |store| {
             let guard = self.lock.map(Into::into).zip(self.token);
             let guard = guard.map(|(lock, token)| Guard { lock, token });
-            let counter = Counter::new(&store.on(Terms { guard, lease: None }), self.key);
+            let counter = Counter::new(&store.on(WriteOptions { guard, lease: None }), self.key);
             let value = match self.add {
                 Some(amount) => counter.add(amount).await,
                 None => counter.get().await,

@@ -2,12 +2,11 @@
 
 use clap::Args;
 use quorate_coordination::{Leader, LockRequest, Observer};
+use quorate_tool_support::{Failure, Outcome, insert, print, text};
 use serde_json::{Map, Value};
 
-use super::client::{ClientArgs, insert, print, text};
+use super::client::ClientArgs;
 use super::held::{Ended, LOCK, Running, TOKEN, in_session, unless_interrupted, with_store};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate elect`.
 #[derive(Debug, Args)]

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_coordination::Session;
+use quorate_kv::{Client, ClientOptions};
+use quorate_process::signals::{self, Signals};
+use quorate_tool_support::{Failure, Outcome, runtime};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::client::{ClientArgs, Needs, explained, runtime};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
-use quorate_kv::{Client, ClientOptions};
+use super::client::{ClientArgs, Needs, explained};
 
 /// The name of what is held, in the environment of the program.
 pub(super) const LOCK: &str = "QUORATE_LOCK";
@@ -25,13 +24,13 @@ pub(super) const TOKEN: &str = "QUORATE_TOKEN";
 pub(super) const SHARED: &str = "QUORATE_SHARED_LOCK";
 
 /// How long the cluster may take to hear that a session has ended.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A session, and what runs in it.
 #[derive(Debug, Args)]
 pub(super) struct Running {
     /// Seconds without a keep-alive after which this client's lease expires: it was killed, paused or partitioned.
-    #[arg(long, default_value = "10", value_name = "SECONDS", value_parser = super::client::parse_seconds)]
+    #[arg(long, default_value = "10", value_name = "SECONDS", value_parser = quorate_tool_support::parse_seconds)]
     pub(super) ttl: Duration,
 
     /// A program with its arguments, after --.
@@ -78,8 +77,12 @@ impl Running {
         let status = loop {
             tokio::select! {
                 status = &mut ended => break status,
-                // The terminal tells the program itself of Ctrl-C.
-                signal = signals.next() => if let Some(signal) = signal { tell(signal) },
+                signal = signals.next() => match signal {
+                    signals::Signal::Terminate => tell(Signal::TERM),
+                    signals::Signal::Hangup => tell(Signal::HUP),
+                    // The terminal sends Ctrl-C to the program too.
+                    _ => {}
+                },
                 () = session.over(), if !lost => {
                     lost = true;
                     eprintln!("quorate: the session has ended, and its lock, leadership or place at a barrier is lost: {name} is stopped");
@@ -138,37 +141,12 @@ impl Ended {
     }
 }
 
-struct Signals {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-    hangup: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    fn new() -> std::io::Result<Self> {
-        Ok(Signals {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for a signal; returns the one to forward to the child process, or `None` if the child receives it too.
-    async fn next(&mut self) -> Option<Signal> {
-        tokio::select! {
-            _ = self.interrupt.recv() => None,
-            _ = self.terminate.recv() => Some(Signal::TERM),
-            _ = self.hangup.recv() => Some(Signal::HUP),
-        }
-    }
-}
-
 /// Runs with a client of the store, as the arguments say.
 pub(super) fn with_store(
     args: &ClientArgs,
     request: impl AsyncFnOnce(Client) -> Result<Outcome, Failure>,
 ) -> Result<Outcome, Failure> {
-    let members = args.reached()?;
+    let members = args.cluster()?;
     runtime()?.block_on(async {
         let options = ClientOptions {
             timeout: args.timeout,
@@ -192,8 +170,8 @@ pub(super) async fn in_session(
 }
 
 /// Closes a session, without waiting long for a cluster that is unavailable.
-pub(super) async fn close(session: Session, ttl: Duration) {
-    if timeout(FAREWELL, session.close()).await.is_err() {
+async fn close(session: Session, ttl: Duration) {
+    if timeout(CLOSE_TIMEOUT, session.close()).await.is_err() {
         eprintln!(
             "quorate: the cluster does not answer: the session is left to expire after {ttl:?}"
         );

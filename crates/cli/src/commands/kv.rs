@@ -7,18 +7,18 @@ mod print;
 mod snapshot;
 mod transaction;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
 use quorate_kv::client::{is_not_held, key_after};
-use quorate_kv::{Client, ClientOptions, Expected, Guard, Terms, VALUE_BYTES_MAX};
-use std::time::Duration;
+use quorate_kv::{Client, ClientOptions, Expected, Guard, VALUE_BYTES_MAX, WriteOptions};
+use quorate_tool_support::{Failure, Outcome, runtime, text};
 
 use self::print::Printer;
 use self::snapshot::Snapshot;
 use self::transaction::TransactionArgs;
-use super::client::{ClientArgs, Needs, explained, runtime, text, value_of};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use super::client::{ClientArgs, Needs, explained, value_of};
 
 /// Options of `quorate kv`.
 #[derive(Debug, Args)]
@@ -97,7 +97,7 @@ enum Request {
         #[arg(allow_hyphen_values = true)]
         value: String,
         /// Remove the key after this many seconds, at least 1, unless it is set again.
-        #[arg(long, value_name = "SECONDS", value_parser = super::client::parse_seconds)]
+        #[arg(long, value_name = "SECONDS", value_parser = quorate_tool_support::parse_seconds)]
         ttl: Option<Duration>,
     },
     /// Remove a key.
@@ -222,7 +222,7 @@ fn after_prefix(prefix: &[u8]) -> Bytes {
 impl KvArgs {
     /// Makes the request.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
-        let members = self.client.reached()?;
+        let members = self.client.cluster()?;
         runtime()?.block_on(async {
             let options = ClientOptions {
                 timeout: self.client.timeout,
@@ -230,7 +230,7 @@ impl KvArgs {
             };
             let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
             let guard = self.lock.map(Bytes::from).zip(self.token);
-            let client = client.on(Terms {
+            let client = client.on(WriteOptions {
                 guard: guard.map(|(lock, token)| Guard { lock, token }),
                 lease: None,
             });

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_coordination::LockRequest;
+use quorate_tool_support::{Failure, Outcome, parse_seconds, print};
 use serde_json::json;
 
-use super::client::{ClientArgs, parse_seconds, print};
+use super::client::ClientArgs;
 use super::held::{
     Ended, LOCK, Running, SHARED, TOKEN, in_session, unless_interrupted, with_store,
 };
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate lock`.
 #[derive(Debug, Args)]

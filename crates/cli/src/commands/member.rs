@@ -1,20 +1,15 @@
 //! `quorate member`: adds, removes, replaces and restores members of a cluster.
 
 mod change;
-mod leaving;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate::node::NodeError;
-use quorate::{Node, RestoreError};
+use quorate_server::{Config, Error, Server, Start};
+use quorate_tool_support::{Failure, Outcome, Runtime};
 
 use self::change::{AddArgs, RemoveArgs, ReplaceArgs};
-use super::node::{GROUPS, NodeConfig, Services};
-use crate::outcome::Failure;
-use crate::runtime::Runtime;
-use quorate_checker::Outcome;
 
 /// The subcommands of `quorate member`.
 #[derive(Debug, Subcommand)]
@@ -58,14 +53,15 @@ impl Member {
             Member::Replace(replace) => return replace.run(),
             Member::Restore(restore) => restore,
         };
-        let member = NodeConfig::read(&config)?;
+        let member = Config::read(&config)?;
+        let options = member.node_options().clone();
         let runtime = Runtime::on_all_cores()?;
-        runtime.block_on(restore(&member))?;
+        runtime.block_on(restore(member)).map_err(failure)?;
         let restored = writeln!(
             io::stdout(),
             "member {} of cluster {} is restored: start it with quorate node --config {}",
-            member.node.id.0,
-            member.node.cluster,
+            options.id.0,
+            options.cluster,
             config.display()
         );
         restored.map_err(Failure::local("writing to standard output"))?;
@@ -73,31 +69,18 @@ impl Member {
     }
 }
 
-async fn restore(config: &NodeConfig) -> Result<(), Failure> {
-    let network = config.network()?;
-    let node = Node::restore_in(config.node.clone(), network).await;
-    let node = node.map_err(refusal)?;
-    // Each group takes what is its own.
-    let services = Services::start(&node, config)?;
-    node.connect();
-    let lost = GROUPS.iter().filter(|group| node.has_lost(group.id));
-    for group in lost {
-        eprintln!(
-            "quorate: the {} are lost on this member, which takes no part in them until it is removed and added again",
-            group.name
-        );
-    }
-    drop(services);
-    let stopped = node.shutdown().await;
-    stopped.map_err(|error| Failure::fault(error.to_string()))
+async fn restore(config: Config) -> Result<(), Error> {
+    let mut server = Server::open_with(config, Start::Restore).await?;
+    server.on_event(|event| eprintln!("quorate: {event}"));
+    server.close().await
 }
 
-fn refusal(error: RestoreError) -> Failure {
+fn failure(error: Error) -> Failure {
     match error {
-        RestoreError::NoAnswer { .. } => Failure::Cluster(error.to_string()),
-        RestoreError::Node(NodeError::Listen { .. }) => {
+        Error::Listen { .. } => {
             Failure::usage(format!("{error}. Stop the member first, if it runs"))
         }
-        _ => Failure::usage(error.to_string()),
+        Error::Data(_) => Failure::usage(error.to_string()),
+        error => error.into(),
     }
 }

@@ -7,11 +7,10 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use quorate_register::proto::StatusResponse;
 use quorate_register::{Client, ClientOptions, Held, VALUE_BYTES_MAX};
+use quorate_tool_support::{Failure, Outcome, insert, print, runtime, text, write};
 use serde_json::{Map, Value, json};
 
-use super::client::{ClientArgs, Needs, explained, insert, print, runtime, text, value_of, write};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use super::client::{ClientArgs, Needs, explained, value_of};
 
 /// Options of `quorate paxos`.
 #[derive(Debug, Args)]
@@ -66,7 +65,7 @@ impl PaxosArgs {
             request,
             client: args,
         } = self;
-        let members = args.reached()?;
+        let members = args.cluster()?;
         runtime()?.block_on(async {
             let options = ClientOptions {
                 timeout: args.timeout,

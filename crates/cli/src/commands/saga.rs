@@ -1,25 +1,21 @@
 //! `quorate saga`: steps that are undone if one of them cannot be done.
 
-pub(super) mod steps;
-pub(super) mod worker;
-
 use std::future::pending;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use quorate_coordination::saga::{self, RunResult, StoredSaga, list, retry};
-use quorate_kv::Client;
+use quorate_coordination::saga::{
+    self, Allowed, Caller, Origin, RunResult, StoredSaga, Worker, list, retry,
+};
+use quorate_kv::{Client, KeyPair, Tls};
 use quorate_saga::{End, Next};
+use quorate_tool_support::{Failure, Outcome, parse_seconds, print};
 use serde_json::json;
 
-use self::steps::{Allowed, CallArgs, Caller, Origin};
-use self::worker::{CONCURRENCY, CONCURRENCY_MAX, Worker};
-use super::client::{ClientArgs, parse_seconds, print};
+use super::client::ClientArgs;
 use super::held::{Ended, in_session, unless_interrupted, with_store};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate saga`.
 #[derive(Debug, Args)]
@@ -65,6 +61,8 @@ A compensation is retried until it is done. After --attempts the saga waits for 
 A request can arrive twice, and `undo` can arrive before `do`, during it or without it: a participant records under the key what it
 has done, atomically with the effect. Keys
 contain the saga's name, so never use a name again. A finished saga stays in the list until `quorate kv delete saga/NAME`.
+
+With --json, the field `status` is one of doing, undoing, stuck, done and undone; `run` and `retry` can also give unknown and taken.
 
 Exit status of `run`: 0 if all steps are done, 1 if they were undone, 3 if the saga waits for an operator. Of `undo`: 0 if
 they are undone, 1 if the saga was done already.
@@ -121,7 +119,7 @@ struct RetryArgs {
 #[derive(Debug, Args)]
 struct WorkArgs {
     /// Sagas that this worker runs at a time.
-    #[arg(long, default_value_t = CONCURRENCY, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(CONCURRENCY_MAX)))]
+    #[arg(long, default_value_t = Worker::CONCURRENCY, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(Worker::CONCURRENCY_MAX)))]
     concurrency: u16,
 
     /// Skip sagas with programs. Otherwise every client that can write to the store can run programs on this machine.
@@ -133,12 +131,53 @@ struct WorkArgs {
     participants: Option<Vec<Origin>>,
 }
 
+/// Options for calls to participants.
+#[derive(Debug, Args)]
+struct CallArgs {
+    /// Failed attempts at one step or compensation after which the saga waits for an operator.
+    #[arg(long, global = true, default_value_t = Caller::ATTEMPTS, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    attempts: u32,
+
+    /// Seconds after which an HTTP request to a participant counts as failed.
+    #[arg(long, global = true, default_value = "30", value_name = "SECONDS", value_parser = parse_seconds)]
+    participant_timeout: Duration,
+
+    /// The CA certificates of https:// participants, in PEM.
+    #[arg(long, global = true, value_name = "FILE")]
+    participant_ca: Option<PathBuf>,
+
+    /// The client certificate for https:// participants, in PEM.
+    #[arg(long, global = true, value_name = "FILE", requires_all = ["participant_ca", "participant_key"])]
+    participant_cert: Option<PathBuf>,
+
+    /// The private key of --participant-cert.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        requires = "participant_cert"
+    )]
+    participant_key: Option<PathBuf>,
+}
+
+impl CallArgs {
+    fn caller(self) -> Result<Caller, Failure> {
+        let own = self.participant_cert.zip(self.participant_key);
+        let own = own.map(|(cert, key)| KeyPair { cert, key });
+        let tls = self.participant_ca.map(|ca| Tls::of_client(ca, own));
+        let tls = tls
+            .transpose()
+            .map_err(|error| Failure::usage(error.to_string()))?;
+        Ok(Caller::new(self.attempts, self.participant_timeout, tls))
+    }
+}
+
 impl SagaArgs {
     /// Makes the request.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let json = self.client.json;
         let steps = match &self.request {
-            Request::Run { file, .. } | Request::Submit { file, .. } => steps::read(file)?,
+            Request::Run { file, .. } | Request::Submit { file, .. } => read_steps(file)?,
             _ => Vec::new(),
         };
         with_store(&self.client, async |store| {
@@ -171,6 +210,13 @@ impl SagaArgs {
     }
 }
 
+fn read_steps(file: &Path) -> Result<Vec<String>, Failure> {
+    let name = file.display();
+    let text =
+        quorate_process::text::read(file).map_err(Failure::local(format!("reading {name}")))?;
+    saga::parse_steps(&text).map_err(|why| Failure::usage(format!("{name}: {why}")))
+}
+
 fn exists(name: &str) -> Failure {
     Failure::usage(format!(
         "saga {name} already exists: see `quorate saga list`"
@@ -187,9 +233,9 @@ struct Runner {
 impl Runner {
     async fn retry(&self, args: RetryArgs, undo: bool) -> Result<Outcome, Failure> {
         let name = &args.name;
-        let report = |stands: RunResult| {
-            let outcome = told(name, &stands, self.json)?;
-            Ok(match stands {
+        let report = |result: RunResult| {
+            let outcome = print_result(name, &result, self.json)?;
+            Ok(match result {
                 RunResult::Ended(End::Undone) if undo => Outcome::Holds,
                 RunResult::Ended(End::Done) if undo => Outcome::Refuted,
                 _ => outcome,
@@ -230,49 +276,51 @@ impl Runner {
 
     async fn run(&self, name: &str, steps: Vec<String>) -> Result<Outcome, Failure> {
         in_session(&self.store, self.ttl, async |session| {
-            let Some(stands) =
+            let Some(result) =
                 unless_interrupted(saga::run(session, name, steps, &self.caller)).await?
             else {
                 eprintln!("quorate: a worker continues {name}: `quorate saga work`, or a member with [sagas]");
                 return Ok(Ended::Interrupted);
             };
-            let stands = stands?.ok_or_else(|| exists(name))?;
-            Ok(Ended::Said(told(name, &stands, self.json)?))
+            let result = result?.ok_or_else(|| exists(name))?;
+            Ok(Ended::Said(print_result(name, &result, self.json)?))
         })
         .await
     }
 
     async fn work(self, args: WorkArgs) -> Result<Outcome, Failure> {
-        let worker = Worker {
-            store: self.store,
-            caller: self.caller,
-            allowed: match args.participants {
-                Some(origins) => Allowed::Origins(origins.into()),
-                None if args.http_only => Allowed::Http,
-                None => Allowed::All,
-            },
-            ttl: self.ttl,
-            concurrency: args.concurrency,
-            report: match self.json {
-                true => |name, stands| told(name, stands, true).map(drop),
-                false => |name, stands| told(name, stands, false).map(drop),
-            },
+        let allowed = match args.participants {
+            Some(origins) => Allowed::Origins(origins.into()),
+            None if args.http_only => Allowed::Http,
+            None => Allowed::All,
         };
-        worker.run(unless_interrupted(pending::<()>())).await??;
+        let caller = self.caller.limited_to(&allowed);
+        let worker = Worker::new(self.store, caller, self.ttl, args.concurrency);
+        let report =
+            |name: &str, result: &RunResult| print_result(name, result, self.json).map(drop);
+        worker
+            .run(report, unless_interrupted(pending::<()>()))
+            .await??;
         Ok(Outcome::Interrupted)
     }
 }
 
-fn told(name: &str, stands: &RunResult, json: bool) -> Result<Outcome, Failure> {
-    let (word, why, outcome) = match stands {
+fn print_result(name: &str, result: &RunResult, json: bool) -> Result<Outcome, Failure> {
+    let (word, why, outcome) = match result {
         RunResult::Ended(End::Done) => ("done", None, Outcome::Holds),
         RunResult::Ended(End::Undone) => ("undone", None, Outcome::Refuted),
         RunResult::Stuck(why) => ("stuck", Some(why), Outcome::Cluster),
         RunResult::Unknown => ("unknown", None, Outcome::Refuted),
         RunResult::Taken => ("carried out by another client", None, Outcome::Refuted),
     };
+    let status = match result {
+        RunResult::Taken => "taken",
+        _ => word,
+    };
     print(&match (json, why) {
-        (true, _) => json!({ "saga": name, "state": word, "why": why }).to_string(),
+        (true, _) => {
+            json!({ "saga": name, "status": status, "state": word, "why": why }).to_string()
+        }
         (false, Some(why)) => format!("{name}  {word}: {why}"),
         (false, None) => format!("{name}  {word}"),
     })?;
@@ -288,8 +336,18 @@ fn line(name: &str, kept: &StoredSaga, json: bool) -> String {
         Err(End::Done) => "done".to_owned(),
         Err(End::Undone) => "undone".to_owned(),
     };
+    let status = match kept.progress.next() {
+        Ok(_) if kept.stuck.is_some() => "stuck",
+        Ok(Next::Do(_)) => "doing",
+        Ok(Next::Undo(_)) => "undoing",
+        Err(End::Done) => "done",
+        Err(End::Undone) => "undone",
+    };
     match (json, &kept.stuck) {
-        (true, stuck) => json!({ "saga": name, "state": far, "why": stuck }).to_string(),
+        (true, stuck) => {
+            json!({ "saga": name, "status": status, "steps": count, "state": far, "why": stuck })
+                .to_string()
+        }
         (false, Some(why)) => format!("{name}  {far}, stuck: {why}"),
         (false, None) => format!("{name}  {far}"),
     }

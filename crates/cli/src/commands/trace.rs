@@ -1,35 +1,27 @@
 //! `quorate trace`: traces in files and in a collector, on the command line.
 
 mod check;
-mod collector;
-mod context_service;
 mod export;
-mod file;
 mod get;
-pub(super) mod http;
 mod import;
 mod print;
-mod report;
 mod root_cause;
 mod search;
 mod source;
 #[cfg(test)]
 mod tests;
 mod tree;
-mod unpack;
 
 use clap::Subcommand;
+use quorate_tool_support::{Failure, Outcome, Runtime};
+use quorate_trace_context_service::ContextServiceArgs;
 
 use self::check::CheckArgs;
-use self::context_service::ContextServiceArgs;
 use self::export::ExportArgs;
 use self::get::GetArgs;
 use self::import::ImportArgs;
 use self::root_cause::RootCauseArgs;
 use self::search::SearchArgs;
-use crate::outcome::Failure;
-use crate::runtime::Runtime;
-use quorate_checker::Outcome;
 
 /// The subcommands of `quorate trace`.
 #[derive(Debug, Subcommand)]

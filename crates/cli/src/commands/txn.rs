@@ -9,6 +9,7 @@ mod print;
 
 use clap::{Args, Subcommand};
 use quorate::NodeId;
+use quorate_tool_support::{Failure, Outcome, runtime};
 use quorate_transactions::{
     Client, ClientError, ClientOptions, Mode, Operation, Share, TransactionId,
 };
@@ -16,10 +17,8 @@ use quorate_transactions::{
 use self::parse::{Account, merge, parse_account, parse_share};
 use self::path::PathArgs;
 use self::print::Printer;
-use super::client::{ClientArgs, Needs, explained, runtime};
+use super::client::{ClientArgs, Needs, explained};
 use super::held::{LOCK, SHARED, TOKEN};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate txn`.
 #[derive(Debug, Args)]
@@ -33,6 +32,9 @@ pub(crate) struct TxnArgs {
 }
 
 const HELP: &str = "\
+Each member has a store of its own for these transactions, which is not replicated. It is not the key-value store:
+`quorate kv` does not see these keys. For a transaction in the replicated store, use `quorate kv txn`.
+
 A transaction takes effect at all of its members or at none. Its outcome is printed with its id; whoever runs it
 again with that --id is told of the same transaction, which never takes effect twice.
 
@@ -188,7 +190,7 @@ impl TxnArgs {
     /// Makes the request.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let TxnArgs { request, client } = self;
-        let members = client.reached()?;
+        let members = client.cluster()?;
         runtime()?.block_on(async {
             let options = ClientOptions {
                 timeout: client.timeout,
@@ -224,7 +226,9 @@ impl Request {
             }
             Request::List { member } => printer.list(&client.list(NodeId(member)).await?),
             Request::Status { id: None } => printer.statuses(&client.status().await),
-            Request::Status { id: Some(id) } => printer.standing(id, &client.standing(id).await?),
+            Request::Status { id: Some(id) } => {
+                printer.transaction_status(id, &client.transaction_status(id).await?)
+            }
             Request::Path(path) => path.run(printer.json),
             Request::Id { coordinator } => {
                 printer.id(client.new_id(coordinator.map(NodeId)).await?)

@@ -200,7 +200,8 @@ impl Recorder {
         group: GroupId,
         recovered: Fingerprint,
     ) -> io::Result<Self> {
-        std::fs::create_dir_all(folder)?;
+        // Event logs contain the values that clients write.
+        quorate_process::disk::create_private_dir(folder)?;
         let (file, number) = next_file(folder, node, group)?;
         let mut recorder = Recorder {
             file,

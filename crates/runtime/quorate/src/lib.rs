@@ -4,14 +4,14 @@
 //!
 //! [`Replica`] keeps a [`StateMachine`] the same on every member of a cluster: you write what a command does to the
 //! state, Quorate provides consensus (Raft), the disk and the network. `examples/inventory` is a whole service on it,
-//! quoted in the README.
+//! explained in `docs/library/embedding.md`.
 //!
 //! # A protocol of your own
 //!
 //! A [`Machine`] is the protocol: one deterministic step function. [`check()`] explores every order of its
 //! messages, timers, syncs and crashes within bounds, [`explore`] walks through them in a browser, and a
 //! [`Node`] runs the same machine in a real cluster, beside others if you like: its groups share one disk
-//! and one network. `TUTORIAL.md` builds one in an hour.
+//! and one network. `docs/library/tutorial.md` builds one in an hour.
 
 #![warn(missing_docs)]
 
@@ -47,7 +47,7 @@ pub use pending::{Entered, Pending, Rejected};
 pub use raft::{Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term};
 pub use replica::{
     Change, ChangeError, Changes, Lagged, MembersChange, MembersListener, NotReady, Reads, Replica,
-    RequestError, SalvageError, StartError, Status, SubmitError, Tuning,
+    RequestError, SalvageError, StartError, Status, SubmitError, Tuning, WriteError,
 };
 #[cfg(feature = "check")]
 pub use scenario::{Answer, Answers, Callers, ReplicaScenario};

@@ -126,6 +126,8 @@ struct Groups {
     stops: BTreeMap<GroupId, Stop>,
     /// How to wait until each of them has stepped what it has received.
     settles: BTreeMap<GroupId, Stop>,
+    /// Functions that run once all groups have started.
+    on_connect: Vec<Box<dyn FnOnce() + Send>>,
     peers: Option<Peers>,
     stopped: bool,
 }
@@ -317,6 +319,7 @@ impl Node {
             return;
         }
         self.complete_return();
+        groups.on_connect.drain(..).for_each(|run| run());
         let (stop, stopped) = oneshot::channel::<()>();
         let router = quorate_transport::server().add_service(self.0.transport.service());
         let incoming = quorate_transport::incoming_peers(listener);
@@ -473,6 +476,15 @@ impl Node {
     /// The node's connections, for their counters.
     pub fn transport(&self) -> &Transport {
         &self.0.transport
+    }
+
+    /// Has `run` called by [`Node::connect`], or calls it now if the node is connected.
+    pub(crate) fn on_connect(&self, run: impl FnOnce() + Send + 'static) {
+        let mut groups = self.0.groups.lock();
+        match groups.peers {
+            Some(_) => run(),
+            None => groups.on_connect.push(Box::new(run)),
+        }
     }
 
     /// Has `finish` run before the groups stop, for a while at most.

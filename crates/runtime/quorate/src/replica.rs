@@ -65,7 +65,7 @@
 //! remembers the latest command of each *session*, and its answer. [`Replica::apply`] has sessions of its own.
 //!
 //! A service whose clients find the leader themselves opens a [session](Replica::open_session) for each of them, and
-//! saves the hop through another member. [`Replica::write`] and [`Replica::read`] are answered by the leader alone, the
+//! saves the hop through another member. [`Replica::try_write`] and [`Replica::read`] are answered by the leader alone, the
 //! others refuse with [`SubmitError::NotLeader`] and name it. A write whose answer is lost ([`SubmitError::Unknown`]:
 //! the leader changed, the node stopped) is written again with the *same* session and sequence, to whichever member
 //! leads, until it is answered. A session has one write outstanding at a time; open as many as there are concurrent
@@ -118,6 +118,7 @@ mod anywhere;
 mod error;
 mod first_election;
 mod follow;
+mod follow_replica;
 mod hand_over;
 mod members;
 mod options;
@@ -125,11 +126,12 @@ mod outputs;
 mod promises;
 mod ready;
 mod relay;
+mod roster;
 mod salvage;
 mod sessions;
 mod snapshots;
 
-pub use error::{Lagged, RequestError, StartError, SubmitError};
+pub use error::{Lagged, RequestError, StartError, SubmitError, WriteError};
 pub use follow::MembersListener;
 pub use members::{ChangeError, MembersChange};
 pub use options::{Reads, Tuning};
@@ -147,6 +149,7 @@ use parking_lot::Mutex;
 use quorate_driver::Handle;
 use quorate_raft::{Command, Raft};
 use relay::Relay;
+use roster::RosterUpdates;
 use sessions::Sessions;
 use snapshots::Growth;
 use std::sync::atomic::AtomicBool;
@@ -200,6 +203,9 @@ struct Inner<S: StateMachine> {
     many_sessions: Once,
     /// See [`Replica::share_members_with`].
     followers: Mutex<Vec<watch::Receiver<u64>>>,
+    /// The members of each replica that [follows](Replica::follow_members_of) this one, once the roster reflects them.
+    following_replicas: Mutex<Vec<watch::Receiver<Known>>>,
+    roster: Arc<RosterUpdates>,
 }
 
 impl<S> Replica<S>
@@ -247,8 +253,9 @@ where
         })?;
         let (growth, snapshots) = Growth::new();
         let founders = Known::founders(raft.members.clone());
-        let transport = node.transport().clone();
-        let update_roster = Box::new(move |entries| transport.decide(entries));
+        let roster = RosterUpdates::new(node);
+        let updates = roster.clone();
+        let update_roster = Box::new(move |known| updates.update(known));
         let mut outputs = Outputs::new(node.id(), &tuning, growth, founders, update_roster);
         outputs.measure(length::<_, S>);
         let shared = outputs.shared();
@@ -308,11 +315,13 @@ where
             max_sessions: tuning.max_sessions as usize,
             many_sessions: Once::new(),
             followers: Mutex::default(),
+            following_replicas: Mutex::default(),
+            roster,
             node,
         })))
     }
 
-    /// Opens a session for [`Replica::write`]. Only the leader accepts this call.
+    /// Opens a session for [`Replica::try_write`]. Only the leader accepts this call.
     ///
     /// # Errors
     ///
@@ -349,17 +358,16 @@ where
     ///
     /// # Errors
     ///
-    /// See [`SubmitError`].
-    pub async fn write(
+    /// See [`WriteError`].
+    pub async fn try_write(
         &self,
         session: SessionId,
         sequence: u64,
         command: S::Command,
-    ) -> Result<Outcome<S::Response>, SubmitError> {
+    ) -> Result<Outcome<S::Response>, WriteError> {
         let (bytes, most) = (length::<_, S>(&command), self.command_bytes_max());
         if bytes > most {
-            tracing::error!("a command of {bytes} bytes is refused: it may have {most}");
-            return Err(SubmitError::Busy);
+            return Err(WriteError::TooLong { bytes, most });
         }
         let command = Command::Write {
             session,
@@ -368,7 +376,7 @@ where
         };
         match self.submit(command, bytes).await? {
             Answer::Written(outcome) => Ok(outcome),
-            _ => Err(SubmitError::Unknown),
+            _ => Err(SubmitError::Unknown.into()),
         }
     }
 

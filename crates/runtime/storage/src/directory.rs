@@ -9,6 +9,7 @@
 
 use crate::OpenError;
 use crate::log::LogId;
+use quorate_process::disk;
 use std::collections::hash_map::RandomState;
 use std::fs::{self, File, TryLockError};
 use std::hash::BuildHasher;
@@ -38,9 +39,9 @@ impl Directory {
             });
         }
         let segments = path.join("segments");
-        fs::create_dir_all(path).map_err(OpenError::io("creating", path))?;
+        disk::create_private_dir(path).map_err(OpenError::io("creating", path))?;
         let owner = lock_owner(path)?;
-        fs::create_dir_all(&segments).map_err(OpenError::io("creating", &segments))?;
+        disk::create_private_dir(&segments).map_err(OpenError::io("creating", &segments))?;
         Ok(Directory {
             path: path.to_owned(),
             _owner: owner,
@@ -86,20 +87,14 @@ impl Directory {
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
 
         let path = self.id_file();
-        let temporary = path.with_extension("new");
-        File::create(&temporary)
-            .and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()))
-            .and_then(|()| fs::rename(&temporary, &path))
-            .map_err(OpenError::io("writing", &path))?;
+        disk::replace(&path, &bytes).map_err(OpenError::io("writing", &path))?;
         self.sync()
     }
 
     /// A file is there after a power failure only if the directory that names it was synced.
     pub(crate) fn sync(&self) -> Result<(), OpenError> {
         for path in [self.segments(), self.path.clone()] {
-            File::open(&path)
-                .and_then(|dir| dir.sync_all())
-                .map_err(OpenError::io("syncing", &path))?;
+            disk::sync_dir(&path).map_err(OpenError::io("syncing", &path))?;
         }
         Ok(())
     }

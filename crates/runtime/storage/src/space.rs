@@ -186,8 +186,7 @@ impl Space {
         if let Some(faults) = &self.faults {
             return Some(faults.free_bytes().unwrap_or(u64::MAX));
         }
-        let disk = rustix::fs::statvfs(&self.dir).ok()?;
-        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+        Some(quorate_process::disk::space(&self.dir)?.free_bytes)
     }
 }
 
@@ -259,7 +258,7 @@ impl Reserve {
 
 /// The size of the disk under `dir`; without a limit if it does not say.
 fn disk_bytes(dir: &Path) -> u64 {
-    rustix::fs::statvfs(dir).map_or(u64::MAX, |disk| disk.f_blocks.saturating_mul(disk.f_frsize))
+    quorate_process::disk::space(dir).map_or(u64::MAX, |disk| disk.total_bytes)
 }
 
 fn is_full(error: &io::Error) -> bool {

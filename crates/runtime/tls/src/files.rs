@@ -148,10 +148,12 @@ impl Latest {
 
 fn read(ca: Option<&Path>, own: Option<&KeyPair>) -> Result<Contents, TlsError> {
     let read = |path: &Path| {
-        fs::read(path).map_err(|error| TlsError::Unreadable {
+        let bytes = fs::read(path).map_err(|error| TlsError::Unreadable {
             file: path.to_owned(),
             reason: error.to_string(),
-        })
+        })?;
+        // PEM permits any bytes between its sections, so a file that is not text is left to its parser.
+        Ok(quorate_process::text::decode(&bytes).map_or(bytes, String::into_bytes))
     };
     Ok(Contents {
         ca: ca.map(read).transpose()?,

@@ -54,7 +54,7 @@ pub const SPEAKS_TLS: &str = "this member speaks TLS here";
 
 /// The answer of a server that has no room for another connection: the alert `internal_error`, in plain text as all that
 /// comes before a handshake.
-pub const BUSY: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
+pub const BUSY: [u8; 7] = quorate_process::descriptors::TLS_BUSY;
 
 /// A certificate and its private key, in PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,6 +151,13 @@ impl Tls {
     /// The validity of the certificates in use.
     pub fn validities(&self) -> Vec<Validity> {
         self.0.get().validities.clone()
+    }
+
+    /// Reads the files now, on a thread for blocking work, and logs the result if they have changed. Must be called within
+    /// a tokio runtime.
+    pub fn reload(&self) {
+        let latest = self.0.clone();
+        tokio::task::spawn_blocking(move || latest.refresh());
     }
 
     /// Reads files that have changed, and warns of certificates that expire soon. Never ends.

@@ -1,116 +1,34 @@
-//! Accepted connections: how many there may be, and which are worth their file descriptor.
-//!
-//! A process has a limited number of descriptors, and the record log and the peers need some: one for each file of
-//! the log, one for each connection. So clients are refused before the last descriptors are gone. The
-//! operating system gives a new connection the lowest number that is free, so the number tells how many are in use.
+//! The connections of a gRPC port: limited in number, and closed if they stay silent.
 
+use quorate_process::connections::Listener;
+use quorate_process::descriptors::Callers;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd;
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_stream::Stream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// Connections cost memory as well, so more are refused even where descriptors have no limit.
-const DESCRIPTORS_MAX: u64 = 64 << 10;
-
-/// Descriptors that connections leave to the log and to new connections between members, if there are many.
-const RESERVE_MAX: u64 = 128;
-
 /// A connection that has sent nothing for so long is closed. HTTP/2's pings watch it only after its first bytes.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// The pause after a failed accept: without descriptors it fails again at once.
-const PAUSE: Duration = Duration::from_millis(200);
-
-/// The least time between two warnings.
-pub(crate) const WARN_EVERY: Duration = Duration::from_secs(5);
-
-/// The kind of callers that a port serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Callers {
-    /// Clients may not use the reserved file descriptors.
-    Clients,
-    /// Peers may use half of the reserved file descriptors.
-    Peers,
-}
-
 /// The connections that a listener accepts, for `serve_with_incoming`.
 #[derive(Debug)]
-pub struct Incoming {
-    listener: TcpListener,
-    /// Connections with this descriptor or a higher one are refused.
-    limit: u64,
-    /// The answer to a connection beyond it.
-    refusal: Vec<u8>,
-    /// Whether it has been said that few connections are left.
-    fills: bool,
-    pause: Option<Pin<Box<Sleep>>>,
-    /// The connection refused last, open until the next one so that the client can read why.
-    refused: Option<TcpStream>,
-    warned: Option<Instant>,
-}
+pub struct Incoming(Listener);
 
 impl Incoming {
     pub(crate) fn new(listener: TcpListener, callers: Callers) -> Self {
-        let descriptors = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-        Incoming::with_limit(listener, limit(descriptors.current, callers))
+        Incoming(Listener::new(listener, callers, &goodbye(TOO_MANY)))
     }
 
-    pub(crate) fn with_limit(listener: TcpListener, limit: u64) -> Self {
-        Incoming {
-            listener,
-            limit,
-            refusal: goodbye(TOO_MANY),
-            fills: false,
-            pause: None,
-            refused: None,
-            warned: None,
-        }
-    }
-
-    /// Refuses connections in the words of TLS.
-    pub(crate) fn by_tls(self) -> Self {
-        let refusal = quorate_tls::BUSY.to_vec();
-        Incoming { refusal, ..self }
-    }
-
-    fn refuse(&mut self, stream: TcpStream) {
-        // The send buffer of a new connection is empty: an error means that the client has gone.
-        let _ = stream.try_write(&self.refusal);
-        self.refused = Some(stream);
-        let limit = self.limit;
-        self.warn(|address| {
-            tracing::warn!(address, limit,
-                "too many connections: new ones are refused until others end (the limit on open files allows no more)");
-        });
-    }
-
-    /// Warns when three quarters of the descriptors are in use, and again once it was less than half.
-    fn accepted(&mut self, descriptor: u64) {
-        let limit = self.limit;
-        let fills = fills(self.fills, descriptor, limit);
-        let filled = std::mem::replace(&mut self.fills, fills);
-        if fills && !filled {
-            self.warn(|address| {
-                tracing::warn!(address, limit,
-                    "connections use three quarters of the open files that they may: raise the limit on open files before new ones are refused");
-            });
-        }
-    }
-
-    fn warn(&mut self, warning: impl FnOnce(String)) {
-        let now = Instant::now();
-        if self.warned.is_none_or(|then| now > then + WARN_EVERY) {
-            self.warned = Some(now);
-            let address = self.listener.local_addr();
-            warning(address.map_or_else(|error| error.to_string(), |address| address.to_string()));
-        }
+    /// Refuses connections with a TLS alert.
+    pub(crate) fn by_tls(mut self) -> Self {
+        self.0.set_refusal(&quorate_tls::BUSY);
+        self
     }
 }
 
@@ -118,48 +36,9 @@ impl Stream for Incoming {
     type Item = io::Result<Accepted>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(pause) = &mut self.pause {
-                ready!(pause.as_mut().poll(cx));
-                self.pause = None;
-            }
-            match ready!(self.listener.poll_accept(cx)) {
-                Ok((stream, _)) if stream.as_raw_fd() as u64 >= self.limit => self.refuse(stream),
-                Ok((stream, _)) => {
-                    self.accepted(stream.as_raw_fd() as u64);
-                    // Without TCP_NODELAY a small frame waits for the acknowledgement of the one before it: 40 ms.
-                    // An error means that the connection has ended already.
-                    let _ = stream.set_nodelay(true);
-                    return Poll::Ready(Some(Ok(Accepted::new(stream))));
-                }
-                // The client has gone: the next one may be there.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-                Err(error) => {
-                    self.refused = None;
-                    self.pause = Some(Box::pin(sleep(PAUSE)));
-                    self.warn(|address| {
-                        tracing::warn!(address, %error, "connections cannot be accepted");
-                    });
-                }
-            }
-        }
+        let accepted = self.0.poll_accept(cx);
+        accepted.map(|stream| Some(Ok(Accepted::new(stream))))
     }
-}
-
-/// The lowest descriptor that connections may not have, of a process that may have so many.
-fn limit(descriptors: Option<u64>, callers: Callers) -> u64 {
-    let descriptors = descriptors.unwrap_or(u64::MAX).min(DESCRIPTORS_MAX);
-    let reserve = (descriptors / 4).min(RESERVE_MAX);
-    match callers {
-        Callers::Clients => descriptors - reserve,
-        Callers::Peers => descriptors - reserve / 2,
-    }
-}
-
-/// Whether few descriptors are left now that a connection has got this one.
-fn fills(filled: bool, descriptor: u64, limit: u64) -> bool {
-    let most = if filled { limit / 2 } else { limit / 4 * 3 };
-    descriptor >= most
 }
 
 const TOO_MANY: &str = "too many connections to this member";
@@ -272,45 +151,11 @@ mod tests {
     use tokio::io::AsyncReadExt;
     use tokio_stream::StreamExt;
 
-    #[test]
-    fn connections_leave_descriptors_to_the_log_and_to_peers() {
-        assert_eq!(limit(Some(40), Callers::Clients), 30);
-        assert_eq!(limit(Some(40), Callers::Peers), 35);
-        assert_eq!(limit(Some(65536), Callers::Clients), 65536 - 128);
-        assert_eq!(limit(None, Callers::Clients), 65536 - 128);
-    }
-
-    #[test]
-    fn few_descriptors_are_left_until_half_of_them_are_free() {
-        let mut filled = false;
-        let mut seen = Vec::new();
-        for descriptor in [74, 75, 60, 50, 49, 60, 75] {
-            filled = fills(filled, descriptor, 100);
-            seen.push(filled);
-        }
-        assert_eq!(seen, [false, true, true, true, false, false, true]);
-    }
-
-    #[tokio::test]
-    async fn a_connection_beyond_the_limit_is_told_why() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let mut incoming = Incoming::with_limit(listener, 0);
-        let serving = tokio::spawn(async move { incoming.next().await.is_some() });
-
-        let mut refused = TcpStream::connect(address).await.unwrap();
-        let mut told = vec![0; goodbye(TOO_MANY).len()];
-        refused.read_exact(&mut told).await.unwrap();
-        assert!(told.ends_with(TOO_MANY.as_bytes()));
-        assert!(!serving.is_finished(), "it was accepted");
-        serving.abort();
-    }
-
     #[tokio::test(start_paused = true)]
     async fn a_silent_connection_ends() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let silent = TcpStream::connect(listener.local_addr().unwrap()).await;
-        let mut incoming = Incoming::with_limit(listener, u64::MAX);
+        let mut incoming = Incoming::new(listener, Callers::Clients);
         let mut accepted = incoming.next().await.unwrap().unwrap();
         let read = accepted.read_u8().await;
         assert_eq!(read.unwrap_err().kind(), io::ErrorKind::TimedOut);

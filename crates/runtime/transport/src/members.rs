@@ -169,7 +169,17 @@ impl Members {
         let mut joiners = self.joiners.lock();
         joiners.retain(|_, (joiner, _)| !has_entry(joiner));
         drop(joiners);
-        self.decided.lock().extend(entries);
+        let mut decided = self.decided.lock();
+        // The logs of several replicas report the same entries, and one of them may lag.
+        for (member, entry) in entries {
+            if decided
+                .get(&member)
+                .is_none_or(|known| known.changes <= entry.changes)
+            {
+                decided.insert(member, entry);
+            }
+        }
+        drop(decided);
         if let (Some(before), Some(after)) = (before, self.roster()) {
             self.part(&before, &after);
         }

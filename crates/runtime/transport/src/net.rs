@@ -1,8 +1,9 @@
 //! Connections: the one place for sockets, HTTP/2 settings and TLS.
 
-use crate::accept::{Callers, Incoming};
+use crate::accept::Incoming;
 use crate::config::{PeerTls, Place};
 use crate::secured::Secured;
+use quorate_process::descriptors::Callers;
 use quorate_tls::Tls;
 use std::pin::Pin;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! TLS handshakes on accepted connections.
 
-use crate::accept::{Accepted, Incoming, WARN_EVERY, goodbye};
+use crate::accept::{Accepted, Incoming, goodbye};
 use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls, TlsStream};
 use std::io;
 use std::net::SocketAddr;
@@ -11,6 +11,9 @@ use tokio::io::{AsyncWriteExt, copy, sink};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_stream::Stream;
+
+/// The shortest time between two warnings.
+const WARN_EVERY: Duration = Duration::from_secs(5);
 
 /// The first byte of a TLS connection: a handshake record.
 const HANDSHAKE: u8 = 22;

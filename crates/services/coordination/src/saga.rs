@@ -4,8 +4,20 @@
 //! holder is lost, another worker continues. [`quorate_saga`] has the rules, and the state that participants keep for
 //! each step.
 
+#[cfg(feature = "worker")]
+mod caller;
 mod pending;
+#[cfg(feature = "worker")]
+mod steps;
+#[cfg(feature = "worker")]
+mod worker;
 
+#[cfg(feature = "worker")]
+pub use self::{
+    caller::Caller,
+    steps::{Allowed, Origin, StepsError, parse_steps},
+    worker::Worker,
+};
 pub use pending::Pending;
 pub use quorate_saga::{End, Next, Part};
 

@@ -81,6 +81,9 @@ pub use self::MessageBatch as Told;
 #[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.feed.v1");
+
+    /// The definitions as an encoded `FileDescriptorSet`, for gRPC reflection.
+    pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
 }
 
 /// The longest message of the service in either direction: what a reader takes at a time, the last batch of which

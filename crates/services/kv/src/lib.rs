@@ -53,6 +53,9 @@ pub use wire::Invalid;
 #[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.kv.v1");
+
+    /// The definitions as an encoded `FileDescriptorSet`, for gRPC reflection.
+    pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
 }
 
 /// The header of a read that any member may answer. Members of release 0.1 overlook it, and name the leader.

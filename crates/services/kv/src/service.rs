@@ -208,9 +208,12 @@ impl Kv for KvService {
         self.check_room(&command)?;
         let outcome = self
             .replica
-            .write(SessionId(session), sequence, detach(command))
+            .try_write(SessionId(session), sequence, detach(command))
             .await
-            .map_err(|error| self.refusal(error))?;
+            .map_err(|error| match error {
+                quorate::WriteError::Submit(error) => self.refusal(error),
+                error => Status::invalid_argument(error.to_string()),
+            })?;
         match outcome {
             Outcome::Applied(answer) | Outcome::Repeated(answer) => {
                 written(answer).map(Response::new)

@@ -66,6 +66,9 @@ pub type Member = quorate::views::Views<Machine>;
 #[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.register.v1");
+
+    /// The definitions as an encoded `FileDescriptorSet`, for gRPC reflection.
+    pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
 }
 
 /// The longest message of the service in either direction: a key, a value, and what protobuf adds.

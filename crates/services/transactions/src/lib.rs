@@ -72,6 +72,7 @@
 mod callers;
 pub mod client;
 mod compat;
+pub mod critical_path;
 mod fence;
 mod id;
 mod members;
@@ -102,6 +103,9 @@ pub use work::{
 #[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.transactions.v1");
+
+    /// The definitions as an encoded `FileDescriptorSet`, for gRPC reflection.
+    pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
 }
 
 /// The longest message of the service in either direction: a page of keys at its limit.

@@ -59,6 +59,9 @@ pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 const PARKED_MAX: usize = 1024;
 /// In memory of what the files hold; fjall's own default is 32 MiB.
 const CACHE_BYTES: u64 = 8 << 20;
+
+/// The files that stay open for reading. The default of 900 exceeds the descriptors that connections leave to files.
+const OPEN_FILES_MAX: usize = 16;
 /// The most items of one [`Store::list`], and roughly the most bytes.
 pub(crate) const LIST_ITEMS_MAX: usize = 1000;
 const LIST_BYTES_MAX: usize = 1 << 20;
@@ -124,6 +127,7 @@ impl Store {
         let db = Database::builder(&dir)
             .cache_size(CACHE_BYTES)
             .worker_threads(1)
+            .max_cached_files(Some(OPEN_FILES_MAX))
             .open()?;
         write_journal_anew(&dir).map_err(fjall::Error::from)?;
         let files = db.keyspace("values", KeyspaceCreateOptions::default)?;

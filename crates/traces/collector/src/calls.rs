@@ -64,8 +64,7 @@ pub(crate) fn save(graph: &ServiceGraph, dir: &Path) {
     let path = dir.join(FILE);
     let written = serde_json::to_vec(&graph.saved())
         .map_err(io::Error::other)
-        .and_then(|text| fs::write(path.with_extension("new"), text))
-        .and_then(|()| fs::rename(path.with_extension("new"), &path));
+        .and_then(|text| quorate_process::disk::replace(&path, &text));
     if let Err(error) = written {
         tracing::warn!(path = %path.display(), %error, "cannot save the service graph");
     }

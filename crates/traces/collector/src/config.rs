@@ -127,7 +127,7 @@ pub struct Intake {
     /// The point at which a request is acknowledged.
     pub acknowledge: Acknowledge,
     /// How long a write may wait for others to share its sync.
-    #[serde(with = "humantime_serde")]
+    #[serde(deserialize_with = "crate::duration::deserialize")]
     pub commit_interval: Duration,
     /// Maximum size of a message on the wire. The default is capped at `decompressed`.
     pub message: ByteSize,
@@ -142,7 +142,7 @@ pub struct Intake {
     /// Maximum number of concurrent connections.
     pub connections: usize,
     /// How long a client may take to send one request.
-    #[serde(with = "humantime_serde")]
+    #[serde(deserialize_with = "crate::duration::deserialize")]
     pub timeout: Duration,
     /// Web origins whose pages may send spans; "*" for all.
     pub cors_origins: Vec<String>,
@@ -194,10 +194,10 @@ impl Default for Intake {
 #[serde(deny_unknown_fields, default)]
 pub struct Assembly {
     /// A trace with a root and no missing parents is complete after this time without a new span.
-    #[serde(with = "humantime_serde")]
+    #[serde(deserialize_with = "crate::duration::deserialize")]
     pub quiet: Duration,
     /// A trace that is not complete after this time is sealed as incomplete.
-    #[serde(with = "humantime_serde")]
+    #[serde(deserialize_with = "crate::duration::deserialize")]
     pub deadline: Duration,
     /// Memory for open traces. Beyond three quarters of it the oldest are sealed early; at the limit spans are refused
     /// until there is room. By default a quarter of the container's limit or of the machine's memory, 64 MiB at least
@@ -226,7 +226,7 @@ impl Default for Assembly {
 #[serde(deny_unknown_fields, default)]
 pub struct Store {
     /// Traces older than this are deleted.
-    #[serde(with = "humantime_serde")]
+    #[serde(deserialize_with = "crate::duration::deserialize")]
     pub max_age: Duration,
     /// The oldest traces are deleted when the store exceeds this size.
     pub max_size: ByteSize,
@@ -268,7 +268,10 @@ pub struct Forward {
     #[serde(default = "Forward::queue")]
     pub queue: ByteSize,
     /// How long the backend may take for an answer.
-    #[serde(default = "Forward::timeout", with = "humantime_serde")]
+    #[serde(
+        default = "Forward::timeout",
+        deserialize_with = "crate::duration::deserialize"
+    )]
     pub timeout: Duration,
     /// Maximum size of a request before compression. Reduced while the backend is too slow.
     #[serde(default = "Forward::request")]
@@ -318,7 +321,10 @@ pub struct Archive {
     #[serde(default = "Archive::file_size")]
     pub file_size: ByteSize,
     /// A file is finished at this age.
-    #[serde(default = "Archive::file_age", with = "humantime_serde")]
+    #[serde(
+        default = "Archive::file_age",
+        deserialize_with = "crate::duration::deserialize"
+    )]
     pub file_age: Duration,
     /// Size limit of the disk queue of traces that are not in a finished file yet. Traces that do not fit are read from
     /// the store when their turn comes.

@@ -170,11 +170,10 @@ struct Size {
 }
 
 fn size(dir: &Path) -> Option<Size> {
-    let stat = rustix::fs::statvfs(dir).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+    let space = quorate_process::disk::space(dir)?;
     Some(Size {
-        total: bytes(stat.f_blocks),
-        left: bytes(stat.f_bavail),
+        total: space.total_bytes,
+        left: space.free_bytes,
     })
 }
 

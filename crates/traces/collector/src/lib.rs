@@ -33,8 +33,10 @@
 
 mod calls;
 mod compact;
+mod compat;
 mod config;
 mod disk;
+mod duration;
 mod export;
 mod held;
 mod http_port;
@@ -54,12 +56,12 @@ mod server;
 mod source;
 mod summary;
 mod telemetry;
-mod text;
 
+#[allow(deprecated)]
+pub use compat::decode_text;
 pub use config::{
     Acknowledge, Archive, Assembly, Config, ConfigError, DOCUMENTED, Data, Forward,
     ForwardProtocol, Intake, Listen, Sampling, ServerTls, Store, Telemetry, Tls,
 };
 pub use http_port::serve_http;
 pub use server::{Addresses, Collector, StartError, Starting};
-pub use text::decode as decode_text;

@@ -1,34 +1,15 @@
-//! The collector's metrics, in Prometheus's text format and as OpenMetrics.
+//! The collector's own metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
-
-/// The content type of [`open_metrics`]. Prometheus asks for it, and reads the types of counters from it alone.
-pub(crate) const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-
-/// Metrics as [OpenMetrics]. Where a counter is described its name has no `_total` there, and the end is marked.
-///
-/// [OpenMetrics]: https://prometheus.io/docs/specs/om/open_metrics_spec/
-pub(crate) fn open_metrics(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 8);
-    for line in text.lines() {
-        if line.starts_with('#') {
-            out.push_str(&line.replacen("_total ", " ", 1));
-        } else {
-            out.push_str(line);
-        }
-        out.push('\n');
-    }
-    out + "# EOF\n"
-}
 
 /// One label whose values are fixed in the code, so that no client can make more of them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -191,8 +172,7 @@ impl Metrics {
     pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         // Writing to a string does not fail.
-        let _ = encode(&mut text, &self.registry);
-        text.truncate(text.trim_end_matches("# EOF\n").len());
+        let _ = encode_registry(&mut text, &self.registry);
         text
     }
 }
@@ -296,21 +276,4 @@ pub(crate) fn count(kinds: &Kinds, kind: &'static str, by: u64) {
 /// How many were counted of a kind.
 pub(crate) fn counted(kinds: &Kinds, kind: &'static str) -> u64 {
     kinds.get(&Kind { kind }).map_or(0, |counter| counter.get())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn open_metrics_has_the_names_of_counters_and_an_end() {
-        let text = "# HELP a_total Calls\n# TYPE a_total counter\na_total{b=\"x_total y\"} 1\n\
-                    # TYPE c gauge\nc 2\n";
-        let expected = "# HELP a Calls\n# TYPE a counter\na_total{b=\"x_total y\"} 1\n\
-                        # TYPE c gauge\nc 2\n# EOF\n";
-        assert_eq!(open_metrics(text), expected);
-        assert!(
-            open_metrics(&Metrics::new().text()).contains("# TYPE quorate_spans_accepted counter")
-        );
-    }
 }

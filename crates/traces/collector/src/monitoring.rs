@@ -4,30 +4,43 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::IntoResponse;
-use axum::routing::get;
 use quorate_intake::{Outcome, Transport};
+use quorate_process::exposition::{self, Format, Monitored};
+use quorate_process::memory;
+use quorate_process::metrics::Metrics;
 
 use crate::export::State as Export;
-use crate::memory;
-use crate::metrics::{OPEN_METRICS, open_metrics};
 use crate::pipeline::{Pipeline, Stage};
+use crate::prepare::PortTls;
 
 /// `/metrics`, `/healthz` and `/readyz`.
-pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
-    Router::new()
-        .route("/metrics", get(metrics))
-        .route("/healthz", get(|| async { "alive\n" }))
-        .route("/readyz", get(ready))
-        .with_state(pipeline)
+pub(crate) fn router(pipeline: Arc<Pipeline>, tls: PortTls) -> Router {
+    exposition::router(Arc::new(Monitoring { pipeline, tls }))
 }
 
-async fn ready(State(pipeline): State<Arc<Pipeline>>) -> impl IntoResponse {
-    match readiness(&pipeline) {
-        Ok(()) => (StatusCode::OK, format!("ready\n{}", behind(&pipeline))),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+struct Monitoring {
+    pipeline: Arc<Pipeline>,
+    tls: PortTls,
+}
+
+impl Monitored for Monitoring {
+    const DEFAULT_FORMAT: Format = Format::PrometheusWithEarlierNames;
+
+    async fn metrics(self: Arc<Self>) -> String {
+        let rendered = tokio::task::spawn_blocking(move || {
+            let mut process = Metrics::of_process();
+            process.certificates(self.tls.by_port().flat_map(|(port, tls)| {
+                let validities = tls.validities().into_iter();
+                validities.map(move |validity| (port, validity.file, validity.not_after))
+            }));
+            process.text() + &render(&self.pipeline)
+        });
+        rendered.await.unwrap_or_default()
+    }
+
+    fn readiness(&self) -> Result<String, String> {
+        readiness(&self.pipeline)?;
+        Ok(format!("ready\n{}", behind(&self.pipeline)))
     }
 }
 
@@ -61,20 +74,6 @@ pub(crate) fn readiness(pipeline: &Pipeline) -> Result<(), &'static str> {
         }
         Stage::Serving => Ok(()),
     }
-}
-
-async fn metrics(State(pipeline): State<Arc<Pipeline>>, request: HeaderMap) -> impl IntoResponse {
-    let text = tokio::task::spawn_blocking(move || render(&pipeline)).await;
-    let text = text.unwrap_or_default();
-    let accepted = request.get_all(header::ACCEPT).iter();
-    let mut accepted = accepted.filter_map(|value| value.to_str().ok());
-    let (content_type, text) =
-        if accepted.any(|types| types.contains("application/openmetrics-text")) {
-            (OPEN_METRICS, open_metrics(&text))
-        } else {
-            ("text/plain; version=0.0.4", text)
-        };
-    ([(header::CONTENT_TYPE, content_type)], text)
 }
 
 /// Everything that is counted: the collector's own, then what its spans say about services.

@@ -12,7 +12,6 @@ use quorate_sampling::Policies;
 use quorate_tls::{KeyPair, Tls};
 
 use crate::config::{Config, ConfigError, Forward, ForwardProtocol, Intake, ServerTls};
-use crate::text;
 
 /// The parts of a configuration that need more than their form to be right.
 pub(crate) struct Prepared {
@@ -29,6 +28,14 @@ pub(crate) struct PortTls {
     pub(crate) query: Option<Tls>,
 }
 
+impl PortTls {
+    /// The TLS of each port that has it, with the port's key below `[tls]`.
+    pub(crate) fn by_port(&self) -> impl Iterator<Item = (&'static str, &Tls)> {
+        let ports = [("clients", &self.clients), ("query", &self.query)].into_iter();
+        ports.filter_map(|(port, tls)| Some((port, tls.as_ref()?)))
+    }
+}
+
 impl Config {
     /// Reads and checks a file. It may be in UTF-8 or UTF-16, with a byte-order mark or without.
     ///
@@ -40,7 +47,7 @@ impl Config {
             path: path.to_owned(),
             source,
         })?;
-        let text = text::decode(&bytes)
+        let text = quorate_process::text::decode(&bytes)
             .map_err(|problem| ConfigError::Invalid(format!("{}: {problem}", path.display())))?;
         let config: Config = toml::from_str(&text).map_err(|source| ConfigError::Parse {
             path: path.to_owned(),

@@ -31,7 +31,7 @@ use crate::pipeline::{Ingest, Parts, Pipeline, REQUESTS, Stage};
 use crate::prepare::{PortTls, Prepared};
 use crate::serve_http;
 use crate::source::Answers;
-use crate::{calls, disk, memory, monitoring, recover, retention, seal};
+use crate::{calls, disk, monitoring, recover, retention, seal};
 
 /// Space of a gRPC or HTTP body within a record of the log, in bytes.
 const RECORD_OVERHEAD: u64 = 1024;
@@ -98,6 +98,7 @@ pub type Starting = Pin<Box<dyn Future<Output = Result<Collector, StartError>> +
 pub struct Collector {
     pipeline: Arc<Pipeline>,
     addresses: Addresses,
+    tls: PortTls,
     history: PathBuf,
     stop_intake: watch::Sender<bool>,
     intake: JoinSet<()>,
@@ -119,7 +120,7 @@ impl Collector {
 
     async fn begin(config: Config) -> Result<Collector, StartError> {
         let prepared = config.prepare()?;
-        memory::refuse_huge_pages();
+        quorate_process::memory::disable_huge_pages();
         // First, so that a port that is taken is known before anything is written.
         let listeners = Listeners::bind(&config.listen).await?;
         let addresses = listeners.addresses();
@@ -135,10 +136,10 @@ impl Collector {
         let sealers = Sealers::start(&pipeline)?;
         let mut others = JoinSet::new();
         for listener in listeners.query.into_listeners() {
-            let (tls, pipeline) = (tls.query.clone(), Arc::clone(&pipeline));
+            let (tls, pipeline) = (tls.clone(), Arc::clone(&pipeline));
             others.spawn(serve_queries(listener, tls, pipeline));
         }
-        for tls in [&tls.clients, &tls.query].into_iter().flatten() {
+        for (_, tls) in tls.by_port() {
             let tls = tls.clone();
             others.spawn(async move { match tls.watch().await {} });
         }
@@ -147,7 +148,7 @@ impl Collector {
         // Until it serves, clients are asked to retry. Without an answer some would give their spans up.
         let intake = serve_spans(
             ports,
-            intake_options(&pipeline, cors, tls.clients),
+            intake_options(&pipeline, cors, tls.clients.clone()),
             &pipeline,
             &stopped,
         );
@@ -170,6 +171,7 @@ impl Collector {
         Ok(Collector {
             pipeline,
             addresses,
+            tls,
             history,
             stop_intake,
             intake,
@@ -181,6 +183,11 @@ impl Collector {
     /// The bound addresses.
     pub fn addresses(&self) -> Addresses {
         self.addresses
+    }
+
+    /// The TLS of the collector's ports, for [`Tls::reload`].
+    pub fn certificates(&self) -> Vec<Tls> {
+        self.tls.by_port().map(|(_, tls)| tls.clone()).collect()
     }
 
     /// Waits until one of the collector's tasks ends, which should never happen. Returns a message that describes it.
@@ -235,7 +242,8 @@ fn open(
     runtime: &Handle,
 ) -> Result<(Parts, Option<Cors>, PortTls), StartError> {
     let dir = &config.data.dir;
-    fs::create_dir_all(dir).map_err(StartError::io(format!("creating {}", dir.display())))?;
+    quorate_process::disk::create_private_dir(dir)
+        .map_err(StartError::io(format!("creating {}", dir.display())))?;
     let fitted = config.intake.fitted(&config.assembly);
     let options = quorate_storage::Options {
         max_record_bytes: (fitted.decompressed.as_u64() + RECORD_OVERHEAD) as usize,
@@ -303,13 +311,12 @@ fn read_history(path: &Path) -> History {
     })
 }
 
-/// Saves what was learnt of latencies and calls. A second file each time, so that a crash leaves the old or the new one.
+/// Saves the latency history and the service graph.
 pub(crate) fn save_history(pipeline: &Pipeline, path: &Path) {
     let history = Arc::clone(&pipeline.history.read());
     let written = serde_json::to_vec(&*history)
         .map_err(io::Error::other)
-        .and_then(|text| fs::write(path.with_extension("new"), text))
-        .and_then(|()| fs::rename(path.with_extension("new"), path));
+        .and_then(|text| quorate_process::disk::replace(path, &text));
     if let Err(error) = written {
         tracing::warn!(path = %path.display(), %error, "cannot save the latency history");
     }
@@ -362,15 +369,16 @@ fn intake_options(pipeline: &Pipeline, cors: Option<Cors>, tls: Option<Tls>) -> 
     }
 }
 
-async fn serve_queries(listener: TcpListener, tls: Option<Tls>, pipeline: Arc<Pipeline>) {
+async fn serve_queries(listener: TcpListener, tls: PortTls, pipeline: Arc<Pipeline>) {
     let answers = Arc::new(Answers::new(Arc::clone(&pipeline)));
     let usual = quorate_query::Limits::default();
     let limits = quorate_query::Limits {
         answer_bytes: usual.answer_bytes.min(answer_bytes(&pipeline.config)),
         ..usual
     };
-    let app = monitoring::router(pipeline).merge(quorate_query::router(answers, limits));
-    if let Err(error) = serve_http(listener, tls, app).await {
+    let app =
+        monitoring::router(pipeline, tls.clone()).merge(quorate_query::router(answers, limits));
+    if let Err(error) = serve_http(listener, tls.query, app).await {
         tracing::error!(%error, "queries can no longer be answered");
     }
 }

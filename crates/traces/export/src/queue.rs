@@ -141,8 +141,8 @@ impl Durable {
     /// # Errors
     ///
     /// As [`Durable::wait`].
-    pub fn wait_for(self, patience: Duration) -> Result<bool, OfferError> {
-        match self.0.map(|durable| durable.recv_timeout(patience)) {
+    pub fn wait_for(self, max_wait: Duration) -> Result<bool, OfferError> {
+        match self.0.map(|durable| durable.recv_timeout(max_wait)) {
             None | Some(Ok(())) => Ok(true),
             Some(Err(RecvTimeoutError::Timeout)) => Ok(false),
             Some(Err(RecvTimeoutError::Disconnected)) => Err(OfferError::Stopped),

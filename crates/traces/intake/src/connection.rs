@@ -51,10 +51,6 @@ pub(crate) async fn serve<S: Sink>(
     shared: Arc<Shared<S>>,
     mut stop: watch::Receiver<bool>,
 ) {
-    // Without TCP_NODELAY an answer waits for the acknowledgement of the one before it: 40 ms.
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!("cannot set TCP_NODELAY on a connection: {error}");
-    }
     let Some(tls) = &shared.options.tls else {
         let limits = &shared.options.limits;
         let is_http2 = tokio::select! {

@@ -1,24 +1,21 @@
 //! The accept loop and graceful shutdown.
 
 use std::future::Future;
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
+use quorate_process::connections::{HTTP_BUSY, Listener};
+use quorate_process::descriptors::Callers;
 use quorate_tls::Tls;
-use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::limits::Budget;
 use crate::request::Shared;
 use crate::{Cors, Limits, Sink, Stats, connection};
-
-/// Pause after a failed accept. Out of file descriptors, it fails again at once until a connection ends.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Options of the server.
 #[derive(Clone, Debug, Default)]
@@ -70,29 +67,24 @@ impl<S: Sink> Intake<S> {
     /// Serves OTLP over gRPC and over HTTP on the connections of `listener` until `shutdown` is ready; returns when the
     /// requests in flight have ended, after [`Limits::drain_timeout`] at the latest.
     pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
+        let tls = self.shared.options.tls.as_ref();
+        let refusal = tls.map_or(HTTP_BUSY, |_| &quorate_tls::BUSY);
+        let mut listener = Listener::new(listener, Callers::Clients, refusal);
         let (stop, stopped) = watch::channel(false);
         let mut connections = JoinSet::new();
         let mut shutdown = pin!(shutdown);
         loop {
-            let accepted = tokio::select! {
+            let (stream, permit) = tokio::select! {
                 () = shutdown.as_mut() => break,
-                accepted = self.accept(&listener) => accepted,
+                accepted = self.accept(&mut listener) => accepted,
             };
             while connections.try_join_next().is_some() {}
-            match accepted {
-                Ok((stream, permit)) => {
-                    let (shared, stopped) = (self.shared.clone(), stopped.clone());
-                    connections.spawn(async move {
-                        let _open = Open::new(shared.options.stats.clone());
-                        connection::serve(stream, shared, stopped).await;
-                        drop(permit);
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!("a connection cannot be accepted: {error}");
-                    sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let (shared, stopped) = (self.shared.clone(), stopped.clone());
+            connections.spawn(async move {
+                let _open = Open::new(shared.options.stats.clone());
+                connection::serve(stream, shared, stopped).await;
+                drop(permit);
+            });
         }
         // New connections are refused from here on.
         drop(listener);
@@ -105,14 +97,10 @@ impl<S: Sink> Intake<S> {
         }
     }
 
-    async fn accept(
-        &self,
-        listener: &TcpListener,
-    ) -> io::Result<(tokio::net::TcpStream, tokio::sync::OwnedSemaphorePermit)> {
-        let permit = self.connections.clone().acquire_owned().await;
-        let permit = permit.map_err(io::Error::other)?;
-        let (stream, _) = listener.accept().await?;
-        Ok((stream, permit))
+    async fn accept(&self, listener: &mut Listener) -> (TcpStream, Option<OwnedSemaphorePermit>) {
+        // The semaphore is never closed, so there is always a permit.
+        let permit = self.connections.clone().acquire_owned().await.ok();
+        (listener.accept().await, permit)
     }
 }
 

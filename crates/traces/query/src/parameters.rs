@@ -12,8 +12,6 @@ use crate::Error;
 /// Parameters that are looked at; a person's query has a dozen.
 const PARAMETERS_MAX: usize = 256;
 
-const SECOND_NS: f64 = 1e9;
-
 /// Names and values in their order; names may repeat. An empty value is as good as none: forms send
 /// them for fields that were not filled in.
 #[derive(Clone, Debug, Default)]
@@ -100,37 +98,9 @@ impl Parameters {
     }
 }
 
-/// Nanoseconds of a duration as Go writes it: numbers with units, such as `1h30m`, `1.5s`, `100us`. Days
-/// (`2d`) are Jaeger's addition, and a bare zero has no unit.
+/// Nanoseconds of a duration such as `1h30m`, `1.5s` or `100us`.
 pub(crate) fn duration_ns(text: &str) -> Result<u64, String> {
-    let invalid = || format!("'{text}' is not a duration such as 10ms, 1.5s or 1h30m");
-    if text == "0" {
-        return Ok(0);
-    }
-    let mut rest = text;
-    let mut total = 0.0;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.');
-        let (number, after) = rest.split_at(digits.ok_or_else(invalid)?);
-        let unit = after.find(|c: char| c.is_ascii_digit() || c == '.');
-        let (unit, after) = after.split_at(unit.unwrap_or(after.len()));
-        let scale = match unit {
-            "ns" => 1.0,
-            "us" | "µs" | "μs" => 1e3,
-            "ms" => 1e6,
-            "s" => SECOND_NS,
-            "m" => 60.0 * SECOND_NS,
-            "h" => 3600.0 * SECOND_NS,
-            "d" => 86400.0 * SECOND_NS,
-            _ => return Err(invalid()),
-        };
-        total += number.parse::<f64>().map_err(|_| invalid())? * scale;
-        rest = after;
-    }
-    if text.is_empty() || total > i64::MAX as f64 {
-        return Err(invalid());
-    }
-    Ok(total.round() as u64)
+    quorate_process::duration::parse_nanos(text).map_err(|error| error.to_string())
 }
 
 /// Nanoseconds since 1970 of a time in RFC 3339, or of a number of nanoseconds.
@@ -172,35 +142,6 @@ pub(crate) fn now_ns() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_are_gos() {
-        for (text, ns) in [
-            ("0", 0),
-            ("10ms", 10_000_000),
-            ("1.5s", 1_500_000_000),
-            ("1h30m", 5_400_000_000_000),
-            ("100us", 100_000),
-            ("3µs", 3_000),
-            ("7ns", 7),
-            ("2d", 172_800_000_000_000),
-        ] {
-            assert_eq!(duration_ns(text), Ok(ns), "{text}");
-        }
-        for text in [
-            "",
-            "5",
-            "ms",
-            "1x",
-            "-1s",
-            "1..2s",
-            "9999999999h",
-            "1s 2s",
-            "1e3s",
-        ] {
-            assert!(duration_ns(text).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn times_are_numbers_or_rfc_3339() {

@@ -30,7 +30,7 @@ async fn a_jump_of_the_wall_clock_neither_ends_nor_extends_a_lease() {
     let Some((cluster, mut clocks)) = start(false) else {
         return;
     };
-    let store = cluster.patient_client();
+    let store = cluster.retrying_client();
     let session = Session::open(&store, TTL).await.unwrap();
     let hold = session.lock("lock").await.unwrap();
     for hours in [24, -48] {
@@ -55,7 +55,7 @@ async fn a_holder_whose_lease_a_clock_jump_has_ended_is_fenced() {
     let Some((cluster, mut clocks)) = start(true) else {
         return;
     };
-    let store = cluster.patient_client();
+    let store = cluster.retrying_client();
     let session = Session::open(&store, TTL).await.unwrap();
     let hold = session.lock("lock").await.unwrap();
     // A jump may also cause an election, which extends the lease.

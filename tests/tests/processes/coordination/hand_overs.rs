@@ -121,7 +121,7 @@ async fn the_store_accepts_no_older_token_after_a_newer_one() {
         nemesis.cluster.dir().to_owned(),
         nemesis.cluster.endpoints().join(","),
     );
-    let store = nemesis.cluster.patient_client();
+    let store = nemesis.cluster.retrying_client();
     let number = Counter::new(&store, "number");
     let marker = |holder: usize| dir.join(format!("paused{holder}"));
     let log = || fs::read_to_string(dir.join("holders.log")).unwrap();

@@ -142,7 +142,7 @@ async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
     let history = Arc::new(Mutex::new(History::default()));
     let mut clients = JoinSet::<()>::new();
     for _ in 0..PARTIES {
-        let (store, history) = (nemesis.cluster.patient_client(), history.clone());
+        let (store, history) = (nemesis.cluster.retrying_client(), history.clone());
         clients.spawn(async move {
             loop {
                 let Err(error) = party(&store, &history).await;
@@ -151,7 +151,7 @@ async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
         });
     }
     let (mut observer, seen) = (
-        Observer::new(&nemesis.cluster.patient_client(), "leader"),
+        Observer::new(&nemesis.cluster.retrying_client(), "leader"),
         history.clone(),
     );
     clients.spawn(async move {
@@ -185,7 +185,7 @@ async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_or_paused_client_breaks_its_round_and_loses_its_leadership() {
     let cluster = Cluster::start(Setup::default());
-    let store = cluster.patient_client();
+    let store = cluster.retrying_client();
     let session = Session::open(&store, DEADLINE).await.unwrap();
     let start = |words: &[&str]| {
         let mut command = Cluster::quorate();

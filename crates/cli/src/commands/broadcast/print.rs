@@ -4,11 +4,8 @@ use quorate::NodeId;
 use quorate_feed::client::Published;
 use quorate_feed::proto::{Clock as ClockAnswer, StatusResponse};
 use quorate_feed::{Clock, Message, Missed};
+use quorate_tool_support::{Failure, Outcome, insert, print, text};
 use serde_json::{Map, Value, json};
-
-use crate::commands::client::{insert, print, text};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Prints on standard output.
 #[derive(Clone, Copy)]

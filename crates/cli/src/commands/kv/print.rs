@@ -1,17 +1,15 @@
 //! The output of `quorate kv`: text or JSON.
 
 use std::io::{self, IsTerminal};
+use std::path::Path;
 
 use quorate_kv::backup::Summary;
 use quorate_kv::client::{Event, Swapped, Written};
 use quorate_kv::{Decided, Done, Item, proto::StatusResponse};
+use quorate_tool_support::{Failure, Outcome, insert, print, text, write};
 use serde_json::{Map, Value, json};
-use std::path::Path;
 
 use super::snapshot::Changes;
-use crate::commands::client::{insert, print, text, write};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Prints on standard output.
 #[derive(Clone, Copy)]

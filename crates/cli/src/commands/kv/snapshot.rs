@@ -16,14 +16,12 @@ use quorate::{Index, Replica};
 use quorate_kv::backup::{SnapshotError, SnapshotReader, SnapshotWriter, Summary, write_map};
 use quorate_kv::client::key_after;
 use quorate_kv::{Client, ClientError, Expected, Item, Map};
+use quorate_server::{Config, KV};
+use quorate_tool_support::{Failure, Outcome, text};
 use tokio::task::JoinSet;
 
 use super::Readers;
 use super::print::Printer;
-use crate::commands::client::text;
-use crate::commands::node::{KV, NodeConfig};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Bytes that are read and written at once.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -68,7 +66,7 @@ impl Snapshot {
                 config,
             } => {
                 let source = match config {
-                    Some(config) => Source::Member(Box::new(NodeConfig::read(&config)?)),
+                    Some(config) => Source::Member(Box::new(Config::read(&config)?)),
                     None => Source::Cluster(readers.of(client)),
                 };
                 let summary = save(source, &file).await?;
@@ -102,7 +100,7 @@ fn part_of(file: &Path) -> PathBuf {
 enum Source {
     Cluster(Client),
     /// A member that is stopped.
-    Member(Box<NodeConfig>),
+    Member(Box<Config>),
 }
 
 async fn save(source: Source, file: &Path) -> Result<Summary, Failure> {
@@ -134,17 +132,14 @@ async fn save(source: Source, file: &Path) -> Result<Summary, Failure> {
             return Err(failure);
         }
     };
-    let named = fs::rename(&part, file).and_then(|()| {
-        let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
-        File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
-    });
+    let named = quorate_process::disk::rename(&part, file);
     named.map_err(Failure::local(format!("renaming {}", part.display())))?;
     Ok(summary)
 }
 
 /// Writes what the member has in its data directory to `out`.
-fn salvage(member: &NodeConfig, out: impl Write, part: &Path) -> Result<Summary, Failure> {
-    let salvaged = Replica::salvage(&member.node.data, KV, Map::new());
+fn salvage(member: &Config, out: impl Write, part: &Path) -> Result<Summary, Failure> {
+    let salvaged = Replica::salvage(&member.node_options().data, KV, Map::new());
     let (map, Index(revision)) = salvaged.map_err(|error| Failure::fault(error.to_string()))?;
     let written = write_map(&map, revision, out);
     let (_, summary) = written.map_err(unwritten(part))?;

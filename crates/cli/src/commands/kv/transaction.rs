@@ -9,6 +9,9 @@ A step is `put KEY VALUE`, `delete KEY` or `get KEY`, quoted as one word; a valu
 steps after --then are done if every comparison holds, and otherwise all those after --else: nobody sees
 some of the changes without the others. The exit status is 1 if a comparison did not hold.
 
+This is a transaction in the replicated key-value store. `quorate txn` uses other stores, one for each member, and
+does not see these keys.
+
 Examples:
   quorate kv txn --if-absent lock --then 'put lock anna' --else 'get lock'
   quorate kv txn --if stock=1 --then 'put stock 0' --then 'put order/7 anna'

@@ -1,22 +1,11 @@
 //! `quorate member add`, `remove` and `replace`: membership changes.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
 use clap::Args;
-use quorate_kv::proto::{Applicant, ChangeMembersRequest};
-use quorate_kv::{Client, ClientOptions};
+use quorate_admin::{ChangeError, MembershipChange, Progress};
+use quorate_tool_support::{Failure, Outcome, print, runtime};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
-use super::leaving::Leaving;
-use crate::commands::client::{ClientArgs, Needs, Reached, explained, print, runtime};
-use crate::commands::cluster::survey::{PATIENCE, Survey};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
-
-/// The pause before the members are asked again for a node that is to join.
-const PAUSE: Duration = Duration::from_millis(300);
+use crate::commands::client::{ClientArgs, Needs, explained};
 
 /// Options of `quorate member add`.
 #[derive(Debug, Args)]
@@ -92,22 +81,14 @@ Example:
 
 impl AddArgs {
     pub(super) fn run(self) -> Result<Outcome, Failure> {
-        let change = Change {
-            add: self.members.into_iter().collect(),
-            ..Change::default()
-        };
-        change.run(&self.client)
+        run(&MembershipChange::new(self.members, []), &self.client)
     }
 }
 
 impl RemoveArgs {
     pub(super) fn run(self) -> Result<Outcome, Failure> {
-        let change = Change {
-            remove: self.members.into_iter().collect(),
-            force: self.force,
-            ..Change::default()
-        };
-        change.run(&self.client)
+        let change = MembershipChange::new([], self.members);
+        run(&change.force(self.force), &self.client)
     }
 }
 
@@ -120,134 +101,44 @@ impl ReplaceArgs {
                 self.old
             )));
         }
-        let change = Change {
-            add: [self.new].into(),
-            remove: [self.old].into(),
-            force: self.force,
-        };
-        change.run(&self.client)
+        let change = MembershipChange::new([self.new], [self.old]);
+        run(&change.force(self.force), &self.client)
     }
 }
 
-/// A requested membership change.
-#[derive(Default)]
-struct Change {
-    add: BTreeSet<u32>,
-    remove: BTreeSet<u32>,
-    force: bool,
+fn run(change: &MembershipChange, client: &ClientArgs) -> Result<Outcome, Failure> {
+    let cluster = client.cluster()?;
+    runtime()?.block_on(async {
+        let applied = change.apply(&cluster, client.timeout, report).await;
+        let voters = explained(applied.map_err(failure), &cluster, Needs::Leader).await?;
+        print(&match client.json {
+            true => json!({ "members": voters }).to_string(),
+            false => format!("the cluster consists of {}", list(&voters)),
+        })?;
+        Ok(Outcome::Holds)
+    })
 }
 
-impl Change {
-    fn run(&self, client: &ClientArgs) -> Result<Outcome, Failure> {
-        let members = client.reached()?;
-        runtime()?.block_on(async {
-            let made = self.make(client, &members).await;
-            let voters = explained(made, &members, Needs::Leader).await?;
-            let line = match client.json {
-                true => json!({ "members": voters }).to_string(),
-                false => format!("the cluster consists of {}", list(&voters)),
-            };
-            print(&line)?;
-            Ok(Outcome::Holds)
-        })
+fn report(progress: Progress) {
+    match progress {
+        Progress::Unreachable(id) => eprintln!(
+            "quorate: member {id} does not answer: messages of the feed and keys for transactions that only it had are lost"
+        ),
+        Progress::UnderWay(voters) => eprintln!(
+            "quorate: the change is under way, and goes on if this command is stopped; until it ends {} decide",
+            list(&voters)
+        ),
+        _ => {}
     }
+}
 
-    async fn make(&self, client: &ClientArgs, members: &Reached) -> Result<Vec<u32>, Failure> {
-        let (survey, add) = self.find_applicants(client, members).await?;
-        let leaving = Leaving::new(&self.remove, &survey, members)?;
-        let lost = leaving.hand_over().await;
-        if !lost.is_empty() && !self.force {
-            return Err(Failure::Cluster(format!(
-                "{}. To continue anyway, and lose this data: --force",
-                lost.join("; ")
-            )));
-        }
-        tokio::select! {
-            made = self.ask(client, members, &survey, add) => made,
-            never = leaving.remind() => match never {},
-        }
-    }
-
-    /// Has the leader change the members.
-    async fn ask(
-        &self,
-        client: &ClientArgs,
-        members: &Reached,
-        survey: &Survey,
-        add: Vec<Applicant>,
-    ) -> Result<Vec<u32>, Failure> {
-        let options = ClientOptions {
-            timeout: client.timeout,
-            ..ClientOptions::default()
-        };
-        let known = survey.addresses().chain(members.endpoints.iter().cloned());
-        let asked = Client::with_tls(known, options, members.tls.clone())?;
-        let mut request = ChangeMembersRequest {
-            add,
-            remove: self.remove.iter().copied().collect(),
-            under_way: false,
-        };
-        loop {
-            let answer = asked.change_members(&request).await?;
-            if answer.done {
-                // A member that was being added when this command began may have been given up since.
-                let missing = self.add.iter().find(|id| !answer.voters.contains(id));
-                return match missing {
-                    None => Ok(answer.voters),
-                    Some(id) => Err(Failure::Cluster(format!(
-                        "member {id} does not answer, and the change was given up. Start it again, with --join"
-                    ))),
-                };
-            }
-            if !request.under_way {
-                request.under_way = true;
-                eprintln!(
-                    "quorate: the change is under way, and goes on if this command is stopped; until it ends {} decide",
-                    list(&answer.voters)
-                );
-            }
-        }
-    }
-
-    /// Waits until the new members have asked to become some.
-    async fn find_applicants(
-        &self,
-        client: &ClientArgs,
-        members: &Reached,
-    ) -> Result<(Survey, Vec<Applicant>), Failure> {
-        let deadline = Instant::now() + client.timeout;
-        loop {
-            let survey = Survey::take(members, client.timeout.min(PATIENCE)).await?;
-            let mut missing = None;
-            let mut found = Vec::new();
-            for id in &self.add {
-                let mut applicants = survey.applicants(*id);
-                match (applicants.pop(), applicants.pop()) {
-                    (Some(one), Some(other)) => {
-                        return Err(Failure::Cluster(format!(
-                            "two nodes ask to become member {id}, at {} and at {}: stop one of them",
-                            one.peer, other.peer
-                        )));
-                    }
-                    (Some(applicant), None) => found.push(applicant),
-                    (None, _) if survey.has(*id) => {}
-                    (None, _) => missing = missing.or(Some(*id)),
-                }
-            }
-            let Some(missing) = missing else {
-                return Ok((survey, found));
-            };
-            if survey.answering() == 0 || Instant::now() + PAUSE > deadline {
-                let why = survey.verdict().err().unwrap_or_else(|| {
-                    format!(
-                        "no node has asked to become member {missing}. Start it with quorate node --join and a configuration that \
-                         lists a member of this cluster"
-                    )
-                });
-                return Err(Failure::Cluster(why));
-            }
-            sleep(PAUSE).await;
-        }
+fn failure(error: ChangeError) -> Failure {
+    match error {
+        ChangeError::Client(error) => error.into(),
+        ChangeError::WouldLoseData(_) => Failure::Cluster(format!(
+            "{error}. To continue anyway, and lose this data: --force"
+        )),
+        error => Failure::Cluster(error.to_string()),
     }
 }
 

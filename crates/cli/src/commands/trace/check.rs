@@ -3,15 +3,14 @@
 use std::fmt::Write;
 
 use clap::Args;
+use quorate_tool_support::{Failure, Outcome};
 use quorate_trace::Verdict;
+use quorate_trace_client::report::{Completeness, Missing, Problem, Report, Skew};
 use serde::Serialize;
 
 use super::get::headline;
 use super::print::{Format, counted, plain, print, push_json};
-use super::report::{Completeness, Missing, Problem, Report, Skew};
 use super::source::{PatternArgs, Selection};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate trace check`.
 #[derive(Debug, Args)]

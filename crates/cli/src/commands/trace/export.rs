@@ -7,14 +7,12 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use quorate_query::jaeger_to_json;
+use quorate_tool_support::{Failure, Outcome};
 use quorate_trace::json::spans_to_json;
 use quorate_trace::wire::{Span, encode};
 
-use super::collector::Collector;
 use super::print::print;
 use super::source::{Files, Selection, missing};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// The form of what is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -79,11 +77,10 @@ impl ExportArgs {
                 "name a trace by its id, or a file with --file".into(),
             ));
         }
-        let collector =
-            Collector::new(&self.selection.place.from, &self.selection.place.tls).await?;
+        let collector = self.selection.place.collector().await?;
         let mut batches = Vec::new();
         for id in &self.selection.ids {
-            match collector.spans(*id).await? {
+            match collector.spans(*id).await.map_err(super::source::failure)? {
                 Some(batch) => batches.push(batch),
                 None => missing(*id),
             }

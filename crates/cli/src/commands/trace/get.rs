@@ -4,20 +4,19 @@ use std::collections::HashSet;
 use std::fmt::Write;
 
 use clap::Args;
+use quorate_tool_support::{Failure, Outcome};
 use quorate_trace::SpanId;
 use quorate_trace::json::spans_to_json;
 use quorate_trace::wire::Span;
+use quorate_trace_client::report::Report;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::check::describe_problems;
 use super::print::{At, Format, Took, plain, print, push_json};
-use super::report::Report;
 use super::root_cause::describe_root_causes;
 use super::source::{PatternArgs, Selection};
 use super::tree::{self, Style};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate trace get`.
 #[derive(Debug, Args)]
@@ -109,7 +108,7 @@ pub(super) fn headline(out: &mut String, report: &Report) {
     };
     let _ = writeln!(out, "trace {}  {verdict}", summary.trace_id);
     let (size, took, at) = (
-        summary.size(),
+        super::print::size(summary),
         Took(summary.duration_ns),
         At(summary.start()),
     );

@@ -7,21 +7,18 @@ use bytes::Bytes;
 use clap::Args;
 use http::{Request, StatusCode, Uri, header};
 use prost::Message;
+use quorate_http_client::{Answer, HttpClient};
+use quorate_tool_support::{Failure, Outcome, TlsArgs};
 use quorate_trace::wire::{Batch, Span, encode};
 
-use super::collector::reach;
-use super::file;
-use super::http::{Answer, HttpClient};
 use super::print::{counted, plain, print};
-use crate::commands::client::TlsArgs;
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use super::source::{failure, read_file, tls_for};
 
 /// Bytes of spans in a request; collectors take four times as much by default.
 pub(super) const REQUEST_BYTES: usize = 1 << 20;
 /// Time for one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Times that a request is made while the collector asks for patience.
+/// Times that a request is made while the collector asks for a retry.
 const ATTEMPTS: u32 = 10;
 /// Time before the next attempt, if the collector names none, and at most.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -77,10 +74,12 @@ struct RpcStatus {
 impl ImportArgs {
     /// Sends the files, one after another.
     pub(super) async fn run(self) -> Result<Outcome, Failure> {
-        let (client, base) = reach(&self.to, &self.tls, TIMEOUT).await?;
+        let tls = tls_for(&self.to, &self.tls)?;
+        let connected = quorate_trace_client::connect(&self.to, tls.as_ref(), TIMEOUT).await;
+        let (client, base) = connected.map_err(failure)?;
         let url = format!("{base}/v1/traces");
         let batches: Result<Vec<Batch>, Failure> =
-            self.files.iter().map(|path| file::read(path)).collect();
+            self.files.iter().map(|path| read_file(path)).collect();
         let batches = batches?;
         let (mut sent, mut refused) = (0_u64, 0_u64);
         for batch in &batches {

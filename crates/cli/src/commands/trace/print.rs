@@ -6,9 +6,9 @@ use std::fmt;
 use std::io::{self, Write};
 
 use clap::ValueEnum;
+use quorate_tool_support::Failure;
+use quorate_trace_client::report::Summary;
 use serde::Serialize;
-
-use crate::outcome::Failure;
 
 /// For whom the result is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -107,21 +107,14 @@ impl fmt::Display for At {
     }
 }
 
-/// Reads "10ms", "1.5s" as nanoseconds.
-pub(super) fn parse_duration(text: &str) -> Result<u64, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.');
-    let (number, unit) = text.split_at(digits.unwrap_or(text.len()));
-    let scale = match unit {
-        "ns" => 1.0,
-        "us" | "µs" => 1e3,
-        "ms" => 1e6,
-        "s" => 1e9,
-        "m" | "min" => 60e9,
-        "h" => 3600e9,
-        _ => return Err("a number with ns, us, ms, s, m or h, such as 1.5s".into()),
-    };
-    let number: f64 = number.parse().map_err(|_| "not a number before the unit")?;
-    Ok((number * scale).round() as u64)
+/// "5 spans of 3 services, 2 errors".
+pub(super) fn size(summary: &Summary) -> String {
+    let spans = counted(summary.spans, "span");
+    let services = counted(summary.services.len() as u64, "service");
+    match summary.errors {
+        0 => format!("{spans} of {services}"),
+        errors => format!("{spans} of {services}, {}", counted(errors, "error")),
+    }
 }
 
 #[cfg(test)]
@@ -147,16 +140,6 @@ mod tests {
             assert_eq!(Took(nanos).to_string(), text);
         }
         assert_eq!(format!("{:>8}", Took(1_500)), " 1.50 µs");
-    }
-
-    #[test]
-    fn durations_are_read_with_their_unit() {
-        assert_eq!(parse_duration("1.5s"), Ok(1_500_000_000));
-        assert_eq!(parse_duration("250us"), Ok(250_000));
-        assert_eq!(parse_duration("2h"), Ok(7_200_000_000_000));
-        for text in ["", "5", "ms", "-1s", "1e3s", "1.2.3s", "1 s"] {
-            assert!(parse_duration(text).is_err(), "{text}");
-        }
     }
 
     #[test]

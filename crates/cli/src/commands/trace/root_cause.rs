@@ -3,14 +3,13 @@
 use std::fmt::Write;
 
 use clap::Args;
+use quorate_tool_support::{Failure, Outcome};
+use quorate_trace_client::report::{Fault, Report, RootCause};
 use serde::Serialize;
 
 use super::get::headline;
 use super::print::{Format, plain, print, push_json};
-use super::report::{Fault, Report, RootCause};
 use super::source::{PatternArgs, Selection};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate trace root-cause`.
 #[derive(Debug, Args)]

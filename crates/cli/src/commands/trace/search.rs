@@ -5,15 +5,13 @@ use std::fmt::Write;
 use clap::{Args, ValueEnum};
 use form_urlencoded::Serializer;
 use quorate_analysis::Graph;
+use quorate_tool_support::{Failure, Outcome};
 use quorate_trace::Verdict;
 use quorate_trace::wire::Span;
+use quorate_trace_client::report::Summary;
 
-use super::collector::Collector;
-use super::print::{At, Format, Took, parse_duration, plain, print, push_json};
-use super::report::Summary;
+use super::print::{At, Format, Took, plain, print, push_json};
 use super::source::{Files, Place};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 /// Options of `quorate trace search`.
 #[derive(Debug, Args)]
@@ -35,11 +33,11 @@ pub(crate) struct SearchArgs {
     tags: Vec<(String, String)>,
 
     /// The minimum duration, such as 250ms or 1.5s.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = quorate_process::duration::parse_nanos)]
     min_duration: Option<u64>,
 
     /// The maximum duration.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = quorate_process::duration::parse_nanos)]
     max_duration: Option<u64>,
 
     /// The earliest start time, inclusive, in RFC 3339.
@@ -108,8 +106,11 @@ impl SearchArgs {
     /// Prints a line for every trace that matches.
     pub(super) async fn run(self) -> Result<Outcome, Failure> {
         let summaries = if self.place.files.is_empty() {
-            let collector = Collector::new(&self.place.from, &self.place.tls).await?;
-            let found = collector.search(&self.query()).await?;
+            let collector = self.place.collector().await?;
+            let found = collector
+                .search(&self.query())
+                .await
+                .map_err(super::source::failure)?;
             if !found.complete && found.traces.len() < self.limit as usize {
                 let examined = found.examined;
                 eprintln!("quorate: the search ended after {examined} traces; narrow it down");

@@ -1,21 +1,20 @@
 //! The sources of traces: files, or a running collector.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::PathBuf;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use http::Uri;
 use quorate_analysis::{History, Patterns, linked_traces, times};
+use quorate_client::Tls;
+use quorate_tool_support::{Failure, Outcome, TlsArgs};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, Span};
+use quorate_trace_client::report::Report;
+use quorate_trace_client::{Collector, Error, FORMATS, parse_file};
 
-use super::collector::Collector;
-use super::file;
-use super::report::Report;
-use crate::commands::client::TlsArgs;
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use super::print::plain;
 
 /// Traces that a search for root causes follows links to.
 const LINKED_MAX: usize = 8;
@@ -73,7 +72,8 @@ impl PatternArgs {
             return Ok(Patterns::default());
         };
         let name = path.display();
-        let text = fs::read_to_string(path).map_err(Failure::local(format!("reading {name}")))?;
+        let text =
+            quorate_process::text::read(path).map_err(Failure::local(format!("reading {name}")))?;
         toml::from_str(&text).map_err(|error| Failure::usage(format!("{name}: {error}")))
     }
 }
@@ -83,7 +83,7 @@ pub(super) struct Files(Vec<Batch>);
 
 impl Files {
     pub(super) fn read(place: &Place) -> Result<Self, Failure> {
-        let batches = place.files.iter().map(|path| file::read(path));
+        let batches = place.files.iter().map(|path| read_file(path));
         batches.collect::<Result<_, _>>().map(Files)
     }
 
@@ -127,10 +127,10 @@ impl Selection {
                 "name a trace by its id, or a file with --file".into(),
             ));
         }
-        let collector = Collector::new(&self.place.from, &self.place.tls).await?;
+        let collector = self.place.collector().await?;
         let mut outcome = Outcome::Holds;
         for id in &self.ids {
-            let Some((batch, report)) = collector.trace(*id).await? else {
+            let Some((batch, report)) = collector.trace(*id).await.map_err(failure)? else {
                 missing(*id);
                 outcome = Outcome::Refuted;
                 continue;
@@ -173,4 +173,56 @@ impl Selection {
 /// Tells of a trace that is not there.
 pub(super) fn missing(id: TraceId) {
     eprintln!("quorate: there is no trace {id}");
+}
+
+/// Reads a file; `-` is standard input. Spans that break the rules of OTLP are reported and left out. A file of which
+/// no span can be read is an error.
+pub(super) fn read_file(path: &Path) -> Result<Batch, Failure> {
+    let name = match path.to_str() {
+        Some("-") => "standard input".to_owned(),
+        _ => path.display().to_string(),
+    };
+    let content = match path.to_str() {
+        Some("-") => {
+            let mut content = Vec::new();
+            io::stdin().read_to_end(&mut content).map(|_| content)
+        }
+        _ => std::fs::read(path),
+    };
+    let content = content.map_err(Failure::local(format!("reading {name}")))?;
+    let batch = parse_file(content).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+    if batch.refused().total() > 0 {
+        eprintln!("quorate: {name}: spans were left out: {}", batch.refused());
+    }
+    if batch.is_empty() {
+        let why = format!("{name} holds no spans that can be read; {FORMATS}");
+        return Err(Failure::usage(why));
+    }
+    Ok(batch)
+}
+
+impl Place {
+    pub(super) async fn collector(&self) -> Result<Collector, Failure> {
+        let tls = tls_for(&self.from, &self.tls)?;
+        let collector = Collector::new(&self.from, tls.as_ref()).await;
+        collector.map_err(failure)
+    }
+}
+
+/// The TLS options also come from the environment, where they may be meant for members. So they are read only for
+/// `https://`.
+pub(super) fn tls_for(address: &Uri, tls: &TlsArgs) -> Result<Option<Tls>, Failure> {
+    match address.scheme_str() {
+        Some("https") => tls.open(),
+        _ => Ok(None),
+    }
+}
+
+pub(super) fn failure(error: Error) -> Failure {
+    let message = plain(&error.to_string()).into_owned();
+    match error {
+        Error::MissingCa => Failure::usage(format!("--tls-ca is missing: {message}")),
+        Error::Unavailable(_) => Failure::Cluster(message),
+        _ => Failure::usage(message),
+    }
 }

@@ -13,18 +13,17 @@ use axum::routing::{get, post};
 use bytes::Bytes;
 use clap::Parser;
 use quorate_analysis::{History, Patterns};
+use quorate_http_client::HttpClient;
+use quorate_tool_support::Outcome;
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, Limits, Span, encode};
+use quorate_trace_client::Collector;
+use quorate_trace_client::report::Report;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::collector::Collector;
-use super::http::HttpClient;
-use super::report::Report;
 use super::tree::Style;
-use super::{Trace, file, get as get_command, import, source::Selection, tree};
-use crate::commands::client::TlsArgs;
-use quorate_checker::Outcome;
+use super::{Trace, get as get_command, import, print, source, source::Selection, tree};
 
 const TRACE: &str = "5b8efff798038103d269b633813fc60c";
 const BEGIN_MS: u64 = 1_700_000_000_000;
@@ -91,7 +90,7 @@ fn otlp(trace: &str, story: &[Told<'_>]) -> Value {
 }
 
 fn batch(trace: &str, story: &[Told<'_>]) -> Batch {
-    file::parse(otlp(trace, story).to_string().into_bytes()).unwrap()
+    quorate_trace_client::parse_file(otlp(trace, story).to_string().into_bytes()).unwrap()
 }
 
 fn report(spans: &[Span<'_>]) -> Report {
@@ -245,7 +244,7 @@ fn files_are_read_in_every_form() {
     ];
     for content in forms {
         fs::write(&path, &content).unwrap();
-        let read = file::read(&path).unwrap();
+        let read = source::read_file(&path).unwrap();
         let spans: Vec<Span<'_>> = read.spans().collect();
         assert_eq!(ids(&spans), ids(&expected), "{}", content.escape_ascii());
         let name = |span: &&Span<'_>| span.name == "SELECT cards";
@@ -259,7 +258,7 @@ fn files_are_read_in_every_form() {
         "{\"resource",
     ] {
         fs::write(&path, content).unwrap();
-        let failure = file::read(&path).map(drop).unwrap_err();
+        let failure = source::read_file(&path).map(drop).unwrap_err();
         assert_eq!(failure.outcome(), Outcome::Usage, "{content}");
         assert!(
             failure.to_string().starts_with(path.to_str().unwrap()),
@@ -278,7 +277,7 @@ fn files_are_read_in_every_form() {
         &without_id,
     ] {
         fs::write(&path, content).unwrap();
-        let failure = file::read(&path).map(drop).unwrap_err();
+        let failure = source::read_file(&path).map(drop).unwrap_err();
         assert_eq!(failure.outcome(), Outcome::Usage, "{content}");
         let said = failure.to_string();
         assert!(
@@ -286,7 +285,7 @@ fn files_are_read_in_every_form() {
             "{said}"
         );
     }
-    let absent = file::read(&folder.path().join("absent"))
+    let absent = source::read_file(&folder.path().join("absent"))
         .map(drop)
         .unwrap_err();
     assert_eq!(absent.outcome(), Outcome::Local);
@@ -418,12 +417,13 @@ async fn a_collector_is_asked_for_traces() {
         [(7, format!("trace {TRACE}  still open (collecting)"))]
     );
 
-    let collector = Collector::new(&url.parse().unwrap(), &TlsArgs::default())
-        .await
-        .unwrap();
+    let collector = Collector::new(&url.parse().unwrap(), None).await.unwrap();
     let found = collector.search("service=frontend").await.unwrap();
-    assert_eq!(found.traces[0].size(), "7 spans of 3 services, 4 errors");
-    let refused = collector.search("limit=0").await.unwrap_err();
+    assert_eq!(
+        print::size(&found.traces[0]),
+        "7 spans of 3 services, 4 errors"
+    );
+    let refused = source::failure(collector.search("limit=0").await.unwrap_err());
     assert!(
         refused.outcome() == Outcome::Usage && refused.to_string() == "limit: 0",
         "{refused}"
@@ -433,12 +433,15 @@ async fn a_collector_is_asked_for_traces() {
 #[tokio::test]
 async fn who_is_no_collector_is_told_apart() {
     let fail = |url: String| async move {
-        let collector = Collector::new(&url.parse().unwrap(), &TlsArgs::default()).await?;
+        let collector = Collector::new(&url.parse().unwrap(), None)
+            .await
+            .map_err(source::failure)?;
         let id: TraceId = TRACE.parse().unwrap();
         collector
             .trace(id)
             .await
             .map(|found| assert!(found.is_none()))
+            .map_err(source::failure)
     };
     let other = serve(Router::new()).await;
     let failure = fail(format!("http://{other}")).await.unwrap_err();

@@ -5,15 +5,11 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_conform::{Hop, MemberLogs, Path, TransactionPath, transactions};
-use quorate_transactions::{Member, TransactionId};
-
-use crate::commands::client::print;
-use crate::commands::conform::failure;
-use crate::commands::node::TRANSACTIONS;
-use crate::commands::replay::Recording;
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
+use quorate::driver::Divergence;
+use quorate_server::{Recording, TRANSACTIONS};
+use quorate_tool_support::{Failure, Outcome, print};
+use quorate_transactions::TransactionId;
+use quorate_transactions::critical_path::{Hop, Path, TransactionPath, transactions};
 
 /// Options of `quorate txn path`.
 #[derive(Debug, Args)]
@@ -42,14 +38,18 @@ Examples:
 impl PathArgs {
     /// Reads the logs and prints what was found.
     pub(super) fn run(self, json: bool) -> Result<Outcome, Failure> {
-        let mut lives = Vec::new();
-        for recording in Recording::all_in(&self.recorded)? {
-            lives.push(MemberLogs::<Member> {
-                config: recording.member.transactions(),
-                logs: recording.logs(TRANSACTIONS).to_vec(),
-            });
-        }
-        let mut found = transactions(&lives).map_err(failure)?;
+        let recordings = Recording::all_in(&self.recorded)?;
+        let configs: Vec<_> = recordings
+            .iter()
+            .map(|one| one.member.transactions_machine())
+            .collect();
+        let logs = recordings.iter().map(|one| one.logs(TRANSACTIONS));
+        let mut found = transactions(configs.iter().zip(logs)).map_err(|error| match error {
+            Divergence::Unreadable { file, error } => {
+                Failure::local(format!("reading {}", file.display()))(error)
+            }
+            other => Failure::fault(other.to_string()),
+        })?;
         if let Some(id) = self.id {
             found.retain(|one| one.request == id.request().0);
         }

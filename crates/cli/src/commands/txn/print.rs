@@ -1,12 +1,11 @@
 //! The output of `quorate txn`: text or JSON.
 
 use bytes::Bytes;
-use quorate_transactions::{ClientError, Outcome as Ended, Read, Standing, TransactionId, proto};
+use quorate_tool_support::{Failure, Outcome, insert, print, text};
+use quorate_transactions::{
+    ClientError, Outcome as Ended, Read, TransactionId, TransactionStatus, proto,
+};
 use serde_json::{Map, Value, json};
-
-use crate::commands::client::{insert, print, text};
-use crate::outcome::Failure;
-use quorate_checker::Outcome;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Printer {
@@ -16,28 +15,28 @@ pub(super) struct Printer {
 impl Printer {
     /// A transaction has its outcome.
     pub(super) fn ended(self, id: TransactionId, outcome: &Ended) -> Result<Outcome, Failure> {
-        self.standing(id, &Standing::Ended(outcome.clone()))
+        self.transaction_status(id, &TransactionStatus::Ended(outcome.clone()))
     }
 
     /// Prints the status of a transaction.
-    pub(super) fn standing(
+    pub(super) fn transaction_status(
         self,
         id: TransactionId,
-        standing: &Standing,
+        status: &TransactionStatus,
     ) -> Result<Outcome, Failure> {
-        let (word, reason, outcome) = match standing {
-            Standing::Ended(Ended::Committed) => ("committed", None, Outcome::Holds),
-            Standing::Ended(Ended::Aborted { reason }) => {
+        let (word, reason, outcome) = match status {
+            TransactionStatus::Ended(Ended::Committed) => ("committed", None, Outcome::Holds),
+            TransactionStatus::Ended(Ended::Aborted { reason }) => {
                 let reason = Some(reason.as_str()).filter(|reason| !reason.is_empty());
                 ("aborted", reason, Outcome::Refuted)
             }
-            Standing::Open => ("open", Some("not decided yet"), Outcome::Cluster),
-            Standing::NotKnown => {
+            TransactionStatus::Open => ("open", Some("not decided yet"), Outcome::Cluster),
+            TransactionStatus::NotKnown => {
                 let reason =
                     "not known: it has not committed, and has no effect unless it is run again";
                 ("unknown", Some(reason), Outcome::Refuted)
             }
-            Standing::Forgotten => {
+            TransactionStatus::Forgotten => {
                 let reason = "too old: its coordinator has forgotten the outcome";
                 ("forgotten", Some(reason), Outcome::Cluster)
             }

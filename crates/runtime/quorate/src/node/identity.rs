@@ -198,7 +198,7 @@ fn ids<'a>(members: impl Iterator<Item = &'a crate::NodeId>) -> String {
 /// Gives the directory an identity, unless another process does.
 fn create(options: &NodeOptions) -> io::Result<()> {
     let dir = &options.data;
-    fs::create_dir_all(dir)?;
+    quorate_process::disk::create_private_dir(dir)?;
     let temporary = File::options()
         .write(true)
         .create(true)
@@ -242,8 +242,7 @@ fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<
     temporary.write_all(&bytes)?;
     temporary.sync_all()?;
     let file = dir.join(FILE);
-    fs::rename(file.with_extension("new"), file)?;
-    File::open(dir)?.sync_all()
+    quorate_process::disk::rename(&file.with_extension("new"), &file)
 }
 
 #[cfg(test)]

@@ -11,8 +11,7 @@
 
 use crate::{Node, NodeId};
 use parking_lot::Mutex;
-use std::fs;
-use std::path::Path;
+use quorate_process::memory;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::interval;
@@ -74,9 +73,8 @@ impl Memory {
     }
 
     fn look(&self) {
-        let root = Path::new("/");
-        let limit = self.set_bytes.lock().or_else(|| limit_bytes(root));
-        if let (Some(used), Some(limit)) = (used_bytes(root), limit) {
+        let limit = self.set_bytes.lock().or_else(memory::limit_bytes);
+        if let (Some(used), Some(limit)) = (memory::anonymous_bytes(), limit) {
             self.update(used, limit);
         }
     }
@@ -168,33 +166,6 @@ impl Node {
     }
 }
 
-/// Memory of this process that cannot be read from files again.
-fn used_bytes(root: &Path) -> Option<u64> {
-    kib(root, "proc/self/status", "RssAnon:")
-}
-
-/// This process's memory limit: the least of the machine's memory and the limits of its cgroups (version 2).
-fn limit_bytes(root: &Path) -> Option<u64> {
-    let machine = kib(root, "proc/meminfo", "MemTotal:");
-    let cgroups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    let own = cgroups.lines().find_map(|line| line.strip_prefix("0::/"));
-    let own = Path::new(own.unwrap_or_default());
-    let limits = own.ancestors().filter_map(|cgroup| {
-        let file = root.join("sys/fs/cgroup").join(cgroup).join("memory.max");
-        // "max" is no number, and no limit.
-        fs::read_to_string(file).ok()?.trim().parse().ok()
-    });
-    limits.chain(machine).min()
-}
-
-/// A number of kilobytes in a file of `/proc`.
-fn kib(root: &Path, file: &str, name: &str) -> Option<u64> {
-    let text = fs::read_to_string(root.join(file)).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib << 10)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,36 +190,5 @@ mod tests {
         ];
         assert_eq!(seen, expected);
         assert!(!memory.then(600, 2048).is_short, "the limit was raised");
-    }
-
-    #[test]
-    fn the_least_limit_counts() {
-        let root = tempfile::tempdir().unwrap();
-        let write = |file: &str, text: &str| {
-            let file = root.path().join(file);
-            fs::create_dir_all(file.parent().unwrap()).unwrap();
-            fs::write(file, text).unwrap();
-        };
-        let limit = || limit_bytes(root.path());
-        assert_eq!(limit(), None);
-        write(
-            "proc/meminfo",
-            "MemFree:       1 kB\nMemTotal:    4096 kB\n",
-        );
-        assert_eq!(limit(), Some(4 << 20));
-        write("proc/self/cgroup", "1:cpu:/\n0::/system/quorate\n");
-        write("sys/fs/cgroup/system/quorate/memory.max", "max\n");
-        assert_eq!(limit(), Some(4 << 20));
-        write("sys/fs/cgroup/system/memory.max", "3000000\n");
-        assert_eq!(limit(), Some(3_000_000));
-        write("sys/fs/cgroup/system/quorate/memory.max", "2000000\n");
-        assert_eq!(limit(), Some(2_000_000));
-    }
-
-    #[test]
-    fn this_process_uses_memory() {
-        let held = vec![1_u8; 8 << 20];
-        let used = used_bytes(Path::new("/"));
-        assert!(used.is_none_or(|used| used > held.len() as u64), "{used:?}");
     }
 }

@@ -9,8 +9,8 @@ use quorate_transport::{
     RestoreSource, Roster, Stage, Wire, Witness,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Weak, mpsc};
@@ -183,9 +183,7 @@ fn write_lost(dir: &Path, lost: &BTreeSet<GroupId>) -> io::Result<()> {
         return Ok(());
     }
     let lines: String = lost.iter().map(|group| format!("{}\n", group.0)).collect();
-    let mut file = File::create(dir.join(LOST))?;
-    file.write_all(lines.as_bytes())?;
-    file.sync_all()
+    quorate_process::disk::replace(&dir.join(LOST), lines.as_bytes())
 }
 
 /// The groups that the member of this data directory has lost.

@@ -56,6 +56,23 @@ impl From<Refusal> for SubmitError {
     }
 }
 
+/// The error of [`Replica::try_write`](crate::Replica::try_write).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WriteError {
+    /// The command is too long to be replicated. It had no effect, and a retry fails in the same way.
+    #[error("a command of {bytes} bytes is too long: it may have {most}")]
+    TooLong {
+        /// The length of the command in bytes.
+        bytes: usize,
+        /// The maximum length in bytes.
+        most: usize,
+    },
+    /// The write was not answered. It may be retried, at this member or at another one.
+    #[error(transparent)]
+    Submit(#[from] SubmitError),
+}
+
 fn names(leader: Option<NodeId>) -> String {
     leader.map_or_else(String::new, |leader| format!("; {leader} does"))
 }

@@ -48,7 +48,9 @@ where
     /// The members to change to next on the way to `target`. What followers know passes from one view to the next by those who are in both, so
     /// enough of them have to stay each time.
     pub(super) fn next_step(&self, known: &Known, target: &[NodeId]) -> Vec<NodeId> {
-        match self.0.followers.lock().is_empty() || !known.is_settled() {
+        let is_alone =
+            self.0.followers.lock().is_empty() && self.0.following_replicas.lock().is_empty();
+        match is_alone || !known.is_settled() {
             true => target.to_vec(),
             false => step(&known.members.voters, target),
         }

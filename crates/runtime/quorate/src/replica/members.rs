@@ -52,6 +52,9 @@ pub enum ChangeError {
     /// Another change has to end first.
     #[error("another change has not ended yet: {0:?}")]
     UnderWay(Arc<Members>),
+    /// This replica [follows](Replica::follow_members_of) the members of another one.
+    #[error("this replica follows the members of another one: change the members there")]
+    Follows,
     /// The change was aborted: a new member, which must first catch up with the log, does not answer.
     #[error(
         "a new member does not answer, and the change was given up. Start the new one again, with --join"
@@ -102,14 +105,22 @@ impl Known {
             .then(|| View::new(changes, voters).with_names(names))
     }
 
+    /// The number of membership changes up to and including this one.
+    pub(super) fn changes(&self) -> u64 {
+        self.context().1
+    }
+
     /// The roster entries, according to this log entry. Non-members, including new ones that did not answer, count as
-    /// having left once the change cannot be undone.
-    pub(crate) fn roster_entries(&self) -> BTreeMap<NodeId, RosterEntry> {
+    /// having left once the change cannot be undone and `may_leave` agrees.
+    pub(super) fn roster_entries(
+        &self,
+        may_leave: impl Fn(NodeId) -> bool,
+    ) -> BTreeMap<NodeId, RosterEntry> {
         let (entries, _) = self.context();
         let entries = entries.into_iter().filter_map(|(member, entry)| {
             if self.members.contains(member) {
                 Some((member, entry))
-            } else if entry.left || self.is_settled() {
+            } else if entry.left || (self.is_settled() && may_leave(member)) {
                 Some((member, entry.marked_as_left()))
             } else {
                 None
@@ -154,7 +165,8 @@ where
     ///
     /// New members are sent the state and the log first, and then get a vote. The change is safe however many members
     /// are added and removed at once. With [followers](Replica::share_members_with) it is done in as many steps as they need, and
-    /// ends when they have followed. Other replicas of a node change their members one by one.
+    /// ends when they have followed. The same holds for replicas that [follow](Replica::follow_members_of) this one; any other
+    /// replica of the node keeps its members.
     ///
     /// # Errors
     ///
@@ -180,6 +192,9 @@ where
         change: &MembersChange,
         mut has_begun: bool,
     ) -> Result<Vec<NodeId>, ChangeError> {
+        if self.0.roster.is_of_follower() {
+            return Err(ChangeError::Follows);
+        }
         let relay = &self.0.relay;
         let mut members = relay.members();
         let mut leadership = self.0.shared.leadership();
@@ -196,6 +211,7 @@ where
             let is_target = target == voters;
             if let Some(view) = known.view() {
                 self.followed(&view).await?;
+                self.replicas_followed(&known, change).await?;
                 if is_target {
                     return Ok(target);
                 }

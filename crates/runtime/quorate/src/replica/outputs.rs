@@ -8,8 +8,6 @@ use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
 use quorate_raft::{Output, Request};
-use quorate_transport::RosterEntry;
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -173,7 +171,7 @@ pub(crate) struct Outputs<S: StateMachine> {
     length: fn(&S::Command) -> usize,
 }
 
-type UpdateRoster = Box<dyn Fn(BTreeMap<NodeId, RosterEntry>) + Send>;
+type UpdateRoster = Box<dyn Fn(Known) + Send>;
 
 impl<S: StateMachine> Outputs<S> {
     pub(crate) fn new(
@@ -281,7 +279,7 @@ impl<S: StateMachine> Outputs<S> {
                     members,
                     is_committed,
                 };
-                (self.update_roster)(known.roster_entries());
+                (self.update_roster)(known.clone());
                 let is_settled = known.is_settled();
                 self.members.send_replace(known);
                 if is_settled {

@@ -15,7 +15,7 @@ pub(super) fn remember(data: &Path, group: GroupId, reads: Reads) -> io::Result<
     match reads {
         Reads::Leased => {
             File::create(&note)?.sync_all()?;
-            File::open(data)?.sync_all()
+            quorate_process::disk::sync_dir(data)
         }
         Reads::Confirmed if note.exists() => {
             std::thread::sleep(PROMISE);

@@ -54,6 +54,12 @@ enum Message {
     },
     /// The request was not taken. It had no effect and will have none.
     Refused(Request, Refusal),
+    /// A request to replace the membership entry at `after`. It is not answered.
+    ChangeMembers {
+        after: Index,
+        voters: Vec<NodeId>,
+        context: Bytes,
+    },
 }
 
 /// One member's way to the leader, and its service for the others. Cheap to clone.
@@ -221,6 +227,34 @@ where
         Ok(())
     }
 
+    /// Asks the leader, if one is known, to replace the membership entry at `after`. The request may be lost.
+    pub(super) fn ask_for_members(&self, after: Index, voters: Vec<NodeId>, context: Bytes) {
+        let leader = self.0.shared.leadership().borrow().leader;
+        match leader {
+            Some(leader) if leader != self.0.transport.me() => {
+                self.send(
+                    leader,
+                    &Message::ChangeMembers {
+                        after,
+                        voters,
+                        context,
+                    },
+                );
+            }
+            Some(_) => self.change_members(after, voters, context),
+            None => {}
+        }
+    }
+
+    fn change_members(&self, after: Index, voters: Vec<NodeId>, context: Bytes) {
+        // The member that asks repeats its request if the inbox is full.
+        let _ = self.submit(Command::ChangeMembers {
+            after,
+            voters,
+            context,
+        });
+    }
+
     fn submit(&self, command: Command<S>) -> Result<(), SubmitError> {
         let submitted = self.0.handle.try_submit(command);
         submitted.map_err(|error| match error {
@@ -360,6 +394,11 @@ where
                 waiting.answer(&Request::Read { id }, Ok(Answer::Confirmed(applied)));
             }
             Message::Refused(request, refusal) => waiting.answer(&request, Err(refusal.into())),
+            Message::ChangeMembers {
+                after,
+                voters,
+                context,
+            } => self.change_members(after, voters, context),
         }
         Ok(())
     }

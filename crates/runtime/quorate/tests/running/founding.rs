@@ -90,7 +90,8 @@ impl Cluster {
             for member in self.members.values().cycle() {
                 member.sum.knows_leader().await;
                 if let Ok(session) = member.sum.open_session().await
-                    && let Ok(Outcome::Applied(total)) = member.sum.write(session, 1, number).await
+                    && let Ok(Outcome::Applied(total)) =
+                        member.sum.try_write(session, 1, number).await
                 {
                     return total;
                 }

@@ -1,7 +1,8 @@
 //! A state machine that does not say how long its commands are: a member that was away is brought up all the same.
 
 use quorate::{
-    Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, StateMachine, Tuning,
+    Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, SessionId,
+    StateMachine, Tuning, WriteError,
 };
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -68,6 +69,8 @@ async fn a_member_that_was_away_gets_more_than_fits_a_message() {
         matches!(too_long, Err(RequestError::TooLong { .. })),
         "{too_long:?}"
     );
+    let too_long = first.try_write(SessionId(1), 1, Bytes::from(vec![0; 9 << 20]));
+    assert!(matches!(too_long.await, Err(WriteError::TooLong { .. })));
     for member in [first, second, third] {
         member.node().clone().shutdown().await.unwrap();
     }

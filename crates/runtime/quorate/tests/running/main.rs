@@ -3,6 +3,7 @@
 // What helpers of tests unwrap fails the test, as it should.
 #![allow(clippy::unwrap_used)]
 
+mod following;
 mod founding;
 mod long_commands;
 #[cfg(feature = "check")]
@@ -176,7 +177,7 @@ async fn add<A, B>(nodes: &[(Node, A, B, Replica<Sum>)], number: u64) -> u64 {
     for (_, _, _, sum) in nodes.iter().cycle() {
         sum.knows_leader().await;
         if let Ok(session) = sum.open_session().await
-            && let Ok(Outcome::Applied(total)) = sum.write(session, 1, number).await
+            && let Ok(Outcome::Applied(total)) = sum.try_write(session, 1, number).await
         {
             return total;
         }

@@ -265,7 +265,7 @@ async fn a_write_that_is_repeated_is_applied_once() {
     let written = async {
         for member in members.iter().cycle() {
             if let Ok(session) = member.open_session().await
-                && let Ok(first) = member.write(session, 1, 5).await
+                && let Ok(first) = member.try_write(session, 1, 5).await
             {
                 assert_eq!(first, Outcome::Applied(1));
                 return session;
@@ -276,7 +276,7 @@ async fn a_write_that_is_repeated_is_applied_once() {
     let session = soon(written).await;
     let repeated = async {
         for member in members.iter().cycle() {
-            if let Ok(again) = member.write(session, 1, 5).await {
+            if let Ok(again) = member.try_write(session, 1, 5).await {
                 return again;
             }
         }

@@ -85,7 +85,7 @@ fn a_group_that_released_everything_keeps_its_numbers() {
     for _ in 0..2 {
         // No file has a batch of the group now.
         let log = reopen(temp.path()).unwrap();
-        assert_eq!(numbers(&log, 3), []);
+        assert_eq!(numbers(&log, 3), [0; 0]);
     }
     let log = reopen(temp.path()).unwrap();
     let append = log.append(GroupId(3), vec![], Box::new(|| {}));
@@ -109,7 +109,7 @@ fn one_group_that_needs_its_first_batch_keeps_everything() {
     drop(probe);
     let log = reopen(temp.path()).unwrap();
     assert_eq!(numbers(&log, 1), [41]);
-    assert_eq!(numbers(&log, 2), []);
+    assert_eq!(numbers(&log, 2), [0; 0]);
 }
 
 #[test]

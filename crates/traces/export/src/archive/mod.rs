@@ -288,7 +288,7 @@ impl Archive {
         runtime: &Handle,
     ) -> Result<Self, ArchiveError> {
         let spool = dir.join("open");
-        std::fs::create_dir_all(&spool)?;
+        quorate_process::disk::create_private_dir(&spool)?;
         let mut cuts = BTreeSet::new();
         let queue = dir.join("queue");
         let queue = Queue::open(&queue, config.queue_bytes, referred, |_, record| {

@@ -21,7 +21,7 @@ type Place = (Arc<dyn ObjectStore>, Path);
 pub(super) fn open(url: &str) -> Result<Place, ArchiveError> {
     let opened = parsed(url).and_then(|url| match directory(&url)? {
         Some(dir) => {
-            std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+            quorate_process::disk::create_private_dir(&dir).map_err(|error| error.to_string())?;
             let store = LocalFileSystem::new_with_prefix(dir).map_err(|error| error.to_string())?;
             // A file's traces leave the queue once it is written, so the file must survive a power failure.
             Ok((Arc::new(store.with_fsync(true)) as Arc<_>, "".into()))

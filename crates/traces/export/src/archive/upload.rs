@@ -23,7 +23,7 @@ const PART_BYTES: u64 = 8 << 20;
 const PARTS: usize = 4;
 
 /// How long the store may take to forget an upload: who stops the collector waits for it.
-const ABORT_PATIENCE: Duration = Duration::from_secs(5);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Parts = JoinSet<object_store::Result<()>>;
 
@@ -85,10 +85,10 @@ async fn put_parts(
 }
 
 async fn abort(upload: &mut dyn MultipartUpload, location: &Path) {
-    let problem = match timeout(ABORT_PATIENCE, upload.abort()).await {
+    let problem = match timeout(ABORT_TIMEOUT, upload.abort()).await {
         Ok(Ok(())) => return,
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no answer within {ABORT_PATIENCE:?}"),
+        Err(_) => format!("no answer within {ABORT_TIMEOUT:?}"),
     };
     tracing::warn!(%location, problem, "cannot abort a multipart upload; its parts stay in the object store");
 }

@@ -8,8 +8,8 @@ use http::{HeaderMap, StatusCode};
 use prost::Message;
 use tonic::{Code, Status};
 
-/// A backend's wish is heeded up to this.
-const LONGEST_WISH: Duration = Duration::from_secs(300);
+/// The longest retry delay that a backend can ask for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
 /// Of a text from the backend so much is repeated in logs.
 const REASON_CHARS: usize = 500;
@@ -118,14 +118,14 @@ pub(crate) fn taken(body: Bytes) -> Taken {
 /// Seconds, or a date.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let wish = match text.parse() {
+    let delay = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => {
             let date = httpdate::parse_http_date(text).ok()?;
             date.duration_since(SystemTime::now()).unwrap_or_default()
         }
     };
-    Some(wish.min(LONGEST_WISH))
+    Some(delay.min(RETRY_AFTER_MAX))
 }
 
 /// The delay of a `google.rpc.RetryInfo` among the details of a status.
@@ -137,7 +137,7 @@ fn retry_info(details: &[u8]) -> Option<Duration> {
     let delay = delay.unwrap_or_default();
     let seconds = Duration::from_secs(u64::try_from(delay.seconds).unwrap_or(0));
     let nanos = Duration::from_nanos(u64::try_from(delay.nanos).unwrap_or(0));
-    Some(seconds.saturating_add(nanos).min(LONGEST_WISH))
+    Some(seconds.saturating_add(nanos).min(RETRY_AFTER_MAX))
 }
 
 /// `opentelemetry.proto.collector.trace.v1.ExportTraceServiceResponse`.
@@ -216,16 +216,19 @@ mod tests {
         let kind = |code, delay| Failure::of_status(&status(code, delay)).kind;
         let delay = |seconds, nanos| Some(ProtoDuration { seconds, nanos });
         assert_eq!(kind(Code::ResourceExhausted, None), Kind::Refused);
-        let wish = Duration::from_millis(2500);
+        let wanted = Duration::from_millis(2500);
         let asked = delay(2, 500_000_000);
         assert_eq!(
             kind(Code::ResourceExhausted, asked.clone()),
-            Kind::Later(wish)
+            Kind::Later(wanted)
         );
-        assert_eq!(kind(Code::Unavailable, asked), Kind::Later(wish));
+        assert_eq!(kind(Code::Unavailable, asked), Kind::Later(wanted));
         assert_eq!(kind(Code::Unavailable, None), Kind::Later(Duration::ZERO));
         let (hostile, negative) = (delay(i64::MAX, i32::MAX), delay(-5, -1));
-        assert_eq!(kind(Code::Unavailable, hostile), Kind::Later(LONGEST_WISH));
+        assert_eq!(
+            kind(Code::Unavailable, hostile),
+            Kind::Later(RETRY_AFTER_MAX)
+        );
         assert_eq!(
             kind(Code::Unavailable, negative),
             Kind::Later(Duration::ZERO)
@@ -260,20 +263,20 @@ mod tests {
 
     #[test]
     fn retry_after_is_seconds_or_a_date() {
-        let wish = |value: &str| {
+        let delay = |value: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(RETRY_AFTER, value.parse().unwrap());
             Failure::of_http(StatusCode::TOO_MANY_REQUESTS, &headers, b"").kind
         };
-        assert_eq!(wish("7"), Kind::Later(Duration::from_secs(7)));
-        assert_eq!(wish("999999999"), Kind::Later(LONGEST_WISH));
-        assert_eq!(wish("soon"), Kind::Later(Duration::ZERO));
+        assert_eq!(delay("7"), Kind::Later(Duration::from_secs(7)));
+        assert_eq!(delay("999999999"), Kind::Later(RETRY_AFTER_MAX));
+        assert_eq!(delay("soon"), Kind::Later(Duration::ZERO));
         assert_eq!(
-            wish("Fri, 31 Dec 1999 23:59:59 GMT"),
+            delay("Fri, 31 Dec 1999 23:59:59 GMT"),
             Kind::Later(Duration::ZERO)
         );
         let future = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(3600));
-        assert_eq!(wish(&future), Kind::Later(LONGEST_WISH));
+        assert_eq!(delay(&future), Kind::Later(RETRY_AFTER_MAX));
     }
 
     #[test]

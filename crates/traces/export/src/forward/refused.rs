@@ -28,7 +28,7 @@ struct Files {
 
 impl Refused {
     pub(crate) fn open(dir: PathBuf, limit_bytes: u64) -> io::Result<Self> {
-        fs::create_dir_all(&dir)?;
+        quorate_process::disk::create_private_dir(&dir)?;
         let mut names = Vec::new();
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;

@@ -229,7 +229,7 @@ impl Sender {
                 Kind::Refused => return Sent::Refused(reason),
                 Kind::Internal if internal >= INTERNAL_ATTEMPTS => return Sent::Refused(reason),
                 Kind::Internal => self.backoff.pause(failures),
-                Kind::Later(wish) | Kind::Less(wish) => self.backoff.pause(failures).max(wish),
+                Kind::Later(delay) | Kind::Less(delay) => self.backoff.pause(failures).max(delay),
                 Kind::Misconfigured => self.config.longest_pause,
             };
             let is_too_much = matches!(kind, Kind::Less(_));

@@ -76,7 +76,7 @@ async fn the_backend_says_when() {
         ),
         (Protocol::Http, Answer::TooMany, Duration::from_secs(1)),
     ];
-    for (protocol, answer, wish) in cases {
+    for (protocol, answer, delay) in cases {
         let backend = Backend::answering(protocol, &[answer]);
         let dir = tempfile::tempdir().unwrap();
         let forwarder = open(dir.path(), config(backend.endpoint(), protocol));
@@ -85,8 +85,8 @@ async fn the_backend_says_when() {
         let arrivals = backend.seen.arrivals();
         assert_eq!(arrivals.len(), 2);
         assert!(
-            arrivals[1] - arrivals[0] >= wish,
-            "not sooner than {wish:?}"
+            arrivals[1] - arrivals[0] >= delay,
+            "not sooner than {delay:?}"
         );
     }
 }

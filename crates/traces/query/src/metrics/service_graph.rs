@@ -279,12 +279,17 @@ impl ServiceGraph {
             // Writing to a String cannot fail.
             let _ = writeln!(out, "{name}_total{{{labels}}} {}", edge.calls);
         }
+        let _ = writeln!(
+            out,
+            "# HELP {name}_failed_total Failed calls between services"
+        );
         let _ = writeln!(out, "# TYPE {name}_failed_total counter");
         for (labels, edge) in &labelled {
             let _ = writeln!(out, "{name}_failed_total{{{labels}}} {}", edge.errors);
         }
         for side in ["client", "server"] {
             let name = format!("{name}_{side}_seconds");
+            let _ = writeln!(out, "# HELP {name} Duration of calls at the {side}");
             let _ = writeln!(out, "# TYPE {name} histogram");
             for (labels, edge) in &labelled {
                 let durations = match side {

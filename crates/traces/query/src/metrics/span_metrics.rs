@@ -141,6 +141,7 @@ impl SpanMetrics {
                 }
             }
         }
+        out.push_str("# HELP traces_spanmetrics_latency Duration of spans in seconds\n");
         out.push_str("# TYPE traces_spanmetrics_latency histogram\n");
         for (labels, cell) in &labelled {
             let _ = cell

@@ -126,6 +126,7 @@ impl Tree {
         });
         let filters =
             move |keyspace: &str| (keyspace == "traces").then(|| Arc::clone(&expired) as Arc<_>);
+        quorate_process::disk::create_private_dir(dir).map_err(fjall::Error::from)?;
         let opened = Database::builder(dir)
             .cache_size(CACHE_BYTES)
             .max_journaling_size(JOURNAL_BYTES)

@@ -3,14 +3,14 @@
 //! The messages are protobuf (proto3): a tag never changes its meaning, and a new field gets a new one.
 
 use super::Message;
-use crate::{Bytes, BytesMut, Index, Malformed, SessionId};
+use crate::{Bytes, BytesMut, Index, Malformed, NodeId, SessionId};
 use prost::Oneof;
 use quorate_raft::{Refusal, Request as Named};
 use quorate_wire::protobuf::{missing, read, write};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Relayed {
-    #[prost(oneof = "Request", tags = "1, 2, 3")]
+    #[prost(oneof = "Request", tags = "1, 2, 3, 7")]
     request: Option<Request>,
     /// Of the request's command or query.
     #[prost(bytes = "bytes", tag = "4")]
@@ -30,6 +30,17 @@ enum Request {
     /// The number.
     #[prost(uint64, tag = "3")]
     Read(u64),
+    /// The content is the context of the new members.
+    #[prost(message, tag = "7")]
+    ChangeMembers(ChangeMembers),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ChangeMembers {
+    #[prost(uint64, tag = "1")]
+    after: u64,
+    #[prost(uint32, repeated, tag = "2")]
+    voters: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -62,6 +73,22 @@ impl Message {
                 let is_busy = matches!(refusal, Refusal::Busy);
                 (*request, Bytes::new(), Some(Answer::Refused(is_busy)))
             }
+            Message::ChangeMembers {
+                after,
+                voters,
+                context,
+            } => {
+                let change = ChangeMembers {
+                    after: after.0,
+                    voters: voters.iter().map(|voter| voter.0).collect(),
+                };
+                let relayed = Relayed {
+                    request: Some(Request::ChangeMembers(change)),
+                    content: context.clone(),
+                    answer: None,
+                };
+                return write(&relayed, out);
+            }
         };
         let request = match named {
             Named::Open { nonce } => Some(Request::Open(nonce)),
@@ -90,6 +117,13 @@ impl Message {
                 sequence,
             },
             Request::Read(id) => Named::Read { id },
+            Request::ChangeMembers(ChangeMembers { after, voters }) => {
+                return Ok(Message::ChangeMembers {
+                    after: Index(after),
+                    voters: voters.into_iter().map(NodeId).collect(),
+                    context: relayed.content,
+                });
+            }
         };
         Ok(match (relayed.answer, request) {
             (None, request) => Message::Request(request, relayed.content),
@@ -137,7 +171,12 @@ mod tests {
             id: 3,
             applied: Index(0),
         };
-        for message in requests.into_iter().flat_map(of).chain([confirmed]) {
+        let change = Message::ChangeMembers {
+            after: Index(5),
+            voters: vec![NodeId(1), NodeId(4)],
+            context: Bytes::from_static(b"roster"),
+        };
+        for message in requests.into_iter().flat_map(of).chain([confirmed, change]) {
             let mut bytes = BytesMut::new();
             message.encode(&mut bytes);
             assert_eq!(Message::decode(bytes.freeze()), Ok(message));

@@ -1,0 +1,160 @@
+//! An HTTP client: one request, one answer, both of limited size and time.
+
+use std::error::Error;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, StatusCode, header};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use quorate_tls::ClientConfig;
+use tokio::time::timeout;
+
+/// Bytes of an answer that are read at most: a trace of a million spans.
+const ANSWER_MAX: usize = 1 << 30;
+
+/// The time for a body that only explains its status.
+const BODY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A client that keeps its connections open for the next request.
+#[derive(Clone)]
+pub struct HttpClient {
+    client: Connections,
+    timeout: Duration,
+}
+
+#[derive(Clone)]
+enum Connections {
+    Plain(Client<HttpConnector, Full<Bytes>>),
+    Secured(Client<HttpsConnector<HttpConnector>, Full<Bytes>>),
+}
+
+/// An HTTP response.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Answer {
+    pub status: StatusCode,
+    /// When to ask again, if the other side says so in seconds.
+    pub retry_after: Option<Duration>,
+    pub body: Bytes,
+}
+
+/// Why a request has no response.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HttpError {
+    #[error("{0}")]
+    Connection(String),
+    #[error("no answer within {} seconds", .0.as_secs())]
+    Slow(Duration),
+    #[error("an answer of more than {ANSWER_MAX} bytes")]
+    TooLong,
+}
+
+impl HttpClient {
+    /// A client whose requests take at most so long, from connecting to the last byte of the answer.
+    pub fn new(timeout: Duration) -> Self {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        let client = Client::builder(TokioExecutor::new()).build(connector);
+        HttpClient {
+            client: Connections::Plain(client),
+            timeout,
+        }
+    }
+
+    /// [`HttpClient::new`] for `https://` addresses.
+    pub fn secured(timeout: Duration, tls: ClientConfig) -> Self {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        connector.enforce_http(false);
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls)
+            .https_only()
+            .enable_all_versions()
+            .wrap_connector(connector);
+        let client = Client::builder(TokioExecutor::new()).build(connector);
+        HttpClient {
+            client: Connections::Secured(client),
+            timeout,
+        }
+    }
+
+    /// Sends a request and reads the whole response.
+    pub async fn send(&self, request: Request<Bytes>) -> Result<Answer, HttpError> {
+        let exchange = async {
+            let (answer, frames) = self.head(request).await?;
+            let mut body = Vec::new();
+            read(frames, &mut body, ANSWER_MAX + 1).await?;
+            match body.len() > ANSWER_MAX {
+                true => Err(HttpError::TooLong),
+                false => Ok(Answer {
+                    body: body.into(),
+                    ..answer
+                }),
+            }
+        };
+        timeout(self.timeout, exchange)
+            .await
+            .map_err(|_| HttpError::Slow(self.timeout))?
+    }
+
+    /// [`HttpClient::send`] where the status decides: the body has at most `bytes`, as far as they arrive soon.
+    pub async fn send_truncating(
+        &self,
+        request: Request<Bytes>,
+        bytes: usize,
+    ) -> Result<Answer, HttpError> {
+        let head = timeout(self.timeout, self.head(request)).await;
+        let (answer, frames) = head.map_err(|_| HttpError::Slow(self.timeout))??;
+        let mut body = Vec::new();
+        // A body that breaks off does not change the status.
+        let _ = timeout(BODY_TIMEOUT, read(frames, &mut body, bytes)).await;
+        Ok(Answer {
+            body: body.into(),
+            ..answer
+        })
+    }
+
+    /// The answer without its body, which is still to be read.
+    async fn head(&self, request: Request<Bytes>) -> Result<(Answer, Incoming), HttpError> {
+        let answer = match &self.client {
+            Connections::Plain(client) => client.request(request.map(Full::new)).await,
+            Connections::Secured(client) => client.request(request.map(Full::new)).await,
+        };
+        let answer = answer.map_err(|error| HttpError::Connection(innermost(&error)))?;
+        let retry_after = answer.headers().get(header::RETRY_AFTER);
+        let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
+        let head = Answer {
+            status: answer.status(),
+            retry_after: retry_after.map(Duration::from_secs),
+            body: Bytes::new(),
+        };
+        Ok((head, answer.into_body()))
+    }
+}
+
+/// Reads a body up to its end, or up to a length of `bytes`.
+async fn read(mut frames: Incoming, body: &mut Vec<u8>, bytes: usize) -> Result<(), HttpError> {
+    while body.len() < bytes
+        && let Some(frame) = frames.frame().await
+    {
+        let frame = frame.map_err(|error| HttpError::Connection(innermost(&error)))?;
+        let data = frame.into_data().unwrap_or_default();
+        body.extend_from_slice(&data[..data.len().min(bytes - body.len())]);
+    }
+    Ok(())
+}
+
+/// The innermost cause. The errors that wrap it say only that something failed.
+fn innermost(error: &(dyn Error + 'static)) -> String {
+    let mut innermost = error;
+    while let Some(source) = innermost.source() {
+        innermost = source;
+    }
+    innermost.to_string()
+}

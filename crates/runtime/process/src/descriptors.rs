@@ -1,0 +1,68 @@
+//! The file descriptors of the process, and how connections and files share them.
+
+use rustix::process::{Resource, getrlimit};
+
+/// Connections also cost memory, so the limit is capped even if descriptors are unlimited.
+const DESCRIPTORS_MAX: u64 = 64 << 10;
+
+/// The largest number of descriptors that clients cannot use.
+const RESERVE_MAX: u64 = 128;
+
+/// The refusal for a port that speaks TLS: the alert `internal_error`, unencrypted like all records before a handshake.
+pub const TLS_BUSY: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
+
+/// The callers that a port serves. Clients are refused first and peers last, so that a flood of clients leaves a
+/// process observable and in its cluster. Half of the reserve is always left for files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Callers {
+    /// Clients of services, and senders of spans. They cannot use the reserve.
+    Clients,
+    /// Health checks, metrics and queries. They can use a quarter of the reserve.
+    Operators,
+    /// Other members. They can use half of the reserve.
+    Peers,
+}
+
+/// The soft limit on open files; `None` if there is no limit.
+pub fn limit() -> Option<u64> {
+    getrlimit(Resource::Nofile).current
+}
+
+/// The number of open files, if the system reports it.
+pub fn open() -> Option<u64> {
+    let entries = std::fs::read_dir("/proc/self/fd").ok()?;
+    // One entry is the directory itself.
+    Some((entries.count() as u64).saturating_sub(1))
+}
+
+/// The lowest descriptor number that a connection of `callers` may not have.
+pub fn connection_limit(callers: Callers) -> u64 {
+    share(limit(), callers)
+}
+
+fn share(descriptors: Option<u64>, callers: Callers) -> u64 {
+    let descriptors = descriptors.unwrap_or(u64::MAX).min(DESCRIPTORS_MAX);
+    let reserve = (descriptors / 4).min(RESERVE_MAX);
+    match callers {
+        Callers::Clients => descriptors - reserve,
+        Callers::Operators => descriptors - reserve + reserve / 4,
+        Callers::Peers => descriptors - reserve / 2,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_leave_descriptors_to_files_peers_and_operators() {
+        let shares = |descriptors| {
+            [Callers::Clients, Callers::Operators, Callers::Peers]
+                .map(|callers| share(descriptors, callers))
+        };
+        assert_eq!(shares(Some(40)), [30, 32, 35]);
+        assert_eq!(shares(Some(1024)), [896, 928, 960]);
+        assert_eq!(shares(None), [65408, 65440, 65472]);
+    }
+}

@@ -1,0 +1,22 @@
+//! What every Quorate process needs from its host.
+//!
+//! Members, the collector and the commands all use this crate, so that they read the same limits, accept the same files
+//! and durations, and answer monitoring in the same way.
+
+#![warn(missing_docs)]
+
+#[cfg(feature = "net")]
+pub mod connections;
+pub mod descriptors;
+pub mod disk;
+pub mod duration;
+#[cfg(feature = "http")]
+pub mod exposition;
+#[cfg(feature = "http")]
+pub mod http;
+pub mod memory;
+#[cfg(feature = "http")]
+pub mod metrics;
+#[cfg(feature = "net")]
+pub mod signals;
+pub mod text;

@@ -1,0 +1,107 @@
+//! A replica whose members are those of another replica on the same nodes.
+//!
+//! The follower is an ordinary Raft group and changes by its own joint consensus. Every member that sees a committed
+//! membership in the followed log asks the follower's leader for the same change, until its own copy of the follower's
+//! log has it. The leader does not act alone, because a leader that is being removed is never sent the entry that
+//! completes its removal. A request names the entry that it replaces, so late and duplicate ones have no effect.
+
+use super::members::Known;
+use super::relay::Relay;
+use super::roster::RosterUpdates;
+use super::{MembersChange, Replica, SubmitError};
+use crate::{NodeId, StateMachine, Wire};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// The time after which a request for a change is repeated: it may have been lost, or there was no leader.
+const REPEAT_AFTER: Duration = Duration::from_millis(100);
+
+impl<S> Replica<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// Gives this replica the members of `other`, now and after every [change](Replica::change_members). A change of
+    /// `other` then ends only when this replica has changed too.
+    ///
+    /// Call it on every member, before [`Node::connect`](crate::Node::connect). `other` must run on the same node, and
+    /// must not follow a third replica.
+    pub fn follow_members_of<T: StateMachine>(&self, other: &Replica<T>) {
+        let own = self.0.shared.members();
+        let (progress, watched) = watch::channel(own.borrow().clone());
+        other.0.roster.add_follower(&self.0.roster, own);
+        other.0.following_replicas.lock().push(watched);
+        let (target, roster) = (other.0.shared.members(), other.0.roster.clone());
+        tokio::spawn(follow(self.0.relay.clone(), target, roster, progress));
+    }
+
+    /// Waits until all following replicas have the members of `known`. It does not wait for one that still lacks a
+    /// member that `change` removes: that member may have failed for good before the follower could add it.
+    pub(super) async fn replicas_followed(
+        &self,
+        known: &Known,
+        change: &MembersChange,
+    ) -> Result<(), SubmitError> {
+        let followers = self.0.following_replicas.lock().clone();
+        for mut follower in followers {
+            let followed = follower.wait_for(|follower| {
+                let mut removed = change.remove.iter();
+                let is_missing = |id: &NodeId| {
+                    known.members.voters.contains(id) && !follower.members.has_vote(*id)
+                };
+                has_followed(follower, known) || removed.any(is_missing)
+            });
+            followed.await.map_err(|_| SubmitError::Stopped)?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs until one of the two replicas stops.
+async fn follow<S: StateMachine<Command: Wire, Query: Wire>>(
+    relay: Relay<S>,
+    mut targets: watch::Receiver<Known>,
+    roster: Arc<RosterUpdates>,
+    progress: watch::Sender<Known>,
+) {
+    let mut members = relay.shared().members();
+    loop {
+        let own = members.borrow_and_update().clone();
+        let target = targets.borrow_and_update().clone();
+        roster.refresh();
+        progress.send_replace(own.clone());
+        let voters = next_voters(&own, &target);
+        if let Some(voters) = voters {
+            relay.ask_for_members(own.index, voters.to_vec(), target.members.context.clone());
+        }
+        let changed = tokio::select! {
+            changed = members.changed() => changed,
+            changed = targets.changed() => changed,
+            () = sleep(REPEAT_AFTER), if voters.is_some() => Ok(()),
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+fn has_followed(own: &Known, target: &Known) -> bool {
+    // A group that has never changed has nothing to follow, even on a node that has not been added yet.
+    let has_voters = own.members.voters == target.members.voters || target.changes() == 0;
+    own.is_settled() && own.changes() >= target.changes() && has_voters
+}
+
+/// The voters to ask for next; `None` if there is nothing to do now.
+fn next_voters<'a>(own: &'a Known, target: &'a Known) -> Option<&'a [NodeId]> {
+    let is_current = target.is_settled() && target.changes() >= own.changes();
+    if !is_current || !own.is_committed || own.members.is_joint() || has_followed(own, target) {
+        return None;
+    }
+    match &own.members.next {
+        next if next.is_empty() => Some(&target.members.voters),
+        next if *next == target.members.voters => None,
+        // Abort a change that waits for a learner whom the target no longer has.
+        _ => Some(&own.members.voters),
+    }
+}

@@ -1,0 +1,74 @@
+//! Applies the membership in a replica's log to the node's roster, which decides who may connect.
+
+use super::members::Known;
+use crate::Node;
+use parking_lot::Mutex;
+use quorate_transport::Transport;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// The link from one replica to the roster.
+///
+/// A member that has left the roster cannot exchange messages of any group. But a replica that
+/// [follows](super::Replica::follow_members_of) this one may need that member's vote in order to remove it. So a removed
+/// member leaves the roster only after all following replicas have committed their own removal of it.
+pub(super) struct RosterUpdates {
+    transport: Transport,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    latest: Option<Known>,
+    /// Until the node connects, more followers may be added.
+    is_connected: bool,
+    /// A follower's log admits members to the roster, but only the log that it follows removes them.
+    is_of_follower: bool,
+    followers: Vec<watch::Receiver<Known>>,
+}
+
+impl RosterUpdates {
+    pub(super) fn new(node: &Node) -> Arc<Self> {
+        let updates = Arc::new(RosterUpdates {
+            transport: node.transport().clone(),
+            state: Mutex::default(),
+        });
+        let connecting = updates.clone();
+        node.on_connect(move || {
+            connecting.state.lock().is_connected = true;
+            connecting.refresh();
+        });
+        updates
+    }
+
+    /// Applies the latest membership entry of the replica's log.
+    pub(super) fn update(&self, known: Known) {
+        self.state.lock().latest = Some(known);
+        self.refresh();
+    }
+
+    /// Applies the latest entry again, after the members of a follower have changed.
+    pub(super) fn refresh(&self) {
+        let state = self.state.lock();
+        let Some(known) = &state.latest else { return };
+        let may_leave = |member| {
+            let has_removed = |follower: &watch::Receiver<Known>| {
+                let follower = follower.borrow();
+                follower.is_settled()
+                    && follower.changes() >= known.changes()
+                    && !follower.members.contains(member)
+            };
+            state.is_connected && !state.is_of_follower && state.followers.iter().all(has_removed)
+        };
+        self.transport.decide(known.roster_entries(may_leave));
+    }
+
+    pub(super) fn add_follower(&self, follower: &RosterUpdates, members: watch::Receiver<Known>) {
+        follower.state.lock().is_of_follower = true;
+        self.state.lock().followers.push(members);
+    }
+
+    pub(super) fn is_of_follower(&self) -> bool {
+        self.state.lock().is_of_follower
+    }
+}

@@ -1,0 +1,194 @@
+//! Replicas that follow the members of another replica on the same nodes.
+
+use quorate::{
+    ChangeError, GroupId, Index, MembersChange, Network, Node, NodeId, NodeOptions, Replica,
+    RoleName, StateMachine, Tuning,
+};
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
+
+/// Longer than anything here takes on a busy machine.
+const DEADLINE: Duration = Duration::from_secs(180);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Sum(u64);
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Query = ();
+    type Response = u64;
+    fn apply(&mut self, _: Index, amount: &u64) -> u64 {
+        self.0 += amount;
+        self.0
+    }
+    fn query(&self, (): &()) -> u64 {
+        self.0
+    }
+}
+
+/// On each node, the first replica decides the members and the others follow it.
+struct Cluster {
+    dir: TempDir,
+    peers: BTreeMap<NodeId, String>,
+    nodes: BTreeMap<u32, Vec<Replica<Sum>>>,
+}
+
+async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
+    let found = timeout(DEADLINE, async {
+        loop {
+            match attempt().await {
+                Some(found) => return found,
+                None => sleep(Duration::from_millis(20)).await,
+            }
+        }
+    });
+    found.await.expect(what)
+}
+
+impl Cluster {
+    async fn found(members: u32) -> Self {
+        let mut cluster = Cluster {
+            dir: tempfile::tempdir().unwrap(),
+            peers: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+        };
+        (1..=members).for_each(|id| cluster.choose_address(id));
+        for id in 1..=members {
+            cluster.start(id, false, 3).await;
+        }
+        for replica in &cluster.nodes[&1] {
+            replica.ready(DEADLINE).await.unwrap();
+            replica.apply(7).await.unwrap();
+        }
+        cluster
+    }
+
+    fn choose_address(&mut self, id: u32) {
+        let free = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = free.local_addr().unwrap().to_string();
+        self.peers.insert(NodeId(id), address);
+    }
+
+    async fn start(&mut self, id: u32, joins: bool, groups: u64) {
+        if joins {
+            self.choose_address(id);
+        }
+        let data = self.dir.path().join(id.to_string());
+        let options = NodeOptions::new("test", NodeId(id), self.peers.clone(), data);
+        let mut network = Network::new();
+        network.joins = joins;
+        let node = Node::open_in(options, network).await.unwrap();
+        let start = |group| Replica::start(&node, GroupId(group), Tuning::default(), Sum(0));
+        let replicas: Vec<_> = (1..=groups).map(|group| start(group).unwrap()).collect();
+        for follower in &replicas[1..] {
+            follower.follow_members_of(&replicas[0]);
+        }
+        node.connect();
+        self.nodes.insert(id, replicas);
+    }
+
+    async fn stop(&mut self, id: u32) {
+        let node = self.nodes.remove(&id).unwrap()[0].node().clone();
+        node.shutdown().await.unwrap();
+    }
+
+    fn leader(&self, group: usize) -> Option<&Replica<Sum>> {
+        let replicas = self.nodes.values().filter_map(|node| node.get(group));
+        let leaders = replicas.filter(|replica| replica.status().role == RoleName::Leader);
+        leaders.max_by_key(|leader| leader.status().term)
+    }
+
+    async fn plan(&self, add: &[u32], remove: &[u32]) -> MembersChange {
+        let joiner = async |id: u32| {
+            eventually("the node asks to join", async || {
+                let mut joiners = self
+                    .nodes
+                    .values()
+                    .flat_map(|node| node[0].node().joiners());
+                joiners.find(|joiner| joiner.member == NodeId(id))
+            })
+            .await
+        };
+        let mut change = MembersChange::default();
+        for id in add {
+            change.add.push(joiner(*id).await);
+        }
+        change.remove.extend(remove.iter().copied().map(NodeId));
+        change
+    }
+
+    async fn change(&self, add: &[u32], remove: &[u32]) {
+        let change = self.plan(add, remove).await;
+        eventually("the members change", async || {
+            self.leader(0)?.change_members(&change).await.ok()
+        })
+        .await;
+    }
+
+    /// Asserts that every group consists of exactly the running nodes, and has its data.
+    async fn assert_members(&self) {
+        let expected: Vec<_> = self.nodes.keys().copied().map(NodeId).collect();
+        for replica in self.nodes.values().flatten() {
+            let sum = eventually("a query is answered", async || replica.query(()).await.ok());
+            assert_eq!(sum.await, 7);
+            eventually("the group and the roster have changed", async || {
+                let roster = replica.node().members().into_keys();
+                (replica.voters() == expected && roster.eq(expected.clone())).then_some(())
+            })
+            .await;
+        }
+    }
+}
+
+/// Both votes are needed to remove one of two members, so the member must stay connected until all groups have done so.
+#[tokio::test]
+async fn the_leader_of_a_following_group_is_removed_from_two_members() {
+    let mut cluster = Cluster::found(2).await;
+    let removed = eventually("a leader", async || Some(cluster.leader(1)?.id().0)).await;
+    cluster.change(&[], &[removed]).await;
+    cluster.stop(removed).await;
+    cluster.assert_members().await;
+
+    let follower = &cluster.nodes[&(3 - removed)][1];
+    let direct = follower.change_members(&MembersChange::default()).await;
+    assert_eq!(direct, Err(ChangeError::Follows));
+}
+
+#[tokio::test]
+async fn all_members_are_replaced_in_one_change() {
+    let mut cluster = Cluster::found(3).await;
+    for id in 4..=6 {
+        cluster.start(id, true, 3).await;
+    }
+    cluster.change(&[4, 5, 6], &[1, 2, 3]).await;
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    cluster.assert_members().await;
+}
+
+#[tokio::test]
+async fn a_new_member_that_the_followers_cannot_add_can_be_removed_and_its_number_reused() {
+    let mut cluster = Cluster::found(3).await;
+    // This node runs only the first group, so the change never ends.
+    cluster.start(4, true, 1).await;
+    let add = cluster.plan(&[4], &[]).await;
+    eventually("the first group has added the node", async || {
+        let leader = cluster.leader(0)?;
+        let added = timeout(Duration::from_secs(1), leader.change_members(&add)).await;
+        assert!(!matches!(added, Ok(Ok(_))), "the followers were skipped");
+        leader.voters().contains(&NodeId(4)).then_some(())
+    })
+    .await;
+    cluster.stop(4).await;
+    cluster.change(&[], &[4]).await;
+    cluster.assert_members().await;
+
+    std::fs::remove_dir_all(cluster.dir.path().join("4")).unwrap();
+    cluster.start(4, true, 3).await;
+    cluster.change(&[4], &[]).await;
+    cluster.assert_members().await;
+}

@@ -1,0 +1,189 @@
+//! The services that every member runs. Each is one group, and one row of [`BUILT_IN`].
+
+use std::path::PathBuf;
+
+use axum::Router;
+use axum::routing::any;
+use quorate::driver::{Divergence, ReplayReport, replay};
+use quorate::raft::Raft;
+use quorate::{GroupId, Replica, RoleName};
+use quorate_feed::{Feed, FeedService};
+use quorate_kv::Map;
+use quorate_register::{RegisterService, Registers};
+use quorate_transactions::{Groups, Store, Transactions, TransactionsService};
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::{Config, Error, Metrics, Service};
+
+/// The group of the key-value store. Its log also decides the members of the cluster.
+pub const KV: GroupId = GroupId(1);
+
+/// The group of the write-once registers.
+pub const REGISTERS: GroupId = GroupId(2);
+
+/// The group of the feed.
+pub const FEED: GroupId = GroupId(3);
+
+/// The group of transactions over several stores.
+pub const TRANSACTIONS: GroupId = GroupId(4);
+
+/// The records of the store that takes part in transactions. No machine runs in this group.
+const TRANSACTION_STORE: GroupId = GroupId(5);
+
+/// The messages that members exchange outside the transactions' machine.
+const TRANSACTION_REASONS: GroupId = GroupId(6);
+
+pub(crate) const KV_NAME: &str = "key-value store";
+
+/// A service that every member runs.
+pub(crate) struct BuiltIn {
+    pub(crate) group: GroupId,
+    pub(crate) name: &'static str,
+    /// Starts the service with the given name. The replica leads to the node, and decides the members.
+    pub(crate) start: fn(&str, &Replica<Map>) -> Result<Service, Error>,
+    /// Runs a member's event logs through the group's machine again.
+    pub(crate) replay: fn(&Config, &[PathBuf]) -> Result<ReplayReport, Divergence>,
+}
+
+pub(crate) const BUILT_IN: &[BuiltIn] = &[
+    BuiltIn {
+        group: KV,
+        name: KV_NAME,
+        start: |name, kv| Ok(key_value_store(name, kv)),
+        replay: |config, logs| replay::<Raft<Map>>(&config.kv_machine(config.node.id), logs),
+    },
+    BuiltIn {
+        group: REGISTERS,
+        name: "registers",
+        start: registers,
+        replay: |config, logs| {
+            let machine = quorate_register::member_config(config.node.id, config.founders());
+            replay::<quorate_register::Member>(&machine, logs)
+        },
+    },
+    BuiltIn {
+        group: FEED,
+        name: "feed",
+        start: feed,
+        replay: |config, logs| {
+            let machine = quorate_feed::member_config(config.node.id, config.founders());
+            replay::<quorate_feed::Member>(&machine, logs)
+        },
+    },
+    BuiltIn {
+        group: TRANSACTIONS,
+        name: "transactions",
+        start: transactions,
+        replay: |config, logs| {
+            replay::<quorate_transactions::Member>(&config.transactions_machine(), logs)
+        },
+    },
+];
+
+fn key_value_store(name: &str, kv: &Replica<Map>) -> Service {
+    let routes = quorate_kv::routes(kv.clone()).into_axum_router();
+    let (current, awaited) = (kv.clone(), kv.clone());
+    Service::of_replica(name, kv)
+        .grpc_routes(quorate_kv::proto::kv_server::SERVICE_NAME, routes)
+        .descriptors(quorate_kv::proto::FILE_DESCRIPTOR_SET)
+        .metrics(move |metrics| leadership_metrics(&current, metrics))
+        .metrics_async(move |metrics| log_metrics(awaited.clone(), metrics))
+}
+
+fn leadership_metrics(kv: &Replica<Map>, metrics: &mut Metrics) {
+    let status = kv.status();
+    let help = "Latest term of this member; a new one is an election";
+    metrics.gauge("quorate_raft_term", help, status.term.0);
+    let leads = status.role == RoleName::Leader;
+    metrics.gauge("quorate_raft_is_leader", "1 if this member leads", leads);
+    let help = "1 if this member knows a leader";
+    metrics.gauge("quorate_raft_has_leader", help, status.leader.is_some());
+}
+
+async fn log_metrics(kv: Replica<Map>, mut metrics: Metrics) -> Metrics {
+    if let Ok(last) = kv.last_applied().await {
+        let help = "Last log entry that this member has applied";
+        metrics.gauge("quorate_raft_applied_index", help, last.0);
+    }
+    if let Ok(last) = kv.last_entry().await {
+        let help = "Last entry of this member's log";
+        metrics.gauge("quorate_raft_last_index", help, last.0);
+    }
+    if let Ok(open) = kv.sessions().await {
+        let help =
+            "Open sessions of clients; beyond raft.max_sessions the least recently used expire";
+        metrics.gauge("quorate_raft_sessions", help, open);
+    }
+    metrics
+}
+
+fn registers(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
+    let registers = Registers::start(kv.node(), REGISTERS).map_err(Error::service(name))?;
+    kv.share_members_with(registers.clone());
+    let watched = registers.clone();
+    Ok(Service::new(name)
+        .grpc(RegisterService::new(registers.clone()).into_server())
+        .descriptors(quorate_register::proto::FILE_DESCRIPTOR_SET)
+        .stops_with(async move { watched.stopped().await })
+        .metrics(move |metrics| {
+            let status = registers.status();
+            let help = "Registers whose value this member knows";
+            metrics.gauge("quorate_registers_known", help, status.known);
+            let help = "Pending requests to registers";
+            metrics.gauge("quorate_registers_waiting", help, status.waiting);
+        }))
+}
+
+fn feed(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
+    let options = quorate_feed::Options::default();
+    let feed = Feed::start(kv.node(), FEED, &options).map_err(Error::service(name))?;
+    kv.share_members_with(feed.clone());
+    Ok(Service::new(name)
+        .grpc(FeedService::new(feed.clone()).into_server())
+        .descriptors(quorate_feed::proto::FILE_DESCRIPTOR_SET)
+        .stops_with(async move { feed.stopped().await }))
+}
+
+fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
+    let node = kv.node();
+    let started = Store::open(node, TRANSACTION_STORE)
+        .map_err(Error::service(name))
+        .and_then(|(store, participant)| {
+            let groups = Groups {
+                commit: TRANSACTIONS,
+                reasons: TRANSACTION_REASONS,
+            };
+            let transactions = Transactions::start(node, groups, participant);
+            Ok((transactions.map_err(Error::service(name))?, store))
+        });
+    let (transactions, store) = match started {
+        // A restored member finds out whether the group is lost only by starting it.
+        Err(_) if node.has_lost(TRANSACTIONS) => return Ok(lost_transactions(name, kv)),
+        started => started?,
+    };
+    kv.share_members_with(transactions.clone());
+    let watched = transactions.clone();
+    Ok(Service::new(name)
+        .grpc(TransactionsService::new(transactions.clone(), store.clone()).into_server())
+        .descriptors(quorate_transactions::proto::FILE_DESCRIPTOR_SET)
+        .stops_with(async move { watched.stopped().await })
+        .metrics(move |metrics| {
+            let help = "Transactions submitted to this member that have no outcome yet";
+            metrics.gauge("quorate_transactions_open", help, transactions.open());
+            let help = "Transactions that keep keys locked until their outcome is known";
+            metrics.gauge("quorate_transactions_in_doubt", help, store.in_doubt(0).1);
+        }))
+}
+
+/// Answers every call with the reason why this member takes no part in transactions.
+fn lost_transactions(name: &str, kv: &Replica<Map>) -> Service {
+    let status = Status::failed_precondition(format!(
+        "member {} lost its store for transactions with its disk, and takes no part in them until it is removed and \
+         added again",
+        kv.id().0
+    ));
+    let service = quorate_transactions::proto::transactions_server::SERVICE_NAME;
+    let refuse = any(async move || status.into_http::<Body>());
+    Service::new(name).http(Router::new().route(&format!("/{service}/{{method}}"), refuse))
+}

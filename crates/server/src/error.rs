@@ -1,0 +1,143 @@
+//! The reasons why a member does not start, or stops by itself.
+
+use std::fmt::Display;
+use std::io;
+
+use quorate::storage::OpenError;
+use quorate::{FoundingError, GroupId, NodeError, RestoreError, StartError};
+
+use crate::FIRST_USER_GROUP;
+
+/// Why a member does not start, or has stopped without being asked to.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The configuration, or a file that it names, is invalid. The message names the key or the file.
+    #[error("{0}")]
+    Config(String),
+    /// A file or a signal handler failed.
+    #[error("{attempt}: {source}")]
+    Io {
+        /// The operation that failed, such as "reading node.toml".
+        attempt: String,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// A port cannot be bound.
+    #[error("listening for {callers} on {address}: {source}")]
+    Listen {
+        /// `clients`, `peers` or `monitoring`.
+        callers: &'static str,
+        /// The address from the configuration.
+        address: String,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The data directory cannot be opened.
+    #[error("{0}{advice}", advice = damage_advice(.0))]
+    Data(OpenError),
+    /// The member cannot be restored from the others.
+    #[error(transparent)]
+    Restore(RestoreError),
+    /// The group number is reserved for built-in services.
+    #[error("group {} is reserved: use a number from {} to {}", .0.0, FIRST_USER_GROUP.0, i64::MAX)]
+    ReservedGroup(GroupId),
+    /// A service cannot be started.
+    #[error("starting the service \"{name}\": {source}")]
+    Service {
+        /// The name of the service.
+        name: String,
+        /// The cause.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The cluster does not accept this member with its data directory.
+    #[error("{0}. {advice}", advice = remedy(.0))]
+    Refused(FoundingError),
+    /// The service with this name has stopped, for example because its state machine panicked.
+    #[error("the service \"{0}\" has stopped because of a fault")]
+    ServiceStopped(String),
+    /// The client port has failed.
+    #[error("clients can no longer connect: {0}")]
+    ClientPort(String),
+}
+
+/// The same as `Display`, because a `main` that returns this error prints it with `Debug`.
+impl std::fmt::Debug for Error {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        Display::fmt(self, f)
+    }
+}
+
+impl Error {
+    /// Wraps an I/O error with the operation that was attempted; for `map_err`.
+    pub(crate) fn io(attempt: impl Display) -> impl FnOnce(io::Error) -> Self {
+        let attempt = attempt.to_string();
+        move |source| Error::Io { attempt, source }
+    }
+
+    /// Wraps the error of a service that does not start; for `map_err`.
+    pub(crate) fn service<E>(name: &str) -> impl FnOnce(E) -> Self
+    where
+        E: std::error::Error + Send + Sync + 'static,
+    {
+        move |source| Error::Service {
+            name: name.to_owned(),
+            source: Box::new(source),
+        }
+    }
+
+    /// Like [`Error::service`], for a replica, whose tuning comes from the configuration.
+    pub(crate) fn replica(name: &str) -> impl FnOnce(StartError) -> Self {
+        move |error| match error {
+            StartError::Config(_) => Error::Config(error.to_string()),
+            StartError::Group(_) => Error::service(name)(error),
+        }
+    }
+
+    pub(crate) fn node(error: NodeError) -> Self {
+        match error {
+            NodeError::NotAMember(_) | NodeError::SameAddress(..) => {
+                Error::Config(error.to_string())
+            }
+            NodeError::Listen { address, source } => Error::Listen {
+                callers: "peers",
+                address,
+                source,
+            },
+            NodeError::Log(error) => Error::Data(error),
+        }
+    }
+}
+
+fn damage_advice(error: &OpenError) -> &'static str {
+    match error {
+        OpenError::Damaged { .. } => {
+            ". Move the directory away and recover its data from the other members: quorate member restore. Do not use \
+             an older copy of it: that lacks later votes and writes, and can lose data"
+        }
+        _ => "",
+    }
+}
+
+/// Advice for a member that cannot take part.
+pub(crate) fn remedy(error: &FoundingError) -> &'static str {
+    match error {
+        FoundingError::NoMemory { .. } => {
+            "Start the member with the data directory that it had. If that is lost: quorate member restore"
+        }
+        FoundingError::Replaced { .. } => {
+            "Start the member with its new data directory. If there is none yet: quorate member restore"
+        }
+        FoundingError::Outdated { .. } => {
+            "Start the member with its latest data directory. If that is lost: move this one away, then quorate member \
+             restore"
+        }
+        FoundingError::NotAdded { .. } => {
+            "To let it join: start it with --join, and then quorate member add"
+        }
+        FoundingError::Removed { .. } => {
+            "To let it join again: start it with --join, and then quorate member add"
+        }
+        _ => "Nothing acknowledged is lost",
+    }
+}

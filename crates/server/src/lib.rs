@@ -1,0 +1,56 @@
+//! A whole Quorate member as a library.
+//!
+//! A [`Server`] is what `quorate node` runs: the key-value store with locks and sagas, the registers, transactions and the
+//! feed, behind one client port with TLS, gRPC health and reflection, and a port for `/metrics`, `/healthz` and
+//! `/readyz`. Your own state machines and services run beside them, and share the member's disk, connections,
+//! membership and monitoring.
+//!
+//! ```no_run
+//! use quorate::{GroupId, Index, StateMachine};
+//! use quorate_server::{Config, Server};
+//!
+//! #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+//! struct Total(u64);
+//!
+//! impl StateMachine for Total {
+//!     type Command = u64;
+//!     type Query = ();
+//!     type Response = u64;
+//!     fn apply(&mut self, _: Index, amount: &u64) -> u64 {
+//!         self.0 = self.0.saturating_add(*amount);
+//!         self.0
+//!     }
+//!     fn query(&self, (): &()) -> u64 {
+//!         self.0
+//!     }
+//! }
+//!
+//! # async fn example() -> Result<(), quorate_server::Error> {
+//! let mut server = Server::open(Config::read("node.toml")?).await?;
+//! let total = server.replicate(GroupId(100), "total", Total::default())?;
+//! // Use `total` in a service of your own: see `Server::add`.
+//! server.run().await
+//! # }
+//! ```
+
+#![warn(missing_docs)]
+
+mod built_in;
+mod config;
+mod error;
+mod event;
+mod health;
+mod monitoring;
+mod recording;
+mod run;
+mod server;
+mod service;
+
+pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};
+pub use config::Config;
+pub use error::Error;
+pub use event::Event;
+pub use quorate_process::metrics::Metrics;
+pub use recording::{GroupReplay, Recording};
+pub use server::{FIRST_USER_GROUP, Server, Start};
+pub use service::Service;

@@ -1,0 +1,216 @@
+//! Opening a member, and registering its services.
+
+use quorate::node::Tls;
+use quorate::{GroupId, Node, NodeId, Replica, RestoreError, StateMachine, Wire};
+use quorate_coordination::saga::Worker;
+use quorate_kv::Map;
+use tokio::net::TcpListener;
+
+use crate::built_in::{BUILT_IN, KV, KV_NAME};
+use crate::{Config, Error, Event, Service};
+
+/// The lowest group number for your own machines. Lower ones are reserved for built-in services.
+pub const FIRST_USER_GROUP: GroupId = GroupId(100);
+
+/// How a member gets its place in the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// Continue with the data directory. With a new one, found the cluster together with all configured members.
+    #[default]
+    Normal,
+    /// With a new data directory, wait until an existing cluster adds this member (`quorate member add`).
+    Join,
+    /// Found the cluster without these members. Writes that only they have acknowledged are given up.
+    FoundWithout(Vec<NodeId>),
+    /// Fill an empty data directory from all other members, which must be running. Only groups that are started before
+    /// the server runs are restored, so use the member's own program for this, not `quorate member restore`.
+    Restore,
+}
+
+/// Parses `join` and `restore`, for a program that takes them as an argument.
+impl std::str::FromStr for Start {
+    type Err = Error;
+
+    fn from_str(word: &str) -> Result<Self, Error> {
+        match word {
+            "join" => Ok(Start::Join),
+            "restore" => Ok(Start::Restore),
+            _ => Err(Error::Config(format!(
+                "expected join or restore, not {word}"
+            ))),
+        }
+    }
+}
+
+/// A member that is open but does not serve yet. Add your own machines and services, then [run](Server::run) it.
+pub struct Server {
+    pub(crate) config: Config,
+    pub(crate) kv: Replica<Map>,
+    pub(crate) services: Vec<Service>,
+    pub(crate) client_port: TcpListener,
+    pub(crate) client_tls: Option<Tls>,
+    pub(crate) monitoring_port: Option<TcpListener>,
+    /// The certificates that the member presents, each with the name of its port.
+    pub(crate) certificates: Vec<(&'static str, Tls)>,
+    pub(crate) worker: Option<Worker>,
+    pub(crate) report: Box<dyn Fn(Event) + Send + Sync>,
+    is_restoring: bool,
+}
+
+impl Server {
+    /// Binds the member's ports, opens its data directory and starts the built-in services. Reading the log may block
+    /// for a while.
+    ///
+    /// # Errors
+    ///
+    /// If a certificate, a port or the data directory cannot be used.
+    pub async fn open(config: Config) -> Result<Self, Error> {
+        Self::open_with(config, Start::Normal).await
+    }
+
+    /// Like [`Server::open`], for a member that joins a cluster, founds one without some members, or is restored.
+    ///
+    /// # Errors
+    ///
+    /// As [`Server::open`], and [`Error::Restore`].
+    pub async fn open_with(config: Config, start: Start) -> Result<Self, Error> {
+        // Ports and certificates come first, so that a mistake in them is found before anything is written.
+        let client_port = listen("clients", config.client_listen_address()).await?;
+        let monitoring_port = match &config.metrics {
+            Some(address) => Some(listen("monitoring", address).await?),
+            None => None,
+        };
+        let mut network = config.network()?;
+        network.joins = start == Start::Join;
+        let client_tls = config.security.clients()?;
+        let clients = client_tls.iter().map(|tls| ("clients", tls.clone()));
+        let peers = network.tls.iter().map(|peers| ("peers", peers.tls.clone()));
+        let certificates = clients.chain(peers).collect();
+        let worker = config.worker()?;
+        if let Start::FoundWithout(absent) = &start
+            && let Some(id) = absent
+                .iter()
+                .find(|id| !config.node.members.contains_key(id))
+            && !config.node.founders().contains(id)
+        {
+            return Err(Error::Config(format!("there is no member {}", id.0)));
+        }
+
+        let options = config.node.clone();
+        let node = match start {
+            Start::Restore => {
+                Node::restore_in(options, network)
+                    .await
+                    .map_err(|error| match error {
+                        RestoreError::Node(error) => Error::node(error),
+                        error => Error::Restore(error),
+                    })?
+            }
+            _ => Node::open_in(options, network).await.map_err(Error::node)?,
+        };
+        if let Some(bytes) = config.memory_bytes {
+            node.limit_memory(bytes);
+        }
+        let kv = quorate_kv::start(&node, KV, config.raft.clone(), config.reads);
+        let kv = kv.map_err(Error::replica(KV_NAME))?;
+        let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv));
+        let services = services.collect::<Result<_, _>>()?;
+        if let Start::FoundWithout(absent) = &start {
+            node.found_without(absent.iter().copied());
+        }
+        Ok(Server {
+            config,
+            kv,
+            services,
+            client_port,
+            client_tls,
+            monitoring_port,
+            certificates,
+            worker,
+            report: Box::new(|event| tracing::info!("{event}")),
+            is_restoring: start == Start::Restore,
+        })
+    }
+
+    /// The member's node, for [running a protocol of your own](Node::run) in a group from [`FIRST_USER_GROUP`] on.
+    pub fn node(&self) -> &Node {
+        self.kv.node()
+    }
+
+    /// This member's replica of the key-value store. Its log decides the members of the cluster.
+    pub fn kv(&self) -> &Replica<Map> {
+        &self.kv
+    }
+
+    /// Replicates a state machine of your own by Raft, with the tuning in the configuration's `[raft]`.
+    ///
+    /// Every member must make the same call: the same `group`, and the same `genesis` as the state before the first
+    /// command. The replica follows every membership change of the cluster. The member is ready only while the replica
+    /// knows a leader, and stops if the state machine panics.
+    ///
+    /// # Errors
+    ///
+    /// If the group is reserved or in use, or its records cannot be read.
+    pub fn replicate<S>(
+        &mut self,
+        group: GroupId,
+        name: &str,
+        genesis: S,
+    ) -> Result<Replica<S>, Error>
+    where
+        S: StateMachine<Command: Wire, Query: Wire>,
+    {
+        // The highest bit marks the requests that replicas forward to their leader.
+        if group < FIRST_USER_GROUP || group.0 >> 63 == 1 {
+            return Err(Error::ReservedGroup(group));
+        }
+        let (tuning, reads) = (self.config.raft.clone(), self.config.reads);
+        let replica = Replica::start_with(self.node(), group, tuning, reads, genesis);
+        let replica = replica.map_err(Error::replica(name))?;
+        replica.follow_members_of(&self.kv);
+        self.add(Service::of_replica(name, &replica));
+        Ok(replica)
+    }
+
+    /// Registers a service of your own.
+    pub fn add(&mut self, service: Service) {
+        self.services.push(service);
+    }
+
+    /// Passes events to `report`. By default they are logged through `tracing`, at level `INFO`.
+    pub fn on_event(&mut self, report: impl Fn(Event) + Send + Sync + 'static) {
+        self.report = Box::new(report);
+    }
+
+    /// Connects to the other members. This also completes a restore.
+    pub(crate) fn connect(&self) {
+        self.node().connect();
+        let lost = BUILT_IN
+            .iter()
+            .filter(|one| self.node().has_lost(one.group));
+        for service in lost.filter(|_| self.is_restoring) {
+            (self.report)(Event::ServiceLost(service.name.to_owned()));
+        }
+    }
+
+    /// Closes the data directory without serving clients. After [`Start::Restore`] the directory is then complete.
+    ///
+    /// # Errors
+    ///
+    /// If the disk has failed.
+    pub async fn close(self) -> Result<(), Error> {
+        self.connect();
+        let closed = self.node().clone().shutdown().await;
+        closed.map_err(|error| Error::io("closing the log")(std::io::Error::other(error)))
+    }
+}
+
+async fn listen(callers: &'static str, address: &str) -> Result<TcpListener, Error> {
+    let bound = TcpListener::bind(address).await;
+    bound.map_err(|source| Error::Listen {
+        callers,
+        address: address.to_owned(),
+        source,
+    })
+}

@@ -1,0 +1,166 @@
+//! Adding and removing members.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_kv::proto::{Applicant, ChangeMembersRequest};
+use quorate_kv::{Client, ClientError, ClientOptions};
+use tokio::time::{Instant, sleep};
+
+use crate::hand_over::Leaving;
+use crate::{Cluster, STATUS_TIMEOUT, Survey};
+
+/// The pause before the members are asked again whether a new node has contacted them.
+const PAUSE: Duration = Duration::from_millis(300);
+
+/// Members to add and to remove in one change.
+#[derive(Clone, Debug)]
+pub struct MembershipChange {
+    add: BTreeSet<u32>,
+    remove: BTreeSet<u32>,
+    force: bool,
+}
+
+/// A report on a change that has not ended yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Progress {
+    /// This member is removed without a hand-over, so data that only it had is lost.
+    Unreachable(u32),
+    /// The change has begun, and continues even if the caller stops waiting. These members vote until it ends.
+    UnderWay(Vec<u32>),
+}
+
+/// Why the members were not changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChangeError {
+    /// A request failed, or the leader refused the change.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The cluster has no working majority; see [`Survey::verdict`].
+    #[error("{0}")]
+    Unavailable(String),
+    /// Members that would be removed have data that no other member has. Each item describes one kind of data.
+    #[error("{}", .0.join("; "))]
+    WouldLoseData(Vec<String>),
+    /// No node has asked to join under this id.
+    #[error(
+        "no node has asked to become member {0}. Start it with quorate node --join and a configuration that lists a \
+         member of this cluster"
+    )]
+    NoJoiner(u32),
+    /// Two nodes, with these peer addresses, have asked to join under the same id.
+    #[error("two nodes ask to become member {0}, at {1} and at {2}: stop one of them")]
+    TwoJoiners(u32, String, String),
+    /// The new member with this id stopped answering before it had caught up.
+    #[error("member {0} does not answer, and the change was given up. Start it again, with --join")]
+    GivenUp(u32),
+}
+
+impl MembershipChange {
+    /// Adds the nodes that have asked to join under the ids in `add`, and removes the members in `remove`.
+    pub fn new(add: impl IntoIterator<Item = u32>, remove: impl IntoIterator<Item = u32>) -> Self {
+        MembershipChange {
+            add: add.into_iter().collect(),
+            remove: remove.into_iter().collect(),
+            force: false,
+        }
+    }
+
+    /// Whether members are removed even if data that only they have is lost. Off by default.
+    #[must_use]
+    pub fn force(self, force: bool) -> Self {
+        MembershipChange { force, ..self }
+    }
+
+    /// Makes the change and returns the new members. `timeout` limits the wait for new nodes and each request. The whole
+    /// change takes as long as new members need to catch up. Repeating a change does no harm.
+    ///
+    /// # Errors
+    ///
+    /// See [`ChangeError`].
+    pub async fn apply(
+        &self,
+        cluster: &Cluster,
+        timeout: Duration,
+        report: impl Fn(Progress),
+    ) -> Result<Vec<u32>, ChangeError> {
+        let (survey, add) = self.find_joiners(cluster, timeout).await?;
+        let leaving = Leaving::new(&self.remove, &survey, cluster, &report)?;
+        let lost = leaving.hand_over().await;
+        if !lost.is_empty() && !self.force {
+            return Err(ChangeError::WouldLoseData(lost));
+        }
+        let options = ClientOptions {
+            timeout,
+            ..ClientOptions::default()
+        };
+        let endpoints = survey.addresses().chain(cluster.endpoints.iter().cloned());
+        let client = Client::with_tls(endpoints, options, cluster.tls.clone())?;
+        tokio::select! {
+            voters = self.ask_leader(&client, add, &report) => voters,
+            never = leaving.remind() => match never {},
+        }
+    }
+
+    async fn ask_leader(
+        &self,
+        client: &Client,
+        add: Vec<Applicant>,
+        report: &impl Fn(Progress),
+    ) -> Result<Vec<u32>, ChangeError> {
+        let mut request = ChangeMembersRequest {
+            add,
+            remove: self.remove.iter().copied().collect(),
+            under_way: false,
+        };
+        loop {
+            let answer = client.change_members(&request).await?;
+            if answer.done {
+                // A member that was being added when this call began may have been given up since.
+                return match self.add.iter().find(|id| !answer.voters.contains(id)) {
+                    None => Ok(answer.voters),
+                    Some(id) => Err(ChangeError::GivenUp(*id)),
+                };
+            }
+            if !request.under_way {
+                request.under_way = true;
+                report(Progress::UnderWay(answer.voters));
+            }
+        }
+    }
+
+    /// Waits until every new member has asked to join.
+    async fn find_joiners(
+        &self,
+        cluster: &Cluster,
+        timeout: Duration,
+    ) -> Result<(Survey, Vec<Applicant>), ChangeError> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            let survey = Survey::take(cluster, timeout.min(STATUS_TIMEOUT)).await?;
+            let mut missing = None;
+            let mut found = Vec::new();
+            for id in &self.add {
+                let mut joiners = survey.joiners(*id);
+                match (joiners.pop(), joiners.pop()) {
+                    (Some(one), Some(other)) => {
+                        return Err(ChangeError::TwoJoiners(*id, one.peer, other.peer));
+                    }
+                    (Some(joiner), None) => found.push(joiner),
+                    (None, _) if survey.has(*id) => {}
+                    (None, _) => missing = missing.or(Some(*id)),
+                }
+            }
+            let Some(missing) = missing else {
+                return Ok((survey, found));
+            };
+            if survey.answering() == 0 || Instant::now() + PAUSE > deadline {
+                let unavailable = survey.verdict().err().map(ChangeError::Unavailable);
+                return Err(unavailable.unwrap_or(ChangeError::NoJoiner(missing)));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}

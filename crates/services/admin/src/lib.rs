@@ -1,0 +1,32 @@
+//! Administration of a cluster as a client: what `quorate cluster status` and `quorate member` do.
+//!
+//! [`Survey`] asks all members for their status. [`MembershipChange`] adds and removes members, and first has those that
+//! leave hand over the data that only they have.
+
+#![warn(missing_docs)]
+
+mod change;
+mod hand_over;
+mod survey;
+
+pub use change::{ChangeError, MembershipChange, Progress};
+pub use survey::{MemberStatus, STATUS_TIMEOUT, Survey};
+
+use quorate_kv::Tls;
+
+/// How to reach a cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Cluster {
+    /// Client addresses of members. One that answers is enough, since it names the others.
+    pub endpoints: Vec<String>,
+    /// `None` for plain text.
+    pub tls: Option<Tls>,
+}
+
+impl Cluster {
+    /// Describes a cluster; makes no connection.
+    pub fn new(endpoints: Vec<String>, tls: Option<Tls>) -> Self {
+        Cluster { endpoints, tls }
+    }
+}

@@ -1,0 +1,373 @@
+//! The status of all members, and the health of the cluster derived from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate::majority;
+use quorate_kv::proto::{Applicant, StatusResponse};
+use quorate_kv::{Client, ClientError, ClientOptions};
+use tokio::task::JoinSet;
+
+use crate::Cluster;
+
+/// The default for the time that a member may take to report its status.
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// All members that are known, asked at the same time.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Survey {
+    /// One entry for each address that was asked, ordered by id.
+    pub members: Vec<MemberStatus>,
+}
+
+/// A member, or an address at which there is none.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct MemberStatus {
+    /// The client address that was asked.
+    pub address: String,
+    /// The member's id, if it or another member has reported it.
+    pub id: Option<u32>,
+    /// The member's answer, or the reason why there is none.
+    pub answer: Result<StatusResponse, String>,
+}
+
+impl Survey {
+    /// Asks `members`, and then those that they name.
+    pub async fn take(members: &Cluster, max_wait: Duration) -> Result<Self, ClientError> {
+        let mut survey = Survey::default();
+        let endpoints = members.endpoints.clone();
+        survey.ask(endpoints, members, max_wait).await?;
+        let mut named = survey.named();
+        for seen in &mut survey.members {
+            if seen.id.is_none() {
+                let known = named.iter().find(|(_, address)| **address == seen.address);
+                seen.id = known.map(|(id, _)| *id);
+            }
+        }
+        // A member may answer at other addresses than the one by which others know it.
+        for seen in &survey.members {
+            seen.id.and_then(|id| named.remove(&id));
+        }
+        let named = named.into_values().collect();
+        survey.ask(named, members, max_wait).await?;
+        survey
+            .members
+            .sort_by_key(|seen| (seen.id.is_none(), seen.id));
+        Ok(survey)
+    }
+
+    async fn ask(
+        &mut self,
+        addresses: Vec<String>,
+        members: &Cluster,
+        max_wait: Duration,
+    ) -> Result<(), ClientError> {
+        let options = ClientOptions {
+            attempt_timeout: max_wait,
+            ..ClientOptions::default()
+        };
+        let mut asked = JoinSet::new();
+        for address in addresses {
+            let client = Client::with_tls([address], options, members.tls.clone())?;
+            asked.spawn(async move { client.status().await });
+        }
+        let answers = asked.join_all().await;
+        let seen = answers
+            .into_iter()
+            .flatten()
+            .map(|(address, answer)| MemberStatus {
+                address,
+                id: answer.as_ref().ok().map(|status| status.id),
+                answer,
+            });
+        self.members.extend(seen);
+        Ok(())
+    }
+
+    /// The members that others name, with their addresses.
+    fn named(&self) -> BTreeMap<u32, String> {
+        let members = self.statuses().flat_map(|status| &status.members);
+        members
+            .filter(|member| !member.address.is_empty())
+            .map(|member| (member.id, member.address.clone()))
+            .collect()
+    }
+
+    /// The members' addresses for clients.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = String> {
+        self.named().into_values()
+    }
+
+    /// Whether there is such a member.
+    pub(crate) fn has(&self, id: u32) -> bool {
+        let mut members = self.latest().into_iter().flat_map(|status| &status.members);
+        members.any(|member| member.id == id)
+    }
+
+    /// Whether member `id` answers.
+    pub(crate) fn answers(&self, id: u32) -> bool {
+        self.statuses().any(|status| status.id == id)
+    }
+
+    /// The address of member `id` for clients.
+    pub(crate) fn address(&self, id: u32) -> Option<String> {
+        let own = self.members.iter().find(|seen| seen.id == Some(id));
+        own.map(|seen| seen.address.clone())
+    }
+
+    /// The nodes that ask to become member `id`.
+    pub(crate) fn joiners(&self, id: u32) -> Vec<Applicant> {
+        let all = self.statuses().flat_map(|status| &status.applicants);
+        let mut applicants: Vec<Applicant> = all.filter(|one| one.id == id).cloned().collect();
+        applicants.sort_by_key(|applicant| applicant.incarnation);
+        applicants.dedup_by_key(|applicant| applicant.incarnation);
+        applicants
+    }
+
+    /// The ids under which nodes have asked to join.
+    pub fn joiner_ids(&self) -> BTreeSet<u32> {
+        let all = self.statuses().flat_map(|status| &status.applicants);
+        all.map(|applicant| applicant.id).collect()
+    }
+
+    /// The status of the most up-to-date member. A member that was removed, or is not added yet, may list other
+    /// members.
+    fn latest(&self) -> Option<&StatusResponse> {
+        // Members of release 0.1 name no members.
+        let founded = self
+            .statuses()
+            .filter(|status| status.not_founded.is_empty() && !status.members.is_empty());
+        founded.max_by_key(|status| (status.term, status.applied))
+    }
+
+    fn statuses(&self) -> impl Iterator<Item = &StatusResponse> {
+        self.members
+            .iter()
+            .filter_map(|seen| seen.answer.as_ref().ok())
+    }
+
+    /// How many members answer.
+    pub fn answering(&self) -> usize {
+        let mut ids: Vec<u32> = self.statuses().map(|status| status.id).collect();
+        if let Some(latest) = self.latest() {
+            ids.retain(|id| latest.members.iter().any(|member| member.id == *id));
+        }
+        ids.sort_unstable();
+        ids.dedup();
+        ids.len()
+    }
+
+    /// How many members there are, as far as it is known.
+    pub fn total(&self) -> usize {
+        let named = match self.latest() {
+            Some(latest) => Some(latest.members.len()),
+            None => self.statuses().map(|status| status.members.len()).max(),
+        };
+        named
+            .filter(|named| *named > 0)
+            .unwrap_or(self.members.len())
+    }
+
+    /// How many members are a majority.
+    pub fn needed(&self) -> usize {
+        majority(self.total())
+    }
+
+    /// The last entry that any member has applied.
+    pub fn applied(&self) -> u64 {
+        self.statuses()
+            .map(|status| status.applied)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// The leader that a majority follows.
+    pub fn leader(&self) -> Option<u32> {
+        let leaders = self.statuses().filter(|status| status.role == "leader");
+        let leader = leaders.max_by_key(|status| status.term)?;
+        let follows =
+            |status: &&StatusResponse| status.leader == leader.id && status.term == leader.term;
+        let followers = self.statuses().filter(follows).count();
+        (followers >= self.needed()).then_some(leader.id)
+    }
+
+    /// Why the leader takes no writes that need space.
+    fn refuses_writes(&self, leader: u32) -> Option<&str> {
+        let mut leaders = self.statuses().filter(|status| status.id == leader);
+        let why = leaders.find(|status| !status.refuses_writes.is_empty())?;
+        Some(&why.refuses_writes)
+    }
+
+    /// The members that answer and do not follow the leader, as the continuation of a sentence.
+    fn astray(&self, leader: u32) -> String {
+        let ids = self.statuses().filter(|status| status.leader != leader);
+        let ids: BTreeSet<u32> = ids.map(|status| status.id).collect();
+        let parts = ids
+            .iter()
+            .map(|id| format!(", member {id} follows another leader or none"));
+        parts.collect()
+    }
+
+    /// The member that a majority takes for its leader, whether it answers or not.
+    fn followed(&self) -> Option<u32> {
+        let term = self.statuses().map(|status| status.term).max()?;
+        let latest = || self.statuses().filter(|status| status.term == term);
+        let leader = latest().find(|status| status.leader > 0)?.leader;
+        let followers = latest().filter(|status| status.leader == leader);
+        (followers.count() >= self.needed()).then_some(leader)
+    }
+
+    /// That too few members answer to have a `role`, such as a leader or a majority; `None` if they are enough.
+    pub fn too_few(&self, role: &str) -> Option<String> {
+        let (answering, total, needed) = (self.answering(), self.total(), self.needed());
+        (answering < needed).then(|| match answering {
+            0 => "no member answers".to_owned(),
+            1 => format!("no {role}: 1 of {total} members answers, {needed} are needed"),
+            _ => format!("no {role}: {answering} of {total} members answer, {needed} are needed"),
+        })
+    }
+
+    /// Which members the others wait for to found the cluster; `None` if it is founded, or nobody answers.
+    pub fn not_founded(&self) -> Option<String> {
+        let founded = self.statuses().any(|status| status.not_founded.is_empty());
+        let first = self.statuses().next().filter(|_| !founded);
+        first.map(|status| status.not_founded.clone())
+    }
+
+    /// The members that do not answer, each with the reason.
+    pub fn silent(&self) -> Vec<String> {
+        let silent = self.members.iter().filter_map(|seen| {
+            let why = seen.answer.as_ref().err()?;
+            let member = seen
+                .id
+                .map_or_else(String::new, |id| format!("member {id} at "));
+            Some(format!("{member}{}: {why}", seen.address))
+        });
+        silent.collect()
+    }
+
+    /// Whether a majority follows one leader; if not, what is missing.
+    pub fn verdict(&self) -> Result<String, String> {
+        if let Some(missing) = self.not_founded() {
+            return Err(missing);
+        }
+        let (answering, total) = (self.answering(), self.total());
+        match (self.too_few("leader"), self.leader()) {
+            (Some(too_few), _) => Err(too_few),
+            (None, Some(leader)) => match self.refuses_writes(leader) {
+                Some(why) => Err(format!("member {leader} leads, and refuses writes: {why}")),
+                None => Ok(format!(
+                    "works: member {leader} leads, {answering} of {total} members answer{}",
+                    self.astray(leader)
+                )),
+            },
+            (None, None) => Err(match self.followed() {
+                Some(leader) => format!("member {leader} leads, but does not answer"),
+                None => format!(
+                    "no leader: {answering} of {total} members answer, and no majority follows one of them"
+                ),
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_kv::proto::Member;
+
+    /// A cluster of three, of whom these answer, each with its term and leader.
+    fn survey(answers: &[(u32, u64, u32)]) -> Survey {
+        let member = |id| Member {
+            founder: true,
+            id,
+            address: format!("{id}:1"),
+        };
+        let answer = |&(id, term, leader)| MemberStatus {
+            address: format!("{id}:1"),
+            id: Some(id),
+            answer: Ok(StatusResponse {
+                id,
+                term,
+                leader,
+                role: if id == leader { "leader" } else { "follower" }.to_owned(),
+                members: (1..=3).map(member).collect(),
+                ..StatusResponse::default()
+            }),
+        };
+        Survey {
+            members: answers.iter().map(answer).collect(),
+        }
+    }
+
+    #[test]
+    fn a_cluster_works_if_a_majority_follows_one_leader() {
+        for (answers, verdict) in [
+            (
+                &[(1, 2, 2), (2, 2, 2), (3, 2, 2)][..],
+                Ok("works: member 2 leads, 3 of 3 members answer"),
+            ),
+            (
+                &[(1, 2, 2), (2, 2, 2)],
+                Ok("works: member 2 leads, 2 of 3 members answer"),
+            ),
+            (
+                &[(1, 2, 2), (2, 2, 2), (3, 3, 0)],
+                Ok(
+                    "works: member 2 leads, 3 of 3 members answer, member 3 follows another leader or none",
+                ),
+            ),
+            (
+                &[(1, 2, 0)],
+                Err("no leader: 1 of 3 members answers, 2 are needed"),
+            ),
+            // A leader that has not noticed yet that it is cut off.
+            (
+                &[(1, 2, 1)],
+                Err("no leader: 1 of 3 members answers, 2 are needed"),
+            ),
+            (
+                &[(1, 2, 1), (2, 3, 0)][..],
+                Err("no leader: 2 of 3 members answer, and no majority follows one of them"),
+            ),
+            (
+                &[(1, 2, 3), (2, 2, 3)],
+                Err("member 3 leads, but does not answer"),
+            ),
+            (&[], Err("no member answers")),
+        ] {
+            let found = survey(answers).verdict();
+            let found = found.as_ref().map(String::as_str).map_err(String::as_str);
+            assert_eq!(found, verdict);
+        }
+    }
+
+    #[test]
+    fn a_cluster_works_while_members_of_release_0_1_are_left() {
+        let mut survey = survey(&[(1, 2, 3), (2, 2, 3), (3, 2, 3)]);
+        for old in (0..3).rev() {
+            survey.members[old].answer.as_mut().unwrap().members.clear();
+            let verdict = survey.verdict().unwrap();
+            assert_eq!(verdict, "works: member 3 leads, 3 of 3 members answer");
+        }
+    }
+
+    #[test]
+    fn a_cluster_is_founded_if_any_member_says_so() {
+        let mut survey = survey(&[(1, 0, 0), (2, 0, 0)]);
+        let waits = "the cluster is not founded yet: waiting for member 3";
+        let wait = |seen: &mut MemberStatus, why: &str| {
+            if let Ok(status) = &mut seen.answer {
+                status.not_founded = why.to_owned();
+            }
+        };
+        for seen in &mut survey.members {
+            wait(seen, waits);
+        }
+        assert_eq!(survey.verdict(), Err(waits.to_owned()));
+        wait(&mut survey.members[1], "");
+        assert_eq!(survey.not_founded(), None);
+    }
+}

@@ -1,0 +1,159 @@
+//! A worker runs submitted sagas and those whose client was lost: as `quorate saga work`, or inside a member.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use quorate_kv::{Client, ClientError};
+use tokio::task::{JoinError, JoinSet, yield_now};
+use tokio::time::{sleep, timeout};
+
+use super::{Caller, Pending, RunResult, carry_out};
+use crate::{Error, Session};
+
+/// The time for closing the session. Without an answer by then, the session is left to expire.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause before a new session is opened.
+const RECONNECT: Duration = Duration::from_millis(500);
+
+/// Runs the sagas whose participants its [`Caller`] may call.
+pub struct Worker {
+    store: Client,
+    caller: Caller,
+    ttl: Duration,
+    concurrency: u16,
+}
+
+/// Why work in a session has ended.
+enum Ended<E> {
+    Report(E),
+    Cluster(Error),
+    Panic(JoinError),
+}
+
+impl<E> From<Error> for Ended<E> {
+    fn from(error: Error) -> Self {
+        Ended::Cluster(error)
+    }
+}
+
+impl Worker {
+    /// The default for the sagas that a worker runs at a time.
+    pub const CONCURRENCY: u16 = 16;
+    /// The limit of that number: each saga is a claim of the worker's lease.
+    pub const CONCURRENCY_MAX: u16 = 512;
+
+    /// A worker that runs up to `concurrency` sagas at a time. Another worker takes them over `ttl` after this one is lost.
+    pub fn new(store: Client, caller: Caller, ttl: Duration, concurrency: u16) -> Self {
+        Worker {
+            store,
+            caller,
+            ttl,
+            concurrency,
+        }
+    }
+
+    /// Works until `stop` is ready, then closes its session, so that other workers need not wait for its lease. Waits
+    /// while the cluster is unavailable. `report` gets the name and the result of each saga that the worker has run.
+    ///
+    /// # Errors
+    ///
+    /// The error of `report`, or a request that the cluster refuses as invalid.
+    pub async fn run<T, E: From<Error>>(
+        &self,
+        report: impl Fn(&str, &RunResult) -> Result<(), E>,
+        stop: impl Future<Output = T>,
+    ) -> Result<T, E> {
+        let mut current = None;
+        let ended = tokio::select! {
+            error = self.sessions(&mut current, &report) => Err(error),
+            stopped = stop => Ok(stopped),
+        };
+        if let Some(session) = current
+            && timeout(CLOSE_TIMEOUT, session.close()).await.is_err()
+        {
+            let ttl = self.ttl;
+            tracing::warn!(
+                "the cluster does not answer: the session is left to expire after {ttl:?}"
+            );
+        }
+        ended
+    }
+
+    /// Works in one session after another, until an error that a new session cannot fix.
+    async fn sessions<E: From<Error>>(
+        &self,
+        current: &mut Option<Session>,
+        report: &impl Fn(&str, &RunResult) -> Result<(), E>,
+    ) -> E {
+        let mut warned = false;
+        loop {
+            let Err(ended) = match Session::open(&self.store, self.ttl).await {
+                Ok(session) => {
+                    warned = false;
+                    self.work_in(current.insert(session), report).await
+                }
+                Err(error) => Err(error.into()),
+            };
+            match ended {
+                Ended::Report(error) => return error,
+                Ended::Cluster(
+                    error @ Error::Client(ClientError::Endpoint { .. } | ClientError::Invalid(_)),
+                ) => return error.into(),
+                Ended::Cluster(error) if warned => tracing::debug!("sagas still wait: {error}"),
+                Ended::Cluster(error) => {
+                    tracing::warn!("sagas wait until the cluster answers: {error}")
+                }
+                Ended::Panic(error) => tracing::error!("the task of a saga has failed: {error}"),
+            }
+            warned = true;
+            sleep(RECONNECT).await;
+        }
+    }
+
+    /// Runs pending sagas until the session or the connection is lost.
+    async fn work_in<E>(
+        &self,
+        session: &Session,
+        report: &impl Fn(&str, &RunResult) -> Result<(), E>,
+    ) -> Result<Infallible, Ended<E>> {
+        let mut pending = Pending::watch(&self.store).await?;
+        let mut tasks = JoinSet::new();
+        let mut warned = false;
+        let mut running = BTreeSet::new();
+        loop {
+            tokio::select! {
+                next = pending.next(), if running.len() < self.concurrency.into() => {
+                    let (name, kept) = next?;
+                    if !kept.steps.iter().all(|step| self.caller.allowed.includes(step)) {
+                        if !std::mem::replace(&mut warned, true) {
+                            tracing::warn!("sagas such as {name} wait for another worker: this one may not call all their participants");
+                        }
+                        pending.skip(&name);
+                        // In a member, this thread also runs the protocols.
+                        yield_now().await;
+                    } else if running.insert(name.clone()) {
+                        let (session, caller) = (session.clone(), self.caller.clone());
+                        tasks.spawn(async move { (carry_out(&session, &name, &caller).await, name) });
+                    }
+                }
+                Some(ended) = tasks.join_next() => {
+                    let (result, name) = ended.map_err(Ended::Panic)?;
+                    running.remove(&name);
+                    match result {
+                        Ok(RunResult::Taken | RunResult::Unknown) => {}
+                        Ok(result) => report(&name, &result).map_err(Ended::Report)?,
+                        // One saga, such as one with too long a name, must not stop the others.
+                        Err(error @ (Error::NoSaga(_) | Error::Client(ClientError::Invalid(_)))) => {
+                            tracing::warn!("saga {name} is skipped: {error}");
+                            pending.skip(&name);
+                        }
+                        Err(error) => return Err(error.into()),
+                    }
+                }
+                () = session.over() => return Err(Error::SessionOver.into()),
+            }
+        }
+    }
+}

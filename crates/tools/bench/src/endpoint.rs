@@ -1,0 +1,121 @@
+//! Addresses of the services under load, and connections to them.
+
+use std::error::Error;
+use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
+
+use quorate_client::Tls;
+use quorate_tool_support::{Failure, TlsArgs};
+use tonic::Status;
+use tonic::transport::{Channel, Uri};
+
+/// How long a member may take to accept a connection or to tell its status.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The address of a member, and how it is spoken to.
+#[derive(Clone)]
+pub(super) struct Endpoint {
+    /// Without a scheme.
+    pub(super) address: String,
+    /// `None` for plain text.
+    pub(super) tls: Option<Tls>,
+}
+
+/// Checks `host:port`, `http://host:port` or `https://host:port`.
+pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
+    match parse_uri(text)?.scheme_str() {
+        Some("http" | "https") => Ok(text.to_owned()),
+        _ => Err("only http:// and https:// are supported".into()),
+    }
+}
+
+/// Reads an address with a scheme, or one of `http://` without.
+pub(super) fn parse_uri(text: &str) -> Result<Uri, String> {
+    let absolute = if text.contains("://") {
+        text.to_owned()
+    } else {
+        format!("http://{text}")
+    };
+    let uri: Uri = absolute
+        .parse()
+        .map_err(|error| format!("not an address: {error}"))?;
+    if uri.port_u16().is_none() {
+        return Err("a port is missing; write host:port".into());
+    }
+    if uri.path() != "/" || uri.query().is_some() {
+        return Err("an address has no path; write host:port".into());
+    }
+    Ok(uri)
+}
+
+/// The members under load. Reads the files that `tls` names.
+pub(super) fn open(endpoints: &[String], tls: &TlsArgs) -> Result<Vec<Endpoint>, Failure> {
+    let tls = tls.open()?;
+    let endpoints = endpoints.iter().map(|endpoint| {
+        let address = quorate_client::address(endpoint, tls.is_some());
+        let address = address.map_err(|why| Failure::usage(format!("{endpoint}: {why}")))?;
+        Ok(Endpoint {
+            address: address.trim_end_matches('/').to_owned(),
+            tls: tls.clone(),
+        })
+    });
+    endpoints.collect()
+}
+
+impl Endpoint {
+    /// A connection of its own.
+    pub(super) async fn connect(&self) -> Result<Channel, String> {
+        let endpoint = Channel::from_shared(format!("http://{}", self.address));
+        let endpoint = endpoint.map_err(|error| error.to_string())?;
+        let endpoint = endpoint.tcp_nodelay(true);
+        let connected = match &self.tls {
+            None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect().await,
+            Some(tls) => tls.connect(endpoint, None, CONNECT_TIMEOUT).await,
+        };
+        connected.map_err(|error| format!("is not reachable: {}", root_cause(&error)))
+    }
+}
+
+impl Display for Endpoint {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        write!(out, "{scheme}://{}/", self.address)
+    }
+}
+
+/// A refusal with its cause.
+pub(super) fn describe(refusal: &Status) -> String {
+    match refusal.source() {
+        Some(cause) => format!("{:?}: {}", refusal.code(), root_cause(cause)),
+        None => format!("{:?}: {}", refusal.code(), refusal.message()),
+    }
+}
+
+/// The innermost cause: tonic's own message for any failed connection is "transport error".
+fn root_cause(error: &dyn Error) -> String {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    causes.last().unwrap_or(error).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_put_in_the_words_of_the_server() {
+        let refusal = Status::resource_exhausted("etcdserver: mvcc: database space exceeded");
+        assert_eq!(
+            describe(&refusal),
+            "ResourceExhausted: etcdserver: mvcc: database space exceeded"
+        );
+    }
+
+    #[test]
+    fn a_broken_connection_is_put_in_the_words_of_its_cause() {
+        let cause = std::io::Error::other("reset by peer");
+        assert_eq!(
+            describe(&Status::from_error(cause.into())),
+            "Unknown: reset by peer"
+        );
+    }
+}

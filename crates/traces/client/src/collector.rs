@@ -1,0 +1,139 @@
+//! An HTTP client of a running collector.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, StatusCode, Uri, header};
+use quorate_trace::TraceId;
+use quorate_trace::wire::{Batch, Limits};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::Error;
+use crate::report::{Report, Summary};
+use quorate_http_client::HttpClient;
+use quorate_tls::Tls;
+
+/// Time for one answer; a search may read a great deal.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A collector that answers questions.
+pub struct Collector {
+    http: HttpClient,
+    base: String,
+}
+
+/// The answer to a search.
+#[derive(Debug, Deserialize)]
+#[non_exhaustive]
+pub struct Found {
+    pub traces: Vec<Summary>,
+    pub examined: u64,
+    /// Whether everything was looked at.
+    pub complete: bool,
+}
+
+/// The body of the collector's error responses.
+#[derive(Deserialize)]
+struct Refusal {
+    error: RefusalText,
+}
+
+#[derive(Deserialize)]
+struct RefusalText {
+    message: String,
+}
+
+impl Collector {
+    /// At this address, such as `http://127.0.0.1:16686`.
+    pub async fn new(from: &Uri, tls: Option<&Tls>) -> Result<Self, Error> {
+        let (http, base) = connect(from, tls, TIMEOUT).await?;
+        Ok(Collector { http, base })
+    }
+
+    /// A trace and what the collector knows about it.
+    pub async fn trace(&self, id: TraceId) -> Result<Option<(Batch, Report)>, Error> {
+        let path = format!("/api/quorate/traces/{id}");
+        let Some(report) = self.json(&path).await? else {
+            return Ok(None);
+        };
+        let batch = self.spans(id).await?;
+        Ok(batch.map(|batch| (batch, report)))
+    }
+
+    pub async fn spans(&self, id: TraceId) -> Result<Option<Batch>, Error> {
+        let path = format!("/api/quorate/traces/{id}/otlp");
+        let Some(body) = self.get(&path, "application/x-protobuf").await? else {
+            return Ok(None);
+        };
+        // The collector has applied its own limits already.
+        let limits = Limits {
+            attributes: u32::MAX,
+            nesting: 100,
+        };
+        let batch = Batch::scan(body, &limits);
+        batch.map(Some).map_err(|error| self.unexpected(error))
+    }
+
+    /// Traces that match; `query` is of the form `service=cart&limit=5`.
+    pub async fn search(&self, query: &str) -> Result<Found, Error> {
+        let found = self.json(&format!("/api/quorate/search?{query}")).await?;
+        found.ok_or_else(|| self.unexpected("no search endpoint"))
+    }
+
+    async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
+        let Some(body) = self.get(path, "application/json").await? else {
+            return Ok(None);
+        };
+        let value = serde_json::from_slice(&body);
+        value.map(Some).map_err(|error| self.unexpected(error))
+    }
+
+    async fn get(&self, path: &str, accepted: &str) -> Result<Option<Bytes>, Error> {
+        let url = format!("{}{path}", self.base);
+        let request = Request::get(&url).header(header::ACCEPT, accepted);
+        let request = request.body(Bytes::new());
+        let request = request.map_err(|error| Error::Invalid(format!("{url}: {error}")))?;
+        let answer = self.http.send(request).await;
+        let answer =
+            answer.map_err(|error| Error::Unavailable(format!("{}: {error}", self.base)))?;
+        if answer.status == StatusCode::OK {
+            return Ok(Some(answer.body));
+        }
+        let Ok(refusal) = serde_json::from_slice::<Refusal>(&answer.body) else {
+            return Err(self.unexpected(format_args!("HTTP status {}", answer.status)));
+        };
+        let message = refusal.error.message;
+        match answer.status {
+            StatusCode::NOT_FOUND => Ok(None),
+            status if status.is_client_error() => Err(Error::Invalid(message)),
+            _ => Err(Error::Unavailable(format!("{}: {message}", self.base))),
+        }
+    }
+
+    fn unexpected(&self, what: impl std::fmt::Display) -> Error {
+        let base = &self.base;
+        Error::Unavailable(format!(
+            "{base} does not answer as a collector does: {what}"
+        ))
+    }
+}
+
+/// A client for this address, and the address without a slash at its end.
+pub async fn connect(
+    address: &Uri,
+    tls: Option<&Tls>,
+    timeout: Duration,
+) -> Result<(HttpClient, String), Error> {
+    let client = match address.scheme_str() {
+        _ if address.host().is_none() || address.query().is_some() => None,
+        Some("http") => Some(HttpClient::new(timeout)),
+        Some("https") => {
+            let config = tls.ok_or(Error::MissingCa)?.of_http_client().await;
+            config.map(|config| HttpClient::secured(timeout, config))
+        }
+        _ => None,
+    };
+    let client = client.ok_or_else(|| Error::Address(address.to_string()))?;
+    Ok((client, address.to_string().trim_end_matches('/').to_owned()))
+}

@@ -1,0 +1,30 @@
+//! Reads traces from files and from a running collector, as `quorate trace` does.
+
+mod collector;
+mod file;
+pub mod report;
+mod unpack;
+
+pub use collector::{Collector, Found, connect};
+pub use file::{FORMATS, parse_file};
+
+/// Why traces cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A file has none of the known formats, or is damaged.
+    #[error("{0}")]
+    Format(String),
+    /// The text is not the address of a collector.
+    #[error("{0}: an address such as http://127.0.0.1:16686 is needed")]
+    Address(String),
+    /// The address begins with `https://`, and no CA was given.
+    #[error("an https:// address needs the CA that the collector's certificate comes from")]
+    MissingCa,
+    /// The collector refused the request as invalid. The message is the collector's, and is not sanitised.
+    #[error("{0}")]
+    Invalid(String),
+    /// The collector cannot be reached, has failed, or is another program. The reason is not sanitised.
+    #[error("{0}")]
+    Unavailable(String),
+}
