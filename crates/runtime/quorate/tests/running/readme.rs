@@ -33,6 +33,12 @@ fn embedding_guide_quotes_the_current_examples() {
 }
 
 #[test]
+fn server_guide_quotes_the_current_example() {
+    let example = read("examples/tally/src/main.rs");
+    assert_quoted("docs/library/server.md", "rust", &example);
+}
+
+#[test]
 fn tutorial_quotes_the_current_example() {
     let page = "docs/library/tutorial.md";
     let example = "crates/runtime/quorate/examples/primary_backup";
