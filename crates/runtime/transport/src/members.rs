@@ -158,6 +158,13 @@ impl Members {
         }
     }
 
+    pub(crate) fn cluster_id(&self) -> Option<u64> {
+        match &self.identity.borrow().stage {
+            Stage::Founded(roster) => Some(roster.cluster_id),
+            _ => None,
+        }
+    }
+
     /// Takes over what the replicated log says of the members. From now on a member is heard only with the data directory
     /// that it has there. Does not wait for the disk.
     pub(crate) fn decide(&self, entries: BTreeMap<NodeId, RosterEntry>) {

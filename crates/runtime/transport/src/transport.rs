@@ -6,7 +6,7 @@ use crate::identity::{Identity, Incarnation, Joiner, Origin, Roster, RosterEntry
 use crate::link::{DELAYED, Link, Links, PeerStats};
 use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
 use crate::restore::RestoreSource;
-use crate::versions::PROTOCOL_VERSIONS;
+use crate::versions::{Announced, PROTOCOL_VERSIONS};
 use crate::{Malformed, dial, discovery, proto, serve};
 use bytes::Bytes;
 use quorate_handoff::Connection;
@@ -50,6 +50,7 @@ pub(crate) struct Shared {
     /// Replaced as a whole when a group comes or goes, so that a reader locks once a frame.
     groups: RwLock<Arc<Groups>>,
     dialers: Mutex<Dialers>,
+    announced: Announced,
     stopped: AtomicBool,
 }
 
@@ -103,6 +104,7 @@ impl Transport {
             memory: OnceLock::new(),
             groups: RwLock::default(),
             dialers: Mutex::default(),
+            announced: Announced::default(),
             stopped: AtomicBool::new(false),
         }))
     }
@@ -200,6 +202,11 @@ impl Transport {
         self.0.members.as_ref()?.roster()
     }
 
+    /// The cluster's unique id, without the cost of copying the roster. `None` before the cluster is founded.
+    pub fn cluster_id(&self) -> Option<u64> {
+        self.0.members.as_ref()?.cluster_id()
+    }
+
     /// The nodes that have recently asked this one to add them to the cluster.
     pub fn joiners(&self) -> Vec<Joiner> {
         let members = self.0.members.as_ref();
@@ -220,6 +227,12 @@ impl Transport {
             Some(members) => members.membership_status(),
             None => watch::channel(MembershipStatus::Founded).1,
         }
+    }
+
+    /// The other members that are not known to speak protocol `version`: they run an older release, or have not
+    /// connected since this node started. Anything that needs `version` must be held back until the list is empty.
+    pub fn members_below(&self, version: u32) -> Vec<NodeId> {
+        self.0.announced.below(version, self.0.peers())
     }
 
     /// Founds the cluster without `members`, which then count as members that have lost their data directories.
@@ -398,12 +411,14 @@ impl Shared {
         checked.map_err(|reason| Refusal::Certificate { peer, reason })
     }
 
-    /// Whether the peer's data directory belongs to the cluster, as far as this node knows.
+    /// Whether the peer's data directory belongs to the cluster, as far as this node knows. The versions of an
+    /// admitted peer are remembered.
     pub(crate) fn admit(&self, theirs: &Hello) -> Result<(), Refusal> {
-        match &self.members {
-            Some(members) => members.admit(theirs),
-            None => Ok(()),
+        if let Some(members) = &self.members {
+            members.admit(theirs)?;
         }
+        self.announced.record(theirs.from, &theirs.versions);
+        Ok(())
     }
 
     /// Hands on what `link`'s peer sends on `connection`, until it ends or another replaces it; returns

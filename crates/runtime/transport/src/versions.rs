@@ -8,12 +8,39 @@
 //!
 //! Members of release 0.1 have no identity. So their cluster is founded once all have left it (`founding.rs`), and that answers the
 //! question.
+//!
+//! Later additions are held back by protocol version: the sender asks
+//! [`Transport::members_below`](crate::Transport::members_below).
 
 use crate::members::MembershipStatus;
+use parking_lot::Mutex;
+use quorate_machine::NodeId;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// The protocol versions that this node speaks.
-pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 1..=1;
+/// The protocol versions that this node speaks. Releases 0.1 and 0.2 speak only version 1.
+pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 1..=2;
+
+/// The newest protocol version that each peer has announced since this node started.
+#[derive(Default)]
+pub(crate) struct Announced(Mutex<BTreeMap<NodeId, u32>>);
+
+impl Announced {
+    pub(crate) fn record(&self, peer: NodeId, versions: &RangeInclusive<u32>) {
+        self.0.lock().insert(peer, *versions.end());
+    }
+
+    /// The `peers` that have announced nothing, or only versions below `version`.
+    pub(crate) fn below(
+        &self,
+        version: u32,
+        peers: impl IntoIterator<Item = NodeId>,
+    ) -> Vec<NodeId> {
+        let newest = self.0.lock();
+        let lacks = |peer: &NodeId| newest.get(peer).is_none_or(|newest| *newest < version);
+        peers.into_iter().filter(lacks).collect()
+    }
+}
 
 /// Whether two members that speak these versions have one in common.
 pub(crate) fn overlap(ours: &RangeInclusive<u32>, theirs: &RangeInclusive<u32>) -> bool {
@@ -37,6 +64,19 @@ impl MembershipStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_peer_counts_as_older_until_its_latest_hello_has_the_version() {
+        let peers = [1, 2, 3].map(NodeId);
+        let announced = Announced::default();
+        announced.record(peers[0], &(1..=2));
+        announced.record(peers[1], &(1..=1));
+        assert_eq!(announced.below(2, peers), peers[1..]);
+        announced.record(peers[0], &(1..=1));
+        announced.record(peers[1], &(1..=2));
+        announced.record(peers[2], &(2..=3));
+        assert_eq!(announced.below(2, peers), peers[..1]);
+    }
 
     #[test]
     fn versions_overlap_if_one_is_common() {

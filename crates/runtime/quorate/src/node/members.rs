@@ -58,6 +58,18 @@ impl Node {
         self.0.transport.joiners()
     }
 
+    /// The other members that are not known to speak protocol `version`: they run an older release, or have not
+    /// connected since this node started. Anything that needs `version` must be held back until the list is empty.
+    pub fn members_below(&self, version: u32) -> Vec<NodeId> {
+        self.0.transport.members_below(version)
+    }
+
+    /// The random id that distinguishes this cluster from all others, including one that is rebuilt with the same name
+    /// and addresses. `None` until the cluster is founded.
+    pub fn cluster_id(&self) -> Option<u64> {
+        self.0.transport.cluster_id()
+    }
+
     /// Warns of members that the configuration has and the cluster does not.
     pub(super) fn compare_members(&self) {
         let Some(roster) = self.0.transport.roster() else {
