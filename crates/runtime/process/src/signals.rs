@@ -1,8 +1,27 @@
 //! The signals that operators send to a process.
+//!
+//! A signal that was ignored when the process started gets no handler. It stays ignored, also in child processes, which
+//! `nohup` and a shell's background jobs rely on.
 
-use std::io;
+use std::future::poll_fn;
+use std::sync::LazyLock;
+use std::task::Poll;
+use std::{fs, io};
 
+use rustix::process::Signal as Raw;
 use tokio::signal::unix::{self, SignalKind};
+
+/// The other standard signals that end a process by default, except for SIGKILL, SIGPIPE and those that report a fault.
+const OTHERS: [Raw; 8] = [
+    Raw::QUIT,
+    Raw::USR1,
+    Raw::USR2,
+    Raw::ALARM,
+    Raw::VTALARM,
+    Raw::PROF,
+    Raw::XCPU,
+    Raw::IO,
+];
 
 /// A signal that was received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,44 +33,98 @@ pub enum Signal {
     Terminate,
     /// SIGHUP. A server reloads its certificates. For a command it means that the terminal is gone.
     Hangup,
+    /// The number of another signal that [`Signals::terminating`] receives, such as SIGQUIT.
+    Other(i32),
 }
 
-/// A receiver of SIGINT, SIGTERM and SIGHUP. Once one is created, these signals no longer end the process.
+impl Signal {
+    /// The number of the signal on this system.
+    pub fn number(self) -> i32 {
+        match self {
+            Signal::Interrupt => Raw::INT.as_raw(),
+            Signal::Terminate => Raw::TERM.as_raw(),
+            Signal::Hangup => Raw::HUP.as_raw(),
+            Signal::Other(number) => number,
+        }
+    }
+}
+
+/// A receiver of signals. Once one is created, its signals no longer end the process.
 #[derive(Debug)]
 pub struct Signals {
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
-    hangup: unix::Signal,
+    receivers: Vec<(Signal, unix::Signal)>,
 }
 
 impl Signals {
-    /// Installs the handlers. Must be called within a tokio runtime.
+    /// Installs handlers for SIGINT, SIGTERM and SIGHUP. Must be called within a tokio runtime.
     ///
     /// # Errors
     ///
     /// If a handler cannot be installed.
     pub fn new() -> io::Result<Self> {
-        Ok(Signals {
-            interrupt: unix::signal(SignalKind::interrupt())?,
-            terminate: unix::signal(SignalKind::terminate())?,
-            hangup: unix::signal(SignalKind::hangup())?,
-        })
+        Signals::with(&[])
+    }
+
+    /// [`Signals::new`] for a process that must stop its children before it exits. It also receives SIGQUIT, SIGUSR1,
+    /// SIGUSR2, SIGIO and the signals of timers and of the CPU limit.
+    ///
+    /// # Errors
+    ///
+    /// If a handler cannot be installed.
+    pub fn terminating() -> io::Result<Self> {
+        Signals::with(&OTHERS)
+    }
+
+    fn with(others: &[Raw]) -> io::Result<Self> {
+        let receivers = [Signal::Interrupt, Signal::Terminate, Signal::Hangup]
+            .into_iter()
+            .chain(others.iter().map(|other| Signal::Other(other.as_raw())))
+            .filter(|signal| !was_ignored(signal.number()))
+            .map(|signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.number()))?)))
+            .collect::<io::Result<_>>()?;
+        Ok(Signals { receivers })
     }
 
     /// Waits for the next signal. Cancel safe.
     pub async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::Interrupt,
-            _ = self.terminate.recv() => Signal::Terminate,
-            _ = self.hangup.recv() => Signal::Hangup,
-        }
+        poll_fn(|context| {
+            for (signal, receiver) in &mut self.receivers {
+                if receiver.poll_recv(context).is_ready() {
+                    return Poll::Ready(*signal);
+                }
+            }
+            Poll::Pending
+        })
+        .await
     }
 
     /// Waits for SIGINT or SIGTERM, as a server does, and calls `reload` for each SIGHUP meanwhile. Cancel safe.
+    ///
+    /// SIGHUP never ends a server, so it requests a reload even under `nohup`.
     pub async fn stop_requested(&mut self, reload: impl Fn()) {
+        if self.receivers.iter().all(|(of, _)| *of != Signal::Hangup) {
+            match unix::signal(SignalKind::hangup()) {
+                Ok(receiver) => self.receivers.push((Signal::Hangup, receiver)),
+                Err(error) => tracing::warn!("SIGHUP will not cause a reload: {error}"),
+            }
+        }
         while self.next().await == Signal::Hangup {
             tracing::info!("received SIGHUP: reloading certificates");
             reload();
         }
     }
+}
+
+/// Whether the signal with this number was ignored before the first handler was installed.
+///
+/// The answer comes from `/proc`, because `sigaction` needs unsafe code. Without `/proc` it is `false`.
+pub fn was_ignored(number: i32) -> bool {
+    static IGNORED: LazyLock<u128> = LazyLock::new(|| {
+        let status = fs::read("/proc/self/status").unwrap_or_default();
+        let status = String::from_utf8_lossy(&status);
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok())
+            .unwrap_or(0)
+    });
+    (1..=128).contains(&number) && (*IGNORED >> (number - 1)) & 1 == 1
 }

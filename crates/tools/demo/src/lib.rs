@@ -86,7 +86,7 @@ impl DemoArgs {
     pub fn run(self) -> Result<Outcome, Failure> {
         let runtime = Runtime::with_threads(2)?;
         runtime.block_on(async {
-            let mut signals = Signals::new().map_err(Failure::local("listening to signals"))?;
+            let mut signals = Signals::terminating().map_err(Failure::local("listening to signals"))?;
             tokio::select! {
                 // Dropped, the story takes its members with it.
                 told = tell(self.protocol, self.keep) => told,

@@ -62,7 +62,8 @@ impl LocalArgs {
     pub fn run(self) -> Result<Outcome, Failure> {
         runtime()?.block_on(async {
             // First, so that no signal leaves a directory or a process behind.
-            let mut signals = Signals::new().map_err(Failure::local("listening to signals"))?;
+            let mut signals =
+                Signals::terminating().map_err(Failure::local("listening to signals"))?;
             let temporary;
             let dir = match &self.data {
                 Some(dir) => std::path::absolute(dir)
