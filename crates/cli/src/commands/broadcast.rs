@@ -112,7 +112,11 @@ impl BroadcastArgs {
                 timeout: args.timeout,
                 attempt_timeout: args.timeout.min(Duration::from_secs(2)),
             };
-            let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
+            let client = Client::with_credentials(
+                members.endpoints.clone(),
+                options,
+                members.credentials(),
+            )?;
             let made = request.make(&client, args.json).await;
             explained(made, &members, Needs::Member).await
         })

@@ -37,7 +37,9 @@ pub(super) struct ClientArgs {
 impl ClientArgs {
     /// Reads the files that are named.
     pub(super) fn cluster(&self) -> Result<Cluster, Failure> {
-        Ok(Cluster::new(self.endpoints.clone(), self.tls.open()?))
+        let mut cluster = Cluster::new(self.endpoints.clone(), self.tls.open()?);
+        cluster.token = self.tls.token()?;
+        Ok(cluster)
     }
 }
 

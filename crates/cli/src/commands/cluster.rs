@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use quorate_admin::{MemberStatus, STATUS_TIMEOUT, Survey};
 use quorate_demo::LocalArgs;
-use quorate_kv::{Client, ClientOptions, Tls};
+use quorate_kv::{Client, ClientOptions, Credentials};
 use quorate_tool_support::{Failure, Outcome, print, runtime};
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ impl ClusterArgs {
             Request::Status => status(&client, &survey()?.0),
             Request::HandOver { to } => {
                 let (survey, cluster, runtime) = survey()?;
-                runtime.block_on(hand_over(&client, cluster.tls, &survey, to))
+                runtime.block_on(hand_over(&client, cluster.credentials(), &survey, to))
             }
         }
     }
@@ -106,7 +106,7 @@ fn status(client: &ClientArgs, survey: &Survey) -> Result<Outcome, Failure> {
 /// Has the leader hand over, and prints who leads then.
 async fn hand_over(
     client: &ClientArgs,
-    tls: Option<Tls>,
+    credentials: Credentials,
     survey: &Survey,
     to: Option<u32>,
 ) -> Result<Outcome, Failure> {
@@ -124,7 +124,7 @@ async fn hand_over(
         timeout: client.timeout,
         ..ClientOptions::default()
     };
-    let asked = Client::with_tls([address.clone()], options, tls)?;
+    let asked = Client::with_credentials([address.clone()], options, credentials)?;
     let now = asked.hand_over(leader, to).await?;
     let line = match (client.json, now) {
         (true, now) => json!({ "before": leader, "leader": now }).to_string(),

@@ -228,7 +228,11 @@ impl KvArgs {
                 timeout: self.client.timeout,
                 ..ClientOptions::default()
             };
-            let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
+            let client = Client::with_credentials(
+                members.endpoints.clone(),
+                options,
+                members.credentials(),
+            )?;
             let guard = self.lock.map(Bytes::from).zip(self.token);
             let client = client.on(WriteOptions {
                 guard: guard.map(|(lock, token)| Guard { lock, token }),

@@ -71,7 +71,11 @@ impl PaxosArgs {
                 timeout: args.timeout,
                 ..ClientOptions::default()
             };
-            let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
+            let client = Client::with_credentials(
+                members.endpoints.clone(),
+                options,
+                members.credentials(),
+            )?;
             let made = request.make(&client, args.json).await;
             explained(made, &members, Needs::Majority).await
         })

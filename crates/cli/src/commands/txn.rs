@@ -197,7 +197,11 @@ impl TxnArgs {
                 ..ClientOptions::default()
             };
             let printer = Printer { json: client.json };
-            let client = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
+            let client = Client::with_credentials(
+                members.endpoints.clone(),
+                options,
+                members.credentials(),
+            )?;
             let made = request.make(&client, printer).await;
             explained(made, &members, Needs::Member).await
         })

@@ -55,6 +55,14 @@ pub enum ClientError {
     Unexpected(String),
 }
 
+/// The beginning of a refusal by access rules.
+const DENIED: &str = "access denied: ";
+
+/// Whether a server's access rules refused the request. It had no effect, and retrying does not help.
+pub fn is_denied(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unexpected(why) if why.starts_with(DENIED))
+}
+
 fn list(tried: &[Tried]) -> String {
     match tried {
         [] => "no member was tried".to_owned(),
@@ -100,6 +108,11 @@ impl From<Failed> for ClientError {
             },
             Some(Code::InvalidArgument | Code::OutOfRange) => ClientError::Invalid(last()),
             Some(Code::FailedPrecondition | Code::NotFound) => ClientError::Unexpected(last()),
+            Some(Code::PermissionDenied | Code::Unauthenticated) => {
+                let why = last();
+                let why = why.strip_prefix(DENIED).unwrap_or(&why);
+                ClientError::Unexpected(format!("{DENIED}{why}"))
+            }
             Some(_) => ClientError::Unexpected(format!("unexpected answer: {}", last())),
         }
     }

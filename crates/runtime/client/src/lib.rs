@@ -6,12 +6,14 @@
 //! kept apart from everything else: [`Failed::unknown`].
 
 mod compat;
+mod credentials;
 mod error;
 mod members;
 
 #[allow(deprecated)]
 pub use compat::words;
-pub use error::{ClientError, Failed, Tried};
+pub use credentials::{Channel, Credentials, Token, TokenError};
+pub use error::{ClientError, Failed, Tried, is_denied};
 pub use members::{Members, address, describe, silence};
 pub use quorate_tls::{ClientConfig, KeyPair, Tls, TlsError};
 

@@ -1,6 +1,6 @@
 //! Connections to the members: leader tracking, and retries until a member answers.
 
-use crate::{ClientError, Failed, Tried, named_leader};
+use crate::{Channel, ClientError, Credentials, Failed, Tried, named_leader};
 use parking_lot::Mutex;
 use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls};
 use rand::Rng;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{self, Endpoint};
 use tonic::{Code, ConnectError, Response, Status};
 
 /// More members than a cluster has; leaders that are hinted at beyond it are not believed.
@@ -32,11 +32,17 @@ pub struct Members<S>(Mutex<Known<S>>);
 
 struct Known<S> {
     members: Vec<(String, S)>,
-    /// `None` for plain text.
-    tls: Option<Tls>,
-    stub: fn(Channel) -> S,
+    credentials: Credentials,
+    stub: Stub<S>,
     /// The member to ask next: the leader, as long as it leads.
     next: usize,
+}
+
+/// The constructor of a generated client.
+enum Stub<S> {
+    /// For tonic's own channel, which carries no token.
+    Transport(fn(transport::Channel) -> S),
+    Channel(fn(Channel) -> S),
 }
 
 impl<S: Clone> Members<S> {
@@ -48,7 +54,7 @@ impl<S: Clone> Members<S> {
     /// If an endpoint is not a valid address, or `endpoints` is empty.
     pub fn new<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
-        stub: fn(Channel) -> S,
+        stub: fn(transport::Channel) -> S,
     ) -> Result<Self, ClientError> {
         Self::with_tls(endpoints, None, stub)
     }
@@ -63,17 +69,42 @@ impl<S: Clone> Members<S> {
     pub fn with_tls<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         tls: Option<Tls>,
+        stub: fn(transport::Channel) -> S,
+    ) -> Result<Self, ClientError> {
+        Self::open(
+            endpoints,
+            Credentials::new(tls, None),
+            Stub::Transport(stub),
+        )
+    }
+
+    /// [`Members::with_tls`] for a client that may also have a token.
+    ///
+    /// # Errors
+    ///
+    /// As [`Members::with_tls`].
+    pub fn with_credentials<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        credentials: Credentials,
         stub: fn(Channel) -> S,
+    ) -> Result<Self, ClientError> {
+        Self::open(endpoints, credentials, Stub::Channel(stub))
+    }
+
+    fn open<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        credentials: Credentials,
+        stub: Stub<S>,
     ) -> Result<Self, ClientError> {
         let mut known = Known {
             members: Vec::new(),
-            tls,
+            credentials,
             stub,
             next: 0,
         };
         for endpoint in endpoints {
             let endpoint = endpoint.into();
-            let address = address(&endpoint, known.tls.is_some());
+            let address = address(&endpoint, known.credentials.tls.is_some());
             let address = address.map_err(|reason| ClientError::Endpoint {
                 endpoint: endpoint.clone(),
                 reason: reason.to_owned(),
@@ -224,11 +255,18 @@ impl<S> Known<S> {
             return Err(refused(format!("more than {MEMBERS_MAX} members")));
         }
         let endpoint = endpoint(address).map_err(refused)?;
-        let channel = match &self.tls {
+        let Credentials { tls, token } = &self.credentials;
+        if let (None, Some(token)) = (tls, token) {
+            token.warn_of_plain_text(address);
+        }
+        let channel = match tls {
             None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy(),
             Some(tls) => tls.connect_lazy(endpoint, None, CONNECT_TIMEOUT),
         };
-        let stub = (self.stub)(channel);
+        let stub = match self.stub {
+            Stub::Transport(stub) => stub(channel),
+            Stub::Channel(stub) => stub(Channel::new(channel, token.clone())),
+        };
         self.members.push((address.to_owned(), stub));
         Ok(self.members.len() - 1)
     }
@@ -366,7 +404,9 @@ impl Verdict {
             Code::InvalidArgument
             | Code::OutOfRange
             | Code::NotFound
-            | Code::FailedPrecondition => Verdict {
+            | Code::FailedPrecondition
+            | Code::PermissionDenied
+            | Code::Unauthenticated => Verdict {
                 last: Some(status.code()),
                 ..Verdict::NOTHING_HAPPENED
             },

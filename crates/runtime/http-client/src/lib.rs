@@ -4,7 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, StatusCode, header};
+use http::{HeaderValue, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -24,6 +24,7 @@ const BODY_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub struct HttpClient {
     client: Connections,
+    authorization: Option<HeaderValue>,
     timeout: Duration,
 }
 
@@ -63,6 +64,7 @@ impl HttpClient {
         let client = Client::builder(TokioExecutor::new()).build(connector);
         HttpClient {
             client: Connections::Plain(client),
+            authorization: None,
             timeout,
         }
     }
@@ -80,8 +82,16 @@ impl HttpClient {
         let client = Client::builder(TokioExecutor::new()).build(connector);
         HttpClient {
             client: Connections::Secured(client),
+            authorization: None,
             timeout,
         }
+    }
+
+    /// Sends `value` as the header `authorization` of every request.
+    #[must_use]
+    pub fn authorized(mut self, value: HeaderValue) -> Self {
+        self.authorization = Some(value);
+        self
     }
 
     /// Sends a request and reads the whole response.
@@ -121,7 +131,12 @@ impl HttpClient {
     }
 
     /// The answer without its body, which is still to be read.
-    async fn head(&self, request: Request<Bytes>) -> Result<(Answer, Incoming), HttpError> {
+    async fn head(&self, mut request: Request<Bytes>) -> Result<(Answer, Incoming), HttpError> {
+        if let Some(value) = &self.authorization {
+            request
+                .headers_mut()
+                .insert(header::AUTHORIZATION, value.clone());
+        }
         let answer = match &self.client {
             Connections::Plain(client) => client.request(request.map(Full::new)).await,
             Connections::Secured(client) => client.request(request.map(Full::new)).await,

@@ -97,7 +97,7 @@ impl MembershipChange {
             ..ClientOptions::default()
         };
         let endpoints = survey.addresses().chain(cluster.endpoints.iter().cloned());
-        let client = Client::with_tls(endpoints, options, cluster.tls.clone())?;
+        let client = Client::with_credentials(endpoints, options, cluster.credentials())?;
         tokio::select! {
             voters = self.ask_leader(&client, add, &report) => voters,
             never = leaving.remind() => match never {},

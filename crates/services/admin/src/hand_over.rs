@@ -40,13 +40,14 @@ impl Leaving {
                 continue;
             };
             let options = quorate_feed::ClientOptions::default();
-            let feed = quorate_feed::Client::with_tls([address], options, members.tls.clone())?;
+            let feed =
+                quorate_feed::Client::with_credentials([address], options, members.credentials())?;
             feeds.push((*id, feed));
         }
-        let stores = quorate_transactions::Client::with_tls(
+        let stores = quorate_transactions::Client::with_credentials(
             survey.addresses().chain(members.endpoints.iter().cloned()),
             quorate_transactions::ClientOptions::default(),
-            members.tls.clone(),
+            members.credentials(),
         )?;
         Ok(Leaving { feeds, stores })
     }

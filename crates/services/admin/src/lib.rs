@@ -12,7 +12,7 @@ mod survey;
 pub use change::{ChangeError, MembershipChange, Progress};
 pub use survey::{MemberStatus, STATUS_TIMEOUT, Survey};
 
-use quorate_kv::Tls;
+use quorate_kv::{Credentials, Tls, Token};
 
 /// How to reach a cluster.
 #[derive(Clone, Debug)]
@@ -22,11 +22,22 @@ pub struct Cluster {
     pub endpoints: Vec<String>,
     /// `None` for plain text.
     pub tls: Option<Tls>,
+    /// For members with access rules.
+    pub token: Option<Token>,
 }
 
 impl Cluster {
     /// Describes a cluster; makes no connection.
     pub fn new(endpoints: Vec<String>, tls: Option<Tls>) -> Self {
-        Cluster { endpoints, tls }
+        Cluster {
+            endpoints,
+            tls,
+            token: None,
+        }
+    }
+
+    /// The TLS and the token for a client of this cluster.
+    pub fn credentials(&self) -> Credentials {
+        Credentials::new(self.tls.clone(), self.token.clone())
     }
 }

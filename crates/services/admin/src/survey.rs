@@ -70,7 +70,7 @@ impl Survey {
         };
         let mut asked = JoinSet::new();
         for address in addresses {
-            let client = Client::with_tls([address], options, members.tls.clone())?;
+            let client = Client::with_credentials([address], options, members.credentials())?;
             asked.spawn(async move { client.status().await });
         }
         let answers = asked.join_all().await;

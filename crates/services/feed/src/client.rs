@@ -19,17 +19,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
 use quorate_broadcast::Clock;
-use quorate_client::{Failed, Members};
+use quorate_client::{Channel, Failed, Members};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 pub use crate::feed::Published;
-pub use quorate_client::{ClientError, ClientOptions, KeyPair, Tls, Tried};
+pub use quorate_client::{ClientError, ClientOptions, Credentials, KeyPair, Tls, Token, Tried};
 
 /// The pause before another member is asked: one that refuses does so at once.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -91,17 +90,30 @@ impl Client {
         options: ClientOptions,
         tls: Option<Tls>,
     ) -> Result<Self, ClientError> {
+        Self::with_credentials(endpoints, options, Credentials::new(tls, None))
+    }
+
+    /// [`Client::with_tls`] for a client that may also have a token, for members with access rules.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::new`].
+    pub fn with_credentials<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        options: ClientOptions,
+        credentials: Credentials,
+    ) -> Result<Self, ClientError> {
         let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
         let homes = endpoints.iter().map(|endpoint| {
             Ok(Home {
-                member: Members::with_tls([endpoint], tls.clone(), stub)?,
+                member: Members::with_credentials([endpoint], credentials.clone(), stub)?,
                 published: Mutex::default(),
             })
         });
         Ok(Client(Arc::new(Inner {
             options,
             homes: homes.collect::<Result<_, ClientError>>()?,
-            readers: Members::with_tls(endpoints, tls, stub)?,
+            readers: Members::with_credentials(endpoints, credentials, stub)?,
             home: AtomicUsize::new(0),
             seen: Mutex::default(),
             client: rand::random(),

@@ -60,7 +60,9 @@ mod post;
 mod service;
 mod wire;
 
-pub use client::{Client, ClientError, ClientOptions, Follow, FollowError, KeyPair, Tls};
+pub use client::{
+    Client, ClientError, ClientOptions, Credentials, Follow, FollowError, KeyPair, Tls, Token,
+};
 pub use feed::{
     Feed, Machine, Member, Options, PublishError, Published, Request, StartError, Status, config,
     member_config,

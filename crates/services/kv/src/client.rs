@@ -30,7 +30,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 pub use leases::is_not_held;
-pub use quorate_client::{ClientError, KeyPair, Tls, Tried};
+pub use quorate_client::{ClientError, Credentials, KeyPair, Tls, Token, Tried};
 
 /// A request for one of [`Client::readers`].
 fn read_request<T>(message: T, any_member: bool) -> Request<T> {
@@ -167,9 +167,22 @@ impl Client {
         options: ClientOptions,
         tls: Option<Tls>,
     ) -> Result<Self, ClientError> {
+        Self::with_credentials(endpoints, options, Credentials::new(tls, None))
+    }
+
+    /// [`Client::with_tls`] for a client that may also have a token, for members with access rules.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::new`].
+    pub fn with_credentials<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        options: ClientOptions,
+        credentials: Credentials,
+    ) -> Result<Self, ClientError> {
         let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
-        let watched = Members::with_tls(endpoints.clone(), tls.clone(), Stub::new)?;
-        let members = Members::with_tls(endpoints, tls, Stub::new)?;
+        let watched = Members::with_credentials(endpoints.clone(), credentials.clone(), Stub::new)?;
+        let members = Members::with_credentials(endpoints, credentials, Stub::new)?;
         let sessions = Sessions::new(options.concurrent_writes);
         let inner = Arc::new(Inner {
             options,

@@ -35,7 +35,7 @@ mod wire;
 /// An alias of [`backup`].
 #[doc(no_inline)]
 pub use backup as snapshot;
-pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};
+pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, Token};
 #[allow(deprecated)]
 pub use compat::Terms;
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};

@@ -7,13 +7,12 @@
 use crate::proto::registers_client::RegistersClient;
 use crate::{Held, Invalid, Key, MESSAGE_BYTES_MAX, Value, proto};
 use bytes::Bytes;
-use quorate_client::{Failed, Members};
+use quorate_client::{Channel, Failed, Members};
 use std::sync::Arc;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-pub use quorate_client::{ClientError, ClientOptions, KeyPair, Tls, Tried};
+pub use quorate_client::{ClientError, ClientOptions, Credentials, KeyPair, Tls, Token, Tried};
 
 type Stub = RegistersClient<Channel>;
 
@@ -63,7 +62,20 @@ impl Client {
         options: ClientOptions,
         tls: Option<Tls>,
     ) -> Result<Self, ClientError> {
-        let members = Members::with_tls(endpoints, tls, stub)?;
+        Self::with_credentials(endpoints, options, Credentials::new(tls, None))
+    }
+
+    /// [`Client::with_tls`] for a client that may also have a token, for members with access rules.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::new`].
+    pub fn with_credentials<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        options: ClientOptions,
+        credentials: Credentials,
+    ) -> Result<Self, ClientError> {
+        let members = Members::with_credentials(endpoints, credentials, stub)?;
         Ok(Client(Arc::new(Inner { options, members })))
     }
 

@@ -48,7 +48,7 @@ mod key_value;
 mod registers;
 mod service;
 
-pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};
+pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, Token};
 pub use key_value::{Invalid, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value};
 pub use quorate_paxos::Config;
 pub use registers::{

@@ -11,16 +11,15 @@ use crate::{MESSAGE_BYTES_MAX, Share, TransactionId, proto};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
-use quorate_client::{Members, Tried};
+use quorate_client::{Channel, Members, Tried};
 use quorate_commit::Mode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-pub use quorate_client::{ClientError, ClientOptions, KeyPair, Tls};
+pub use quorate_client::{ClientError, ClientOptions, Credentials, KeyPair, Tls, Token};
 
 type Stub = TransactionsClient<Channel>;
 
@@ -70,10 +69,23 @@ impl Client {
         options: ClientOptions,
         tls: Option<Tls>,
     ) -> Result<Self, ClientError> {
+        Self::with_credentials(endpoints, options, Credentials::new(tls, None))
+    }
+
+    /// [`Client::with_tls`] for a client that may also have a token, for members with access rules.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::new`].
+    pub fn with_credentials<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        options: ClientOptions,
+        credentials: Credentials,
+    ) -> Result<Self, ClientError> {
         let mut all = Vec::new();
         for address in endpoints {
             let address = address.into();
-            let stub = Members::with_tls([address.clone()], tls.clone(), stub)?;
+            let stub = Members::with_credentials([address.clone()], credentials.clone(), stub)?;
             all.push(Endpoint { address, stub });
         }
         if all.is_empty() {

@@ -85,7 +85,7 @@ mod transactions;
 mod work;
 
 pub use callers::{Outcome, RunError, TransactionStatus};
-pub use client::{Client, ClientError, ClientOptions, KeyPair, Tls};
+pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, Token};
 #[allow(deprecated)]
 pub use compat::Standing;
 pub use id::{InvalidId, TransactionId};

@@ -4,10 +4,10 @@ use std::error::Error;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use quorate_client::Tls;
+use quorate_client::{Channel, Credentials};
 use quorate_tool_support::{Failure, TlsArgs};
 use tonic::Status;
-use tonic::transport::{Channel, Uri};
+use tonic::transport::{self, Uri};
 
 /// How long a member may take to accept a connection or to tell its status.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -17,8 +17,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Endpoint {
     /// Without a scheme.
     pub(super) address: String,
-    /// `None` for plain text.
-    pub(super) tls: Option<Tls>,
+    pub(super) credentials: Credentials,
 }
 
 /// Checks `host:port`, `http://host:port` or `https://host:port`.
@@ -50,13 +49,13 @@ pub(super) fn parse_uri(text: &str) -> Result<Uri, String> {
 
 /// The members under load. Reads the files that `tls` names.
 pub(super) fn open(endpoints: &[String], tls: &TlsArgs) -> Result<Vec<Endpoint>, Failure> {
-    let tls = tls.open()?;
+    let credentials = tls.credentials()?;
     let endpoints = endpoints.iter().map(|endpoint| {
-        let address = quorate_client::address(endpoint, tls.is_some());
+        let address = quorate_client::address(endpoint, credentials.tls.is_some());
         let address = address.map_err(|why| Failure::usage(format!("{endpoint}: {why}")))?;
         Ok(Endpoint {
             address: address.trim_end_matches('/').to_owned(),
-            tls: tls.clone(),
+            credentials: credentials.clone(),
         })
     });
     endpoints.collect()
@@ -65,20 +64,29 @@ pub(super) fn open(endpoints: &[String], tls: &TlsArgs) -> Result<Vec<Endpoint>,
 impl Endpoint {
     /// A connection of its own.
     pub(super) async fn connect(&self) -> Result<Channel, String> {
-        let endpoint = Channel::from_shared(format!("http://{}", self.address));
+        let endpoint = transport::Endpoint::from_shared(format!("http://{}", self.address));
         let endpoint = endpoint.map_err(|error| error.to_string())?;
         let endpoint = endpoint.tcp_nodelay(true);
-        let connected = match &self.tls {
+        let Credentials { tls, token, .. } = &self.credentials;
+        if let (None, Some(token)) = (tls, token) {
+            token.warn_of_plain_text(&self.address);
+        }
+        let connected = match tls {
             None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect().await,
             Some(tls) => tls.connect(endpoint, None, CONNECT_TIMEOUT).await,
         };
+        let connected = connected.map(|channel| Channel::new(channel, token.clone()));
         connected.map_err(|error| format!("is not reachable: {}", root_cause(&error)))
     }
 }
 
 impl Display for Endpoint {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let scheme = if self.credentials.tls.is_some() {
+            "https"
+        } else {
+            "http"
+        };
         write!(out, "{scheme}://{}/", self.address)
     }
 }

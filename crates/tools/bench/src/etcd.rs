@@ -4,8 +4,8 @@ use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_client::Channel;
 use quorate_tool_support::Failure;
-use tonic::transport::Channel;
 
 use self::proto::kv_client::KvClient as KvStub;
 use self::proto::maintenance_client::MaintenanceClient;
@@ -223,7 +223,7 @@ mod tests {
         drop(listener);
         let endpoints = [Endpoint {
             address: address.to_string(),
-            tls: None,
+            credentials: Default::default(),
         }];
         let failure = Etcd::new(&endpoints).find_leader().await.err();
         let text = failure.unwrap().to_string();

@@ -243,8 +243,12 @@ impl FeedArgs {
 }
 
 fn client(endpoint: &Endpoint) -> Result<Client, Failure> {
-    let (address, tls) = (endpoint.address.clone(), endpoint.tls.clone());
-    Ok(Client::with_tls([address], ClientOptions::default(), tls)?)
+    let (address, credentials) = (endpoint.address.clone(), endpoint.credentials.clone());
+    Ok(Client::with_credentials(
+        [address],
+        ClientOptions::default(),
+        credentials,
+    )?)
 }
 
 async fn follow(endpoint: &Endpoint) -> Result<Streaming<FollowResponse>, Failure> {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_client::Channel;
 use quorate_kv::proto::command::Kind;
 use quorate_kv::proto::kv_client::KvClient as KvStub;
 use quorate_kv::proto::{
@@ -10,7 +11,6 @@ use quorate_kv::proto::{
 };
 use quorate_kv::{Client, ClientOptions};
 use quorate_tool_support::Failure;
-use tonic::transport::Channel;
 
 use super::endpoint::{CONNECT_TIMEOUT, Endpoint, describe};
 use super::etcd::{ELECTION_POLL, ELECTION_TIMEOUT};
@@ -42,7 +42,7 @@ impl<'a> Quorate<'a> {
             concurrent_writes: clients.into(),
             ..ClientOptions::default()
         };
-        let client = Client::with_tls(addresses, options, leader.tls.clone());
+        let client = Client::with_credentials(addresses, options, leader.credentials.clone());
         Ok(QuorateClient::Library(
             client.map_err(|error| error.to_string())?,
         ))

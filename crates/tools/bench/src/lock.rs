@@ -133,8 +133,11 @@ impl LockArgs {
         match self.target {
             Target::Quorate => {
                 let addresses = endpoints.iter().map(|endpoint| &endpoint.address);
-                let store =
-                    Client::with_tls(addresses, ClientOptions::default(), self.tls.open()?)?;
+                let store = Client::with_credentials(
+                    addresses,
+                    ClientOptions::default(),
+                    self.tls.credentials()?,
+                )?;
                 self.measure(async || Ok(Session::open(&store, ttl).await?))
                     .await
             }

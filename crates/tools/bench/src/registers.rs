@@ -2,10 +2,10 @@
 //! no leader, so the clients are spread over all members.
 
 use bytes::Bytes;
+use quorate_client::Channel;
 use quorate_register::proto::registers_client::RegistersClient;
 use quorate_register::proto::{ProposeRequest, ReadRequest};
 use quorate_tool_support::Failure;
-use tonic::transport::Channel;
 
 use super::endpoint::{Endpoint, describe};
 use super::load::{ClientError, Connected, KvClient, KvTarget};

@@ -71,7 +71,11 @@ impl TxnArgs {
 
     fn client(&self) -> Result<Client, Failure> {
         let (endpoints, options) = (self.endpoints.clone(), ClientOptions::default());
-        Ok(Client::with_tls(endpoints, options, self.tls.open()?)?)
+        Ok(Client::with_credentials(
+            endpoints,
+            options,
+            self.tls.credentials()?,
+        )?)
     }
 
     async fn measure(self) -> Result<Outcome, Failure> {

@@ -4,11 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_client::{KeyPair, Tls};
+use quorate_client::{Credentials, KeyPair, Tls, Token};
 
 use crate::Failure;
 
-/// TLS of a client.
+/// The variable that holds a token. It has no flag, because other users can read a process's arguments.
+const TOKEN_VARIABLE: &str = "QUORATE_AUTH_TOKEN";
+
+/// The TLS and the token of a client.
 #[derive(Debug, Default, Args)]
 pub struct TlsArgs {
     /// Use TLS: the servers' certificates have to come from this CA, a PEM file.
@@ -40,9 +43,36 @@ pub struct TlsArgs {
         value_name = "FILE"
     )]
     tls_key: Option<PathBuf>,
+
+    /// A file with this client's bearer token, for servers with access rules. Without a file, the token is taken from
+    /// QUORATE_AUTH_TOKEN.
+    #[arg(
+        long,
+        global = true,
+        env = "QUORATE_AUTH_TOKEN_FILE",
+        value_name = "FILE"
+    )]
+    auth_token_file: Option<PathBuf>,
 }
 
 impl TlsArgs {
+    /// Reads the files that are named.
+    pub fn credentials(&self) -> Result<Credentials, Failure> {
+        Ok(Credentials::new(self.open()?, self.token()?))
+    }
+
+    /// `None` if neither a file nor the variable gives a token.
+    pub fn token(&self) -> Result<Option<Token>, Failure> {
+        let variable = std::env::var_os(TOKEN_VARIABLE).filter(|value| !value.is_empty());
+        let (source, token) = match (&self.auth_token_file, variable) {
+            (Some(file), _) => ("--auth-token-file", Token::read(file)),
+            (None, Some(value)) => (TOKEN_VARIABLE, Token::new(&value.to_string_lossy())),
+            (None, None) => return Ok(None),
+        };
+        let token = token.map_err(|error| Failure::usage(format!("{source}: {error}")))?;
+        Ok(Some(token))
+    }
+
     /// `None` for plain text.
     pub fn open(&self) -> Result<Option<Tls>, Failure> {
         let own = match (self.tls_cert.clone(), self.tls_key.clone()) {

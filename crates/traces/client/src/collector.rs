@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 
 use crate::Error;
 use crate::report::{Report, Summary};
+use quorate_client::Credentials;
 use quorate_http_client::HttpClient;
-use quorate_tls::Tls;
 
 /// Time for one answer; a search may read a great deal.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,8 +46,8 @@ struct RefusalText {
 
 impl Collector {
     /// At this address, such as `http://127.0.0.1:16686`.
-    pub async fn new(from: &Uri, tls: Option<&Tls>) -> Result<Self, Error> {
-        let (http, base) = connect(from, tls, TIMEOUT).await?;
+    pub async fn new(from: &Uri, credentials: &Credentials) -> Result<Self, Error> {
+        let (http, base) = connect(from, credentials, TIMEOUT).await?;
         Ok(Collector { http, base })
     }
 
@@ -122,18 +122,26 @@ impl Collector {
 /// A client for this address, and the address without a slash at its end.
 pub async fn connect(
     address: &Uri,
-    tls: Option<&Tls>,
+    credentials: &Credentials,
     timeout: Duration,
 ) -> Result<(HttpClient, String), Error> {
     let client = match address.scheme_str() {
         _ if address.host().is_none() || address.query().is_some() => None,
         Some("http") => Some(HttpClient::new(timeout)),
         Some("https") => {
-            let config = tls.ok_or(Error::MissingCa)?.of_http_client().await;
+            let tls = credentials.tls.as_ref().ok_or(Error::MissingCa)?;
+            let config = tls.of_http_client().await;
             config.map(|config| HttpClient::secured(timeout, config))
         }
         _ => None,
     };
-    let client = client.ok_or_else(|| Error::Address(address.to_string()))?;
+    let mut client = client.ok_or_else(|| Error::Address(address.to_string()))?;
+    if let Some(token) = &credentials.token {
+        if address.scheme_str() == Some("http") {
+            let (host, port) = (address.host().unwrap_or_default(), address.port_u16());
+            token.warn_of_plain_text(&format!("{host}:{}", port.unwrap_or(80)));
+        }
+        client = client.authorized(token.header().clone());
+    }
     Ok((client, address.to_string().trim_end_matches('/').to_owned()))
 }

@@ -12,7 +12,7 @@ use quorate_tool_support::{Failure, Outcome, TlsArgs};
 use quorate_trace::wire::{Batch, Span, encode};
 
 use super::print::{counted, plain, print};
-use super::source::{failure, read_file, tls_for};
+use super::source::{credentials_for, failure, read_file};
 
 /// Bytes of spans in a request; collectors take four times as much by default.
 pub(super) const REQUEST_BYTES: usize = 1 << 20;
@@ -74,8 +74,8 @@ struct RpcStatus {
 impl ImportArgs {
     /// Sends the files, one after another.
     pub(super) async fn run(self) -> Result<Outcome, Failure> {
-        let tls = tls_for(&self.to, &self.tls)?;
-        let connected = quorate_trace_client::connect(&self.to, tls.as_ref(), TIMEOUT).await;
+        let credentials = credentials_for(&self.to, &self.tls)?;
+        let connected = quorate_trace_client::connect(&self.to, &credentials, TIMEOUT).await;
         let (client, base) = connected.map_err(failure)?;
         let url = format!("{base}/v1/traces");
         let batches: Result<Vec<Batch>, Failure> =

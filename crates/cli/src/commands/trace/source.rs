@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use http::Uri;
 use quorate_analysis::{History, Patterns, linked_traces, times};
-use quorate_client::Tls;
+use quorate_client::Credentials;
 use quorate_tool_support::{Failure, Outcome, TlsArgs};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, Span};
@@ -203,18 +203,18 @@ pub(super) fn read_file(path: &Path) -> Result<Batch, Failure> {
 
 impl Place {
     pub(super) async fn collector(&self) -> Result<Collector, Failure> {
-        let tls = tls_for(&self.from, &self.tls)?;
-        let collector = Collector::new(&self.from, tls.as_ref()).await;
+        let credentials = credentials_for(&self.from, &self.tls)?;
+        let collector = Collector::new(&self.from, &credentials).await;
         collector.map_err(failure)
     }
 }
 
 /// The TLS options also come from the environment, where they may be meant for members. So they are read only for
 /// `https://`.
-pub(super) fn tls_for(address: &Uri, tls: &TlsArgs) -> Result<Option<Tls>, Failure> {
+pub(super) fn credentials_for(address: &Uri, tls: &TlsArgs) -> Result<Credentials, Failure> {
     match address.scheme_str() {
-        Some("https") => tls.open(),
-        _ => Ok(None),
+        Some("https") => tls.credentials(),
+        _ => Ok(Credentials::new(None, tls.token()?)),
     }
 }
 

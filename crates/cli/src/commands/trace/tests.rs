@@ -417,7 +417,9 @@ async fn a_collector_is_asked_for_traces() {
         [(7, format!("trace {TRACE}  still open (collecting)"))]
     );
 
-    let collector = Collector::new(&url.parse().unwrap(), None).await.unwrap();
+    let collector = Collector::new(&url.parse().unwrap(), &Default::default())
+        .await
+        .unwrap();
     let found = collector.search("service=frontend").await.unwrap();
     assert_eq!(
         print::size(&found.traces[0]),
@@ -433,7 +435,7 @@ async fn a_collector_is_asked_for_traces() {
 #[tokio::test]
 async fn who_is_no_collector_is_told_apart() {
     let fail = |url: String| async move {
-        let collector = Collector::new(&url.parse().unwrap(), None)
+        let collector = Collector::new(&url.parse().unwrap(), &Default::default())
             .await
             .map_err(source::failure)?;
         let id: TraceId = TRACE.parse().unwrap();

@@ -7,6 +7,7 @@ use tonic::Request;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::MetadataMap;
+use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 const SOON: Duration = Duration::from_millis(50);

@@ -14,7 +14,7 @@ use crate::proto::{
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_client::{describe, elsewhere};
+use quorate_client::{Channel, describe, elsewhere};
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::pin::pin;
@@ -25,7 +25,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval_at, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 /// A stream takes new requests for this long. Servers and proxies that shut down wait for open streams.

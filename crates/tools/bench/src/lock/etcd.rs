@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use prost::Message;
+use quorate_client::Channel;
 use quorate_tool_support::Failure;
 use tonic::client::Grpc;
-use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use super::Locker;
