@@ -91,6 +91,14 @@ impl Claims {
         self.leases.contains_key(&lease)
     }
 
+    /// The keys, and the names of the claims and barriers, that depend on a lease.
+    pub fn attached_to(&self, lease: LeaseId) -> impl Iterator<Item = &Bytes> {
+        self.leases.get(&lease).into_iter().flat_map(|lease| {
+            let claims = lease.claims.values().map(|(name, _)| name);
+            claims.chain(lease.places.keys()).chain(lease.keys.iter())
+        })
+    }
+
     /// All leases, with their times to live in milliseconds.
     pub fn leases(&self) -> impl Iterator<Item = (LeaseId, u64)> {
         self.leases.iter().map(|(id, lease)| (*id, lease.ttl_ms))

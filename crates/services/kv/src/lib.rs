@@ -40,7 +40,7 @@ pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, 
 pub use compat::Terms;
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use member::{routes, start};
-pub use service::KvService;
+pub use service::{Admission, KvService, PipelineFilter};
 pub use state::{
     Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, WriteOptions,
 };

@@ -13,6 +13,7 @@ use crate::wire::{Invalid, bound, detach};
 use crate::{ANY_MEMBER, MESSAGE_BYTES_MAX, NOT_HELD, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
+pub use pipeline::{Admission, PipelineFilter};
 use quorate::{Change, Index, NodeId, Outcome, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
 use quorate_client::elsewhere;
@@ -240,7 +241,8 @@ impl Kv for KvService {
         &self,
         request: Request<Streaming<proto::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        Ok(Response::new(self.answer_all(request.into_inner())))
+        let filter = request.extensions().get().cloned();
+        Ok(Response::new(self.answer_all(request.into_inner(), filter)))
     }
 
     async fn range(

@@ -6,6 +6,7 @@ use crate::proto::pipeline_request::Kind as Asked;
 use crate::proto::pipeline_response::Kind as Answered;
 use crate::proto::{Failure, PipelineRequest, PipelineResponse};
 use crate::wire::Invalid;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use std::sync::Arc;
@@ -16,15 +17,41 @@ const IN_FLIGHT_MAX: usize = 4096;
 
 pub(super) type Responses = BoxStream<'static, Result<PipelineResponse, Status>>;
 
+/// The decision of a [`PipelineFilter`]: the request is executed unless the future fails. `None` admits it without the
+/// cost of a future.
+pub type Admission = Option<BoxFuture<'static, Result<(), Status>>>;
+
+/// Checks each request of a pipeline. A layer in front of the service puts it into the extensions of the call, because
+/// a layer cannot refuse one request without ending the stream that others share.
+#[derive(Clone)]
+pub struct PipelineFilter(Arc<dyn Fn(&PipelineRequest) -> Admission + Send + Sync>);
+
+impl PipelineFilter {
+    /// A filter that calls `admit` for each request.
+    pub fn new(admit: impl Fn(&PipelineRequest) -> Admission + Send + Sync + 'static) -> Self {
+        PipelineFilter(Arc::new(admit))
+    }
+}
+
 impl KvService {
     /// Answers requests as they complete, until the client has no more or the replica stops.
-    pub(super) fn answer_all(&self, requests: Streaming<PipelineRequest>) -> Responses {
+    pub(super) fn answer_all(
+        &self,
+        requests: Streaming<PipelineRequest>,
+        filter: Option<PipelineFilter>,
+    ) -> Responses {
         let (service, replica) = (Arc::new(self.clone()), self.replica.clone());
         let respond = move |request: PipelineRequest| {
             let service = service.clone();
+            let admission = filter.as_ref().and_then(|filter| (filter.0)(&request));
             async move {
                 let id = request.id;
-                let kind = Some(service.answer(request).await.unwrap_or_else(failure));
+                let kind = Some(
+                    service
+                        .answer(request, admission)
+                        .await
+                        .unwrap_or_else(failure),
+                );
                 Ok(PipelineResponse { id, kind })
             }
         };
@@ -35,7 +62,14 @@ impl KvService {
             .boxed()
     }
 
-    async fn answer(&self, request: PipelineRequest) -> Result<Answered, Status> {
+    async fn answer(
+        &self,
+        request: PipelineRequest,
+        admission: Admission,
+    ) -> Result<Answered, Status> {
+        if let Some(admission) = admission {
+            admission.await?;
+        }
         match request.kind {
             Some(Asked::Write(write)) => {
                 let written = self.write(Request::new(write)).await?;
