@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use tokio::time::sleep;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
@@ -42,7 +44,9 @@ impl Health {
         };
         let invalid = || Error::service("gRPC reflection");
         let health = HealthService::from_health_reporter(self.reporter.clone());
-        Ok(Routes::new(HealthServer::new(health))
+        let unknown = Routes::from(axum::Router::new().fallback(unknown_route));
+        Ok(unknown
+            .add_service(HealthServer::new(health))
             .add_service(reflection().build_v1().map_err(invalid())?)
             .add_service(reflection().build_v1alpha().map_err(invalid())?))
     }
@@ -68,5 +72,14 @@ impl Health {
             }
             sleep(UPDATE_EVERY).await;
         }
+    }
+}
+
+/// gRPC reports an unknown method with HTTP status 200, which any other client would take for success.
+async fn unknown_route(request: HeaderMap) -> Response {
+    let content_type = request.get(header::CONTENT_TYPE);
+    match content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
+        true => tonic::Status::unimplemented("").into_http(),
+        false => StatusCode::NOT_FOUND.into_response(),
     }
 }

@@ -165,6 +165,9 @@ impl Server {
         if group < FIRST_USER_GROUP || group.0 >> 63 == 1 {
             return Err(Error::ReservedGroup(group));
         }
+        if self.node().has_lost(group) {
+            return Err(self.not_restored(group));
+        }
         let (tuning, reads) = (self.config.raft.clone(), self.config.reads);
         let replica = Replica::start_with(self.node(), group, tuning, reads, genesis);
         let replica = replica.map_err(Error::replica(name))?;
@@ -198,11 +201,25 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// If the disk has failed.
+    /// If the disk has failed, or the other members have a group of an application that was not started for the restore.
     pub async fn close(self) -> Result<(), Error> {
         self.connect();
         let closed = self.node().clone().shutdown().await;
-        closed.map_err(|error| Error::io("closing the log")(std::io::Error::other(error)))
+        closed.map_err(|error| Error::io("closing the log")(std::io::Error::other(error)))?;
+        let mut lost = self.node().lost_groups().into_iter();
+        match lost.find(|group| self.is_restoring && *group >= FIRST_USER_GROUP) {
+            Some(group) => Err(self.not_restored(group)),
+            None => Ok(()),
+        }
+    }
+
+    fn not_restored(&self, group: GroupId) -> Error {
+        Error::Config(format!(
+            "group {} of an application was not restored, because the program that restored this member does not run \
+             it. Delete {} and restore the member with the application's own program (Start::Restore)",
+            group.0,
+            self.config.node.data.display()
+        ))
     }
 }
 

@@ -6,6 +6,7 @@ use quorate_admin::{Cluster, MembershipChange};
 use quorate_certificates::Authority;
 use quorate_http_client::HttpClient;
 use quorate_kv::{Client, ClientOptions, Tls};
+use quorate_server::{Config, Server, Start};
 use quorate_tests::process::{Process, free_addresses};
 use quorate_tests::wait::{DEADLINE, eventually};
 use rustix::process::Signal;
@@ -38,10 +39,11 @@ impl Members {
     }
 
     fn start(&self, id: usize, how: Option<&str>) -> Process {
-        let files = format!("cert = 'n{id}.crt'\nkey = 'n{id}.key'");
+        let dir = self.dir.path().display();
+        let files = format!("cert = '{dir}/n{id}.crt'\nkey = '{dir}/n{id}.key'");
         let mut config = format!(
-            "cluster = 'tally'\nid = {id}\ndata = 'd{id}'\nmetrics = '{}'\n\
-             [tls.peers]\nca = 'ca.crt'\n{files}\n[tls.clients]\n{files}\n",
+            "cluster = 'tally'\nid = {id}\ndata = '{dir}/d{id}'\nmetrics = '{}'\n\
+             [tls.peers]\nca = '{dir}/ca.crt'\n{files}\n[tls.clients]\n{files}\n",
             self.monitoring[id - 1]
         );
         for (id, [peer, client]) in (1..=id.max(3)).zip(&self.addresses) {
@@ -52,8 +54,16 @@ impl Members {
         let path = self.dir.path().join(format!("n{id}.toml"));
         std::fs::write(&path, config).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_tally"));
-        command.current_dir(&self.dir).arg(&path).args(how);
+        command.arg(&path).args(how);
         Process::start(&mut command, &path.with_extension("log"))
+    }
+
+    /// Restores a member as `quorate member restore` does, which must report the group that it lacks.
+    async fn restore_without_the_sum(&self, id: usize) {
+        let config = Config::read(self.dir.path().join(format!("n{id}.toml"))).unwrap();
+        let server = Server::open_with(config, Start::Restore).await.unwrap();
+        let error = server.close().await.unwrap_err().to_string();
+        assert!(error.contains("group 100"), "{error}");
     }
 
     fn endpoints(&self) -> Vec<String> {
@@ -112,8 +122,15 @@ async fn the_sum_survives_a_crash_a_lost_disk_and_a_replaced_member() {
     }
     assert!(metrics.contains("quorate_certificate_expiry_timestamp_seconds{"));
 
+    let client = HttpClient::secured(DEADLINE, members.tls.of_http_client().await.unwrap());
+    let mistyped = Request::post(format!("https://{}/ad/1", members.addresses[0][1]));
+    assert_eq!(text(client, mistyped).await, None);
+
     drop(third);
     assert_eq!(members.sum(1).await, 12);
+    std::fs::remove_dir_all(members.dir.path().join("d3")).unwrap();
+    members.restore_without_the_sum(3).await;
+    assert_eq!(members.start(3, None).ended().await.code, Some(1));
     std::fs::remove_dir_all(members.dir.path().join("d3")).unwrap();
     let third = members.start(3, Some("restore"));
     assert_eq!(members.sum(3).await, 12);

@@ -101,10 +101,7 @@ fn a_local_cluster_continues_with_its_directory() {
     let (status, output) = run(&format!("cluster local --base-port {base}"));
     assert!(status == 4 && output.contains("--base-port"), "{output}");
     let (status, output) = run("cluster local --data kept");
-    assert!(
-        status == 4 && output.contains("listening for clients"),
-        "{output}"
-    );
+    assert!(status == 4 && output.contains("is in use"), "{output}");
     assert!(local.interrupt());
 
     assert_eq!(run("cluster local --data kept --members 5").0, 2);

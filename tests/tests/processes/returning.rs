@@ -89,6 +89,16 @@ async fn what_a_lost_directory_had_acknowledged_is_there_again() {
         assert_eq!(follow.next().await.unwrap().body, body);
     }
 
+    let list = format!(
+        "txn list 2 --timeout 1 --endpoints {}",
+        cluster.client_address(2)
+    );
+    eventually("the member explains why it has no transactions", || async {
+        let (status, output) = crate::process::run(cluster.dir(), &list);
+        (status == 3 && output.contains("lost its store for transactions")).then_some(())
+    })
+    .await;
+
     let again = restore(&cluster, 2);
     assert_eq!(again.status.code(), Some(2), "it runs");
     cluster.finish().await;

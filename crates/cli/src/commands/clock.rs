@@ -16,6 +16,18 @@ pub(crate) enum Clock {
     Offset(OffsetArgs),
 }
 
+/// Parses a number of milliseconds, or a duration with units.
+fn milliseconds<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
+    let with_units =
+        |_| quorate_process::duration::parse_nanos(text).map(|nanos| nanos / 1_000_000);
+    let parsed = text
+        .parse()
+        .or_else(with_units)
+        .map_err(|error| error.to_string())?;
+    let within = (MIN..=MAX).contains(&parsed).then_some(parsed);
+    within.ok_or_else(|| format!("from {MIN} to {MAX} milliseconds"))
+}
+
 impl Clock {
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let Clock::Offset(offset) = self;
@@ -37,15 +49,15 @@ pub(crate) struct OffsetArgs {
     servers: Vec<Server>,
 
     /// Timeout for a server's response.
-    #[arg(long, value_name = "MILLISECONDS", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..=600_000))]
+    #[arg(long, value_name = "MILLISECONDS", default_value_t = 2_000, value_parser = milliseconds::<1, 600_000>)]
     timeout: u64,
 
     /// Ignore servers whose maximum error is larger than this.
-    #[arg(long, value_name = "MILLISECONDS", default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=86_400_000))]
+    #[arg(long, value_name = "MILLISECONDS", default_value_t = 1_000, value_parser = milliseconds::<1, 86_400_000>)]
     max_distance: u64,
 
     /// Exit with status 1 unless the clock's offset is certainly within this bound.
-    #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(..=86_400_000))]
+    #[arg(long, value_name = "MILLISECONDS", value_parser = milliseconds::<0, 86_400_000>)]
     within: Option<u64>,
 
     /// Print the result as JSON; times are in nanoseconds.

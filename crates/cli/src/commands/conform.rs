@@ -51,8 +51,8 @@ pub(crate) struct ConformArgs {
     heap: u32,
 
     /// TLC's time limit for each batch of a few thousand steps.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
-    timeout: u64,
+    #[arg(long, value_name = "SECONDS", default_value = "600", value_parser = quorate_process::duration::parse_or_seconds)]
+    timeout: Duration,
 
     /// Print the result as JSON.
     #[arg(long)]
@@ -123,7 +123,7 @@ impl ConformArgs {
         };
         if let Ok(tools) = &mut tools {
             tools.heap_mib = self.heap;
-            tools.timeout = Duration::from_secs(self.timeout);
+            tools.timeout = self.timeout;
         }
         Options {
             window: self.window as usize,

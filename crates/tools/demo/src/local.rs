@@ -35,7 +35,7 @@ const POLL: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub struct LocalArgs {
-    /// The number of members [default: 3].
+    /// The number of members, at most 9 [default: 3].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=9))]
     members: Option<u32>,
 
@@ -77,6 +77,7 @@ impl LocalArgs {
                     temporary.path().to_owned()
                 }
             };
+            let _lock = lock(&dir)?;
             let endpoints = self.configure(&dir)?;
             let mut cluster = LocalCluster::start(dir, endpoints)?;
             tokio::select! {
@@ -89,8 +90,8 @@ impl LocalArgs {
             }
             drop(cluster);
             print(match self.data {
-                Some(_) => "the cluster has stopped; its data is kept",
-                None => "the cluster has stopped; its data is removed",
+                Some(_) => "the members that this command started have stopped; their data is kept",
+                None => "the members that this command started have stopped; their data is removed",
             })?;
             Ok(Outcome::Holds)
         })
@@ -182,7 +183,7 @@ impl LocalCluster {
         while !self.processes.is_empty() {
             while let Some((id, status)) = self.take_ended() {
                 print(&format!(
-                    "member {id} has ended ({status}); to start it again: quorate node --config {}",
+                    "member {id} has ended ({status}). Unless it was removed, you can run it in another terminal: quorate node --config {}",
                     config_path(&self.dir, id).display()
                 ))?;
             }
@@ -198,7 +199,7 @@ impl LocalCluster {
             sleep(POLL).await;
             let survey = Survey::take(&cluster, Duration::from_secs(1)).await?;
             while let Some((id, status)) = self.take_ended() {
-                let log = last_lines(id, &log_path(&self.dir, id));
+                let log = last_lines(id, &self.log(id));
                 let ended = format!("member {id} has ended ({status}){log}");
                 match status.success() {
                     // The member was removed from the cluster during an earlier run.
@@ -208,7 +209,12 @@ impl LocalCluster {
             }
             // Another cluster on the same ports answers too, so these processes must have reported that they serve.
             match survey.verdict() {
-                Ok(verdict) if self.processes.keys().all(|id| self.is_ready(*id)) => {
+                Ok(verdict)
+                    if self
+                        .processes
+                        .keys()
+                        .all(|id| self.log(*id).contains(" is ready: ")) =>
+                {
                     return Ok(verdict);
                 }
                 Ok(why) | Err(why) if Instant::now() > deadline => {
@@ -219,10 +225,12 @@ impl LocalCluster {
         }
     }
 
-    fn is_ready(&self, id: u32) -> bool {
+    /// What a member has logged in this run.
+    fn log(&self, id: u32) -> String {
         let log = fs::read_to_string(log_path(&self.dir, id)).unwrap_or_default();
-        let this_run = log.get(self.log_starts[&id]..).unwrap_or_default();
-        this_run.contains(" is ready: ")
+        log.get(self.log_starts[&id]..)
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Removes and returns a member whose process has ended.
@@ -243,6 +251,19 @@ impl LocalCluster {
                 sleep(POLL).await;
             }
         }
+    }
+}
+
+/// Keeps a second run out of the directory for as long as the file is open.
+fn lock(dir: &Path) -> Result<fs::File, Failure> {
+    let file = fs::File::open(dir).map_err(Failure::local(format!("opening {}", dir.display())))?;
+    match file.try_lock() {
+        Err(fs::TryLockError::WouldBlock) => Err(Failure::fault(format!(
+            "{} is in use by another quorate cluster local",
+            dir.display()
+        ))),
+        // On a file system without locks, the members still find that their ports are taken.
+        _ => Ok(file),
     }
 }
 

@@ -228,7 +228,7 @@ impl Members {
             Failure::Here(_) => return failure,
         };
         for id in self.ids() {
-            text += &last_lines(id, &self.log(id));
+            text += &last_lines(id, &fs::read_to_string(self.log(id)).unwrap_or_default());
         }
         Failure::Cluster(text)
     }

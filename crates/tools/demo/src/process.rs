@@ -1,6 +1,6 @@
 //! A member as a child process of this program.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -41,8 +41,7 @@ impl Drop for Process {
 }
 
 /// The end of a member's log, with a line break before each line.
-pub(crate) fn last_lines(id: u32, log: &Path) -> String {
-    let log = fs::read_to_string(log).unwrap_or_default();
+pub(crate) fn last_lines(id: u32, log: &str) -> String {
     let lines: Vec<&str> = log.lines().collect();
     let last = lines[lines.len().saturating_sub(LINES_SHOWN)..].iter();
     last.map(|line| format!("\n  member {id}: {line}"))

@@ -122,6 +122,11 @@ impl Node {
         self.0.lost.lock().contains(&group)
     }
 
+    /// All groups for which [`Node::has_lost`] is true. After a restore, [`Node::connect`] adds those that were not started.
+    pub fn lost_groups(&self) -> Vec<GroupId> {
+        self.0.lost.lock().iter().copied().collect()
+    }
+
     /// Writes down what the others remember of `group`, if this member is returning.
     pub(super) fn learn<M: DrivenMachine>(
         &self,
