@@ -1,5 +1,6 @@
 //! Certificate authorities and certificates that tests make for themselves, as PEM files.
 
+pub use rcgen::ExtendedKeyUsagePurpose as Purpose;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -60,10 +61,27 @@ impl Authority {
         not_before: SystemTime,
         not_after: SystemTime,
     ) -> Issued {
-        let names: Vec<String> = names.iter().map(ToString::to_string).collect();
-        let mut params = CertificateParams::new(names).expect("the names of a test are names");
+        let mut params = params(names);
         params.not_before = not_before.into();
         params.not_after = not_after.into();
+        self.sign(file, &params)
+    }
+
+    /// [`Authority::issue`] with an extended key usage that allows only `purposes`.
+    pub fn issue_for(&self, file: &str, names: &[&str], purposes: &[Purpose]) -> Issued {
+        let mut params = params(names);
+        params.extended_key_usages = purposes.to_vec();
+        self.sign(file, &params)
+    }
+
+    /// [`Authority::issue`] for a certificate that is marked as a CA, as `openssl req -x509` does by default.
+    pub fn issue_as_ca(&self, file: &str, names: &[&str]) -> Issued {
+        let mut params = params(names);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        self.sign(file, &params)
+    }
+
+    fn sign(&self, file: &str, params: &CertificateParams) -> Issued {
         let key = KeyPair::generate().expect("a key can be made");
         let certificate = params.signed_by(&key, &self.issuer);
         let certificate = certificate.expect("a CA signs certificates");
@@ -75,6 +93,11 @@ impl Authority {
         replace(&issued.cert, &certificate.pem());
         issued
     }
+}
+
+fn params(names: &[&str]) -> CertificateParams {
+    let names: Vec<String> = names.iter().map(ToString::to_string).collect();
+    CertificateParams::new(names).expect("the names of a test are names")
 }
 
 /// Writes a file that readers see whole.

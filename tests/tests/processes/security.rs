@@ -1,6 +1,6 @@
 //! Members and clients that speak TLS, and members that listen elsewhere than where they are reached.
 
-use quorate_certificates::Authority;
+use quorate_certificates::{Authority, Purpose};
 use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::load::{Load, all_there};
@@ -239,6 +239,34 @@ async fn taken_up(cluster: &Cluster, count: usize) {
             changes() >= count
         };
         until(&what, is_taken_up).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificate_for_servers_only_is_refused_on_reload_by_the_check_and_at_the_start() {
+    let (mut cluster, ca) = secured();
+    for id in cluster.ids() {
+        cluster.start_member(id);
+    }
+    let client = client(&cluster, &ca.cert());
+    client.put("before", "1").await.unwrap();
+    ca.issue_for("n1", &["n1", "127.0.0.1"], &[Purpose::ServerAuth]);
+    cluster.signal(1, rustix::process::Signal::HUP);
+    let reason = "lacks clientAuth";
+    cluster.says(1, reason).await;
+    // A majority needs a new connection from member 1 to member 3.
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.start_member(3);
+    client.put("after", "1").await.unwrap();
+
+    cluster.kill(1);
+    for words in [&["node", "config", "check"][..], &["node", "--config"]] {
+        let mut command = Cluster::quorate();
+        let refused = command.args(words).arg(cluster.config(1)).output().unwrap();
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert_eq!(refused.status.code(), Some(2), "{words:?}: {said}");
+        assert!(said.contains("n1.crt") && said.contains(reason), "{said}");
     }
 }
 

@@ -48,11 +48,11 @@ impl Tls {
         secured(endpoint).connect_with_connector_lazy(connector)
     }
 
-    /// A client configuration from the current files, for an HTTP client that makes its own connections. `None` without
-    /// a CA.
+    /// A client configuration from the current files, for an HTTP client that makes its own connections. It
+    /// accepts TLS 1.2 and 1.3. `None` without a CA.
     pub async fn of_http_client(&self) -> Option<ClientConfig> {
         let material = self.0.fresh().await;
-        let mut config = ClientConfig::clone(material.client.as_ref()?);
+        let mut config = ClientConfig::clone(material.http_client.as_ref()?);
         // The client has its own list.
         config.alpn_protocols.clear();
         Some(config)

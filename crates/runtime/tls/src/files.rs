@@ -1,7 +1,8 @@
 //! The cache of the certificate and key files.
 
 use crate::error::check_name;
-use crate::material::{Clients, Material};
+use crate::material::Material;
+use crate::usage::Usage;
 use crate::{KeyPair, TlsError};
 use parking_lot::Mutex;
 use std::fs;
@@ -24,7 +25,7 @@ pub(crate) struct Contents {
 pub(crate) struct Latest {
     pub(crate) ca: Option<PathBuf>,
     pub(crate) own: Option<KeyPair>,
-    clients: Clients,
+    usage: Usage,
     material: Mutex<Arc<Material>>,
     checked: Mutex<Instant>,
     /// The contents that were read last, usable or not. Locked while files are read.
@@ -42,14 +43,21 @@ impl Latest {
     pub(crate) fn open(
         ca: Option<PathBuf>,
         own: Option<KeyPair>,
-        clients: Clients,
+        usage: Usage,
     ) -> Result<Self, TlsError> {
         let contents = read(ca.as_deref(), own.as_ref())?;
-        let material = Material::new(&contents, ca.as_deref(), own.as_ref(), clients)?;
+        let material = Material::new(&contents, ca.as_deref(), own.as_ref(), usage)?;
+        match &material.defect {
+            // A server may not ask for a client's certificate at all.
+            Some(defect) if usage == Usage::Client => tracing::warn!("{defect}"),
+            Some(defect) => return Err(defect.clone()),
+            None => {}
+        }
+        warn_if_foreign(&material, own.as_ref(), usage);
         Ok(Latest {
             ca,
             own,
-            clients,
+            usage,
             material: Mutex::new(Arc::new(material)),
             checked: Mutex::new(Instant::now()),
             seen: Mutex::new(Ok(contents)),
@@ -95,13 +103,14 @@ impl Latest {
             return;
         }
         let made = match &read {
-            Ok(contents) => Material::new(contents, ca, own, self.clients),
+            Ok(contents) => Material::new(contents, ca, own, self.usage),
             Err(error) => Err(error.clone()),
         };
         let made = made.and_then(|material| self.succeeds(material, now));
         *seen = read;
         match made {
             Ok(material) => {
+                warn_if_foreign(&material, own, self.usage);
                 *self.material.lock() = Arc::new(material);
                 tracing::info!("changed TLS files are in use for new connections");
             }
@@ -113,7 +122,7 @@ impl Latest {
         }
     }
 
-    /// A certificate that everybody refuses does not take the place of one that is accepted.
+    /// Returns `new`, unless the other side would refuse its certificate and accepts the one in use.
     fn succeeds(&self, new: Material, now: SystemTime) -> Result<Material, TlsError> {
         let Some(KeyPair { cert, .. }) = &self.own else {
             return Ok(new);
@@ -135,6 +144,9 @@ impl Latest {
             return Err(TlsError::unusable(cert, why));
         }
         let earlier = self.get();
+        if let (Some(defect), None) = (&new.defect, &earlier.defect) {
+            return Err(defect.clone());
+        }
         if new.is_foreign && !earlier.is_foreign && new.own != earlier.own {
             let why = "the certificate is of an unknown CA: add that CA to everybody's CA file first, or restart if this is intended";
             return Err(TlsError::unusable(cert, why));
@@ -143,6 +155,17 @@ impl Latest {
             check_name(certificate, name).map_err(|error| TlsError::unusable(cert, error))?;
         }
         Ok(new)
+    }
+}
+
+/// This is no error, because the peers' CA files may have more CAs while one is replaced.
+fn warn_if_foreign(material: &Material, own: Option<&KeyPair>, usage: Usage) {
+    if let (Usage::Member, true, Some(own)) = (usage, material.is_foreign, own) {
+        tracing::warn!(
+            "{}: no CA in this member's CA file has issued the certificate, or an intermediate CA is missing \
+             after it: members with the same CA file refuse this member",
+            own.cert.display()
+        );
     }
 }
 

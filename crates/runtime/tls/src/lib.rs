@@ -18,6 +18,7 @@ mod connect;
 mod error;
 mod files;
 mod material;
+mod usage;
 mod validity;
 mod web;
 
@@ -33,7 +34,6 @@ pub use validity::Validity;
 
 use error::Side;
 use files::Latest;
-use material::Clients;
 use std::convert::Infallible;
 use std::fmt;
 use std::path::PathBuf;
@@ -42,6 +42,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
+use usage::Usage;
 
 /// The time that the other side may take for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,27 +81,27 @@ impl Tls {
     ///
     /// # Errors
     ///
-    /// If a file cannot be read or used.
+    /// If a file cannot be read or used, or if peers would refuse the certificate as that of a server or of a client.
     pub fn of_member(ca: PathBuf, own: KeyPair) -> Result<Self, TlsError> {
-        Self::open(Some(ca), Some(own), Clients::Members)
+        Self::open(Some(ca), Some(own), Usage::Member)
     }
 
     /// TLS of a server. With a `ca` it accepts only clients that show a certificate of it.
     ///
     /// # Errors
     ///
-    /// If a file cannot be read or used.
+    /// If a file cannot be read or used, or if the certificate's extended key usage excludes servers.
     pub fn of_server(own: KeyPair, ca: Option<PathBuf>) -> Result<Self, TlsError> {
-        Self::open(ca, Some(own), Clients::Members)
+        Self::open(ca, Some(own), Usage::Server)
     }
 
     /// [`Tls::of_server`] for programs of all kinds: they may speak HTTP/1.1, and TLS 1.2.
     ///
     /// # Errors
     ///
-    /// If a file cannot be read or used.
+    /// If a file cannot be read or used, or if the certificate's extended key usage excludes servers.
     pub fn of_web_server(own: KeyPair, ca: Option<PathBuf>) -> Result<Self, TlsError> {
-        Self::open(ca, Some(own), Clients::Any)
+        Self::open(ca, Some(own), Usage::WebServer)
     }
 
     /// TLS of a client that accepts servers with a certificate of `ca`, and shows its `own` certificate if it has one.
@@ -109,11 +110,11 @@ impl Tls {
     ///
     /// If a file cannot be read or used.
     pub fn of_client(ca: PathBuf, own: Option<KeyPair>) -> Result<Self, TlsError> {
-        Self::open(Some(ca), own, Clients::Members)
+        Self::open(Some(ca), own, Usage::Client)
     }
 
-    fn open(ca: Option<PathBuf>, own: Option<KeyPair>, clients: Clients) -> Result<Self, TlsError> {
-        Ok(Tls(Arc::new(Latest::open(ca, own, clients)?)))
+    fn open(ca: Option<PathBuf>, own: Option<KeyPair>, usage: Usage) -> Result<Self, TlsError> {
+        Ok(Tls(Arc::new(Latest::open(ca, own, usage)?)))
     }
 
     /// Performs the server's TLS handshake on an accepted connection.

@@ -1,17 +1,15 @@
 //! The configurations of rustls, made of the files.
 
 use crate::files::Contents;
+use crate::usage::{Usage, is_foreign};
 use crate::{KeyPair, TlsError, Validity};
 use std::path::Path;
 use std::sync::Arc;
-use tokio_rustls::rustls::CertificateError::{BadSignature, UnknownIssuer};
-use tokio_rustls::rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use tokio_rustls::rustls::server::{
-    NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier,
-};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{
     ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion,
@@ -21,30 +19,9 @@ use tokio_rustls::rustls::{
 const HTTP2: &[u8] = b"h2";
 const HTTP1: &[u8] = b"http/1.1";
 
-/// The clients of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Clients {
-    /// Members and programs of this project.
-    Members,
-    /// Programs of all kinds, some with an older TLS or HTTP.
-    Any,
-}
-
-impl Clients {
-    fn versions(self) -> Vec<&'static SupportedProtocolVersion> {
-        match self {
-            Clients::Members => vec![&TLS13],
-            Clients::Any => vec![&TLS13, &TLS12],
-        }
-    }
-
-    fn protocols(self) -> Vec<Vec<u8>> {
-        match self {
-            Clients::Members => vec![HTTP2.to_vec()],
-            Clients::Any => vec![HTTP2.to_vec(), HTTP1.to_vec()],
-        }
-    }
-}
+/// Members speak TLS 1.3 only; programs that others wrote may need 1.2.
+const OWN_VERSIONS: &[&SupportedProtocolVersion] = &[&TLS13];
+const WEB_VERSIONS: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 
 type Own = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
@@ -54,10 +31,14 @@ pub(crate) struct Material {
     pub(crate) server: Option<Arc<ServerConfig>>,
     /// `None` without a CA.
     pub(crate) client: Option<Arc<ClientConfig>>,
+    /// Like `client`, for HTTP servers that others wrote.
+    pub(crate) http_client: Option<Arc<ClientConfig>>,
     /// The certificate of one's own.
     pub(crate) own: Option<CertificateDer<'static>>,
     /// Whether the CA knows nothing of that certificate.
     pub(crate) is_foreign: bool,
+    /// The reason why the other side would refuse that certificate, see [`Usage::defect`].
+    pub(crate) defect: Option<TlsError>,
     pub(crate) validities: Vec<Validity>,
 }
 
@@ -66,7 +47,7 @@ impl Material {
         contents: &Contents,
         ca: Option<&Path>,
         own: Option<&KeyPair>,
-        clients: Clients,
+        usage: Usage,
     ) -> Result<Self, TlsError> {
         let mut validities = Vec::new();
         let mut roots = None;
@@ -82,10 +63,14 @@ impl Material {
             roots = Some(Arc::new(store));
         }
         let mut identity = None;
+        let mut defect = None;
         if let (Some(cert), Some(key), Some(files)) = (&contents.cert, &contents.key, own) {
             let chain = certificates(cert, &files.cert)?;
             // A chain is as good as its weakest part.
-            validities.extend(Validity::earliest(&files.cert, &chain));
+            let validity = Validity::earliest(&files.cert, &chain);
+            let reason = usage.defect(&chain, roots.as_ref(), validity.as_ref());
+            defect = reason.map(|reason| TlsError::unusable(&files.cert, reason));
+            validities.extend(validity);
             identity = Some((chain, private_key(key, &files.key)?));
         }
         let mismatch = |error| match own {
@@ -94,37 +79,22 @@ impl Material {
         };
         let server = identity
             .as_ref()
-            .map(|own| server(own, roots.clone(), clients));
+            .map(|own| server(own, roots.clone(), usage));
         let both = identity.as_ref().zip(roots.as_ref());
         let is_foreign = both.is_some_and(|((chain, _), roots)| is_foreign(chain, roots));
-        let client = roots.map(|roots| client(identity.as_ref(), roots));
+        let [client, http_client] = [OWN_VERSIONS, WEB_VERSIONS]
+            .map(|versions| Some(client(identity.as_ref(), roots.clone()?, versions)));
         let own = identity.and_then(|(chain, _)| chain.into_iter().next());
         Ok(Material {
             own,
             is_foreign,
             server: server.transpose().map_err(mismatch)?,
             client: client.transpose().map_err(mismatch)?,
+            http_client: http_client.transpose().map_err(mismatch)?,
+            defect,
             validities,
         })
     }
-}
-
-fn is_foreign(chain: &[CertificateDer<'_>], roots: &RootCertStore) -> bool {
-    let Some(Ok(own)) = chain.first().map(ParsedCertificate::try_from) else {
-        return false;
-    };
-    let algorithms = provider().signature_verification_algorithms.all;
-    let verified = verify_server_cert_signed_by_trust_anchor(
-        &own,
-        roots,
-        &chain[1..],
-        UnixTime::now(),
-        algorithms,
-    );
-    matches!(
-        verified,
-        Err(Error::InvalidCertificate(UnknownIssuer | BadSignature))
-    )
 }
 
 fn certificates(pem: &[u8], file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -147,17 +117,21 @@ fn private_key(pem: &[u8], file: &Path) -> Result<PrivateKeyDer<'static>, TlsErr
     })
 }
 
-fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
 fn server(
     own: &Own,
     roots: Option<Arc<RootCertStore>>,
-    clients: Clients,
+    usage: Usage,
 ) -> Result<Arc<ServerConfig>, Error> {
-    let builder = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&clients.versions())?;
+    let (versions, protocols) = match usage {
+        Usage::WebServer => (WEB_VERSIONS, vec![HTTP2.to_vec(), HTTP1.to_vec()]),
+        Usage::Member | Usage::Server | Usage::Client => (OWN_VERSIONS, vec![HTTP2.to_vec()]),
+    };
+    let builder =
+        ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions)?;
     let builder = match roots {
         None => builder.with_no_client_auth(),
         Some(roots) => {
@@ -168,15 +142,19 @@ fn server(
     };
     let (chain, key) = own;
     let mut config = builder.with_single_cert(chain.clone(), key.clone_key())?;
-    config.alpn_protocols = clients.protocols();
+    config.alpn_protocols = protocols;
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(Arc::new(config))
 }
 
-fn client(own: Option<&Own>, roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, Error> {
+fn client(
+    own: Option<&Own>,
+    roots: Arc<RootCertStore>,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Result<Arc<ClientConfig>, Error> {
     let builder = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])?
+        .with_protocol_versions(versions)?
         .with_root_certificates(roots);
     let mut config = match own {
         None => builder.with_no_client_auth(),

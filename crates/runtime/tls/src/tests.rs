@@ -5,6 +5,7 @@
 use crate::{
     BUSY, CertificateDer, ClientConfig, HandshakeError, KeyPair, Tls, TlsError, check_name, host,
 };
+use quorate_certificates::Purpose::{ClientAuth, ServerAuth};
 use quorate_certificates::{Authority, Issued};
 use std::fs;
 use std::sync::Arc;
@@ -12,12 +13,12 @@ use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
-use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::version::TLS12;
+use tokio_rustls::rustls::{RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::transport::Endpoint;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -318,4 +319,77 @@ async fn a_web_server_speaks_with_older_clients() {
     let protocol = connected.get_ref().1.alpn_protocol();
     assert_eq!(protocol, Some(&b"http/1.1"[..]));
     assert_eq!(serving.await.unwrap().as_deref(), protocol);
+}
+
+#[test]
+fn certificate_for_the_wrong_role_is_refused_at_the_start_and_on_reload() {
+    let dir = TempDir::new().unwrap();
+    let ca = Authority::new(dir.path(), "ca");
+    type Open<'a> = &'a dyn Fn(KeyPair) -> Result<Tls, TlsError>;
+    let member: Open<'_> = &|own| Tls::of_member(ca.cert(), own);
+    let server: Open<'_> = &|own| Tls::of_server(own, Some(ca.cert()));
+    let web_server: Open<'_> = &|own| Tls::of_web_server(own, None);
+    let client: Open<'_> = &|own| Tls::of_client(ca.cert(), Some(own));
+    let both = [ServerAuth, ClientAuth];
+    for (open, right, wrong, at_start) in [
+        (member, &both[..], ServerAuth, Some("lacks clientAuth")),
+        (member, &both, ClientAuth, Some("lacks serverAuth")),
+        (server, &[ServerAuth], ClientAuth, Some("lacks serverAuth")),
+        (
+            web_server,
+            &[ServerAuth],
+            ClientAuth,
+            Some("lacks serverAuth"),
+        ),
+        (client, &[ClientAuth], ServerAuth, None),
+    ] {
+        let tls = open(pair(ca.issue_for("own", &["n1"], right))).unwrap();
+        let earlier = tls.0.get().own.clone();
+        let files = pair(ca.issue_for("own", &["n1"], &[wrong]));
+        tls.0.refresh();
+        assert_eq!(tls.0.get().own, earlier, "{right:?}");
+        match (open(files), at_start) {
+            (Err(error), Some(words)) => assert!(error.to_string().contains(words), "{error}"),
+            (opened, _) => assert_eq!(opened.is_ok(), at_start.is_none(), "{opened:?}"),
+        }
+        ca.issue_for("own", &["n1"], right);
+        tls.0.refresh();
+        assert_ne!(tls.0.get().own, earlier, "{right:?}");
+    }
+}
+
+#[test]
+fn certificate_of_a_ca_is_refused_for_a_member_but_not_for_a_web_server() {
+    let dir = TempDir::new().unwrap();
+    let ca = Authority::new(dir.path(), "ca");
+    let own = pair(ca.issue_as_ca("own", &["n1"]));
+    let refused = Tls::of_member(ca.cert(), own.clone())
+        .unwrap_err()
+        .to_string();
+    assert!(refused.contains("other members would refuse"), "{refused}");
+    Tls::of_web_server(own, None).unwrap();
+}
+
+#[tokio::test]
+async fn http_client_connects_to_a_server_with_only_tls_1_2() {
+    let dir = TempDir::new().unwrap();
+    let ca = Authority::new(dir.path(), "ca");
+    let own = ca.issue("server", &["n1"]);
+    let chain = vec![CertificateDer::from_pem_file(own.cert).unwrap()];
+    let server = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_protocol_versions(&[&TLS12])
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, PrivateKeyDer::from_pem_file(own.key).unwrap())
+        .unwrap();
+    let client = client(&ca).of_http_client().await.unwrap();
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let name = ServerName::try_from("n1").unwrap();
+    let (connected, accepted) = tokio::join!(
+        TlsConnector::from(Arc::new(client)).connect(name, near),
+        TlsAcceptor::from(Arc::new(server)).accept(far),
+    );
+    accepted.unwrap();
+    let version = connected.unwrap().get_ref().1.protocol_version();
+    assert_eq!(version, Some(TLS12.version));
 }
