@@ -4,6 +4,7 @@ use crate::config::Place;
 use crate::frame::Refusal;
 use crate::link::Link;
 use crate::net::Way;
+use crate::pieces::{ObservedChannel, Pieces};
 use crate::proto::peer_client::PeerClient;
 use crate::serve::{HELLO_TIMEOUT, hello};
 use crate::transport::Shared;
@@ -91,18 +92,19 @@ async fn connection(
     let way = Way::new(place, shared.tls.as_ref())?;
     let channel = way.connect().await?;
     let longest = shared.config.limits.longest_frame();
-    let mut client = PeerClient::new(channel)
+    let mut client = PeerClient::new(ObservedChannel(channel))
         .max_decoding_message_size(longest)
         .max_encoding_message_size(longest);
     let ours = shared.hello(link.peer);
     let outgoing = link.open(ours.clone()).ok_or(Ended::Closed)?;
     let connection = outgoing.connection();
 
-    let mut frames = timeout(HELLO_TIMEOUT, client.exchange(outgoing))
+    let response = timeout(HELLO_TIMEOUT, client.exchange(outgoing))
         .await
         .map_err(|_| Ended::Silent)?
-        .map_err(Ended::RefusedByPeer)?
-        .into_inner();
+        .map_err(Ended::RefusedByPeer)?;
+    let pieces = Pieces::of(response.extensions());
+    let mut frames = response.into_inner();
     let theirs = hello(&mut frames).await.map_err(Ended::RefusedByPeer)?;
     theirs.check(&ours)?;
     shared.admit(&theirs)?;
@@ -111,7 +113,7 @@ async fn connection(
     }
     tracing::info!(peer = %link.peer, address = place.address, "connected");
 
-    let ended = shared.read(link, connection, frames).await;
+    let ended = shared.read(link, connection, frames, pieces).await;
     link.lost(connection);
     Err(ended.map_or_else(Ended::Lost, |()| Ended::Closed))
 }

@@ -38,6 +38,11 @@
 //! A node whose messages wait for its disk can [notify its peers](Transport::notify_delay), so that they do not treat
 //! it as failed.
 //!
+//! # Slow links
+//!
+//! Messages wait behind a long one. While that one makes progress, both ends [report the link](Transport::slow_links),
+//! so that neither treats the other as failed.
+//!
 //! # Speed
 //!
 //! Everything that is queued for a peer when its connection has room leaves as one frame, so the cost
@@ -55,6 +60,8 @@ mod identity;
 mod link;
 mod members;
 mod net;
+mod pace;
+mod pieces;
 mod restore;
 mod secured;
 mod serve;
@@ -74,7 +81,7 @@ pub use identity::{
 };
 pub use link::PeerStats;
 pub use members::{Keep, Membership, MembershipStatus, ReadmitError};
-pub use net::{incoming, incoming_peers, serve, server};
+pub use net::{incoming, incoming_peers, serve, server, server_for_clients};
 pub use quorate_tls as tls;
 pub use quorate_wire::{
     Bytes, BytesMut, Malformed, Wire, decode_serde, encode_serde, wire_by_serde,

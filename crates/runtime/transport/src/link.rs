@@ -5,6 +5,7 @@
 
 use crate::config::{Limits, PACKET_OVERHEAD};
 use crate::frame::{Frame, Hello};
+use crate::pace::Pace;
 use crate::proto::{self, Packet};
 use bytes::Bytes;
 use quorate_handoff::{Connection, Outbox, OutboxLimits, Refused};
@@ -18,7 +19,6 @@ use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 use tokio_stream::Stream;
 
-/// One peer as this node sees it.
 /// The links of all peers there are.
 #[derive(Default)]
 pub(crate) struct Links(RwLock<BTreeMap<NodeId, Arc<Link>>>);
@@ -65,10 +65,15 @@ pub(crate) struct Link {
     complaint: Mutex<Complaint>,
     /// When the peer has last said that its disk is slow.
     delayed: Mutex<Option<Instant>>,
+    pub(crate) pace: parking_lot::Mutex<Pace>,
 }
 
-/// The group number of notices that messages wait for a slow disk.
+/// The group number of notices that messages are delayed. A notice without a payload is about a slow disk.
 pub(crate) const DELAYED: GroupId = GroupId(u64::MAX);
+
+/// The payload of a notice that a frame of its receiver is arriving slowly. Release 0.2 ignores the payload, and waits
+/// as for a slow disk.
+pub(crate) const SLOW_LINK: Bytes = Bytes::from_static(&[1]);
 
 /// Notices of a peer after a longer pause are about another delay, which is logged.
 const DELAY_PAUSE: Duration = Duration::from_secs(5);
@@ -129,6 +134,7 @@ impl Link {
             }),
             complaint: Mutex::new(Complaint::default()),
             delayed: Mutex::default(),
+            pace: Default::default(),
         })
     }
 
@@ -161,12 +167,20 @@ impl Link {
         }
     }
 
-    /// The peer has said that its disk is slow.
-    pub(crate) fn delay(&self) {
+    /// The peer has sent a notice of a delay.
+    pub(crate) fn delay(&self, notice: &Bytes) {
+        if *notice == SLOW_LINK {
+            return self.pace.lock().notice(Instant::now());
+        }
         let before = self.latest_delay().replace(Instant::now());
         if before.is_none_or(|before| before.elapsed() > DELAY_PAUSE) {
             tracing::warn!(peer = %self.peer, "the peer's disk is slow: its answers wait for a sync");
         }
+    }
+
+    /// Whether a long frame is on its way in either direction.
+    pub(crate) fn is_slow(&self, now: Instant) -> bool {
+        self.pace.lock().is_slow(now) && self.outbox.is_established()
     }
 
     /// Whether the peer has said within the last `valid` that its disk is slow.
@@ -196,6 +210,7 @@ impl Link {
         let reader = reader.map(|task| Box::new(move || task.abort()) as _);
         let established = self.outbox.establish(connection, reader);
         if established {
+            *self.pace.lock() = Pace::default();
             self.counters.connections.fetch_add(1, Relaxed);
         }
         established

@@ -17,12 +17,16 @@ use tonic::transport::{Channel, Endpoint, Error, Server};
 const STREAM_WINDOW: u32 = 8 << 20;
 /// The flow-control window for all streams of a connection together.
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// A batch should be one DATA frame; HTTP/2's default is 16 KiB.
-const HTTP2_FRAME: u32 = 1 << 20;
+/// Only a whole DATA frame counts as a sign of life, so one must arrive well within an election timeout: this size
+/// takes 0.26 s at 1 Mbit/s. Each frame costs a system call, so it is larger than HTTP/2's default of 16 KiB.
+const HTTP2_FRAME: u32 = 32 << 10;
 /// A peer that vanished silently (power loss, a black hole) is noticed after this interval plus the ping's timeout: TCP
 /// alone would take a quarter of an hour.
 const PING_EVERY: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// A client sends nothing while it reads a long answer, and the ping waits behind that answer. The kernel buffers up
+/// to 4 MiB of it, which take 34 s at 1 Mbit/s.
+const CLIENT_PING_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a TCP connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,6 +40,12 @@ pub fn server() -> Server {
         .max_frame_size(HTTP2_FRAME)
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
+}
+
+/// Like [`server`], for a port that only clients connect to: it waits a minute for a client that reads a long answer
+/// over a slow link.
+pub fn server_for_clients() -> Server {
+    server().http2_keepalive_timeout(Some(CLIENT_PING_TIMEOUT))
 }
 
 /// The connections of clients that `listener` accepts, for `serve_with_incoming`. They are refused before the process

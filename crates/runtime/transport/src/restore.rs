@@ -14,17 +14,26 @@ use crate::proto::peer_client::PeerClient;
 use bytes::Bytes;
 use quorate_machine::{GroupId, NodeId};
 use quorate_tls::HandshakeError;
+use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// How long a member may take for the next part of its answer: it waits for its disk first.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long the next part of the records may take: the longest one needs 84 s at 1 Mbit/s. A peer that has vanished is
+/// noticed earlier, by pings.
+const RECORDS_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The interval of requests during a transfer. It is shorter than that of the peer's pings.
+const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(1);
 
 /// Bytes of records in one part, unless a single record has more.
 const PART_BYTES: usize = 1 << 20;
@@ -210,13 +219,24 @@ impl Witness {
     /// See [`FetchError`].
     pub async fn fetch_records(
         &mut self,
+        each: impl FnMut(GroupId, Vec<Bytes>),
+    ) -> Result<Identity, FetchError> {
+        let signs = send_signs_of_life(self.client.clone());
+        tokio::select! {
+            fetched = self.receive_records(each) => fetched,
+            never = signs => match never {},
+        }
+    }
+
+    async fn receive_records(
+        &mut self,
         mut each: impl FnMut(GroupId, Vec<Bytes>),
     ) -> Result<Identity, FetchError> {
         let answer = self.client.recall(self.introduction.clone());
         let answer = timeout(PART_TIMEOUT, answer).await;
         let mut parts = answer.map_err(silent)??.into_inner();
         loop {
-            let part = timeout(PART_TIMEOUT, parts.message()).await;
+            let part = timeout(RECORDS_TIMEOUT, parts.message()).await;
             let part = part.map_err(silent)??;
             let part = part.ok_or_else(|| refused("its answer is truncated".to_owned()))?;
             if let Some(sender) = part.sender {
@@ -224,6 +244,20 @@ impl Witness {
             }
             each(GroupId(part.group), part.records);
         }
+    }
+}
+
+/// Keeps the peer from pinging this member. On a slow link the ping would wait behind the records and time out, and
+/// HTTP/2 pings only when it has received no request for a while. An exchange without a hello is refused at once and
+/// has no effect, in every release.
+async fn send_signs_of_life(client: PeerClient<Channel>) -> Infallible {
+    // The refusals wait behind the records, too, so the requests overlap.
+    let mut requests = JoinSet::new();
+    loop {
+        sleep(SIGN_OF_LIFE_EVERY).await;
+        let mut client = client.clone();
+        requests.spawn(async move { client.exchange(tokio_stream::empty()).await.is_ok() });
+        while requests.try_join_next().is_some() {}
     }
 }
 

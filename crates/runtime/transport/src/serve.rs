@@ -6,6 +6,7 @@ use crate::founding::{Introduced, Met};
 use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::Identity;
 use crate::link::Outgoing;
+use crate::pieces::{ObservedServer, Pieces};
 use crate::proto;
 use crate::proto::peer_server::{Peer, PeerServer};
 use crate::restore::{Answer, longest_part};
@@ -27,11 +28,12 @@ const FOUNDING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Parts of an answer that may wait for a returning member.
 const PARTS_MAX: usize = 4;
 
-pub(crate) fn service(shared: Arc<Shared>) -> PeerServer<Acceptor> {
+pub(crate) fn service(shared: Arc<Shared>) -> ObservedServer<PeerServer<Acceptor>> {
     let limits = shared.config.limits;
-    PeerServer::new(Acceptor(shared))
+    let server = PeerServer::new(Acceptor(shared))
         .max_decoding_message_size(limits.longest_frame())
-        .max_encoding_message_size(longest_part(limits))
+        .max_encoding_message_size(longest_part(limits));
+    ObservedServer(server)
 }
 
 /// Accepts the streams of peers with lower ids.
@@ -72,6 +74,7 @@ impl Peer for Acceptor {
         let shared = self.0.clone();
         let address = request.remote_addr();
         let certificates = request.peer_certs();
+        let pieces = Pieces::of(request.extensions());
         let mut frames = request.into_inner();
         let hello = hello(&mut frames).await?;
         let peer = hello.from;
@@ -103,7 +106,7 @@ impl Peer for Acceptor {
         let reader = tokio::spawn({
             let link = link.clone();
             async move {
-                let ended = shared.read(&link, connection, frames).await;
+                let ended = shared.read(&link, connection, frames, pieces).await;
                 link.lost(connection);
                 tracing::info!(peer = %link.peer, ?ended, "disconnected");
             }

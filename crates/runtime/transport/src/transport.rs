@@ -3,8 +3,9 @@
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::{Identity, Incarnation, Joiner, Origin, Roster, RosterEntry};
-use crate::link::{DELAYED, Link, Links, PeerStats};
+use crate::link::{DELAYED, Link, Links, PeerStats, SLOW_LINK};
 use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
+use crate::pieces::Pieces;
 use crate::restore::RestoreSource;
 use crate::versions::{Announced, PROTOCOL_VERSIONS};
 use crate::{Malformed, dial, discovery, proto, serve};
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tonic::body::Body;
@@ -144,7 +145,7 @@ impl Transport {
     /// Notifies `to` that messages for it wait for this node's slow disk. Members of release 0.1 do not know such
     /// notices, so none are sent before all members are upgraded.
     pub fn notify_delay(&self, to: NodeId) {
-        if self.membership_status().borrow().all_upgraded() == Some(true) {
+        if self.0.sends_notices() {
             self.send(to, DELAYED, Bytes::new());
         }
     }
@@ -154,6 +155,14 @@ impl Transport {
         let links = self.0.links.all();
         let delayed = links.iter().filter(|link| link.is_delayed(valid));
         delayed.map(|link| link.peer).collect()
+    }
+
+    /// The peers to or from which a long message is on its way, and has made progress within the last second. Other
+    /// messages wait behind it.
+    pub fn slow_links(&self) -> Vec<NodeId> {
+        let (links, now) = (self.0.links.all(), Instant::now());
+        let slow = links.iter().filter(|link| link.is_slow(now));
+        slow.map(|link| link.peer).collect()
     }
 
     /// The gRPC service at which peers with lower ids connect; add it to a [`server`](crate::server).
@@ -300,6 +309,12 @@ impl Shared {
         self.links.get(peer)
     }
 
+    /// Whether all peers know notices of delays.
+    fn sends_notices(&self) -> bool {
+        let upgraded = |members: &Arc<Members>| members.membership_status().borrow().all_upgraded();
+        self.members.as_ref().map_or(Some(true), upgraded) == Some(true)
+    }
+
     /// The others that this node is to be connected to.
     fn peers(&self) -> BTreeSet<NodeId> {
         let roster = self.members.as_ref().and_then(|members| members.roster());
@@ -428,10 +443,22 @@ impl Shared {
         link: &Link,
         connection: Connection,
         mut frames: Streaming<proto::Frame>,
+        pieces: Pieces,
     ) -> Result<(), Status> {
         loop {
-            match frames.message().await {
+            let mut in_pieces = false;
+            let frame = pieces.next_frame(&mut frames, || {
+                in_pieces = true;
+                let is_due = link.pace.lock().piece(Instant::now());
+                if is_due && self.sends_notices() {
+                    link.send(DELAYED, SLOW_LINK);
+                }
+            });
+            match frame.await {
                 Ok(Some(frame)) => {
+                    if in_pieces {
+                        link.pace.lock().complete(Instant::now());
+                    }
                     if !link.receive(connection, || self.deliver(link, frame)) {
                         return Ok(());
                     }
@@ -470,7 +497,7 @@ impl Shared {
             let group = GroupId(packet.group);
             let Some(inbound) = groups.get(&group) else {
                 if group == DELAYED {
-                    link.delay();
+                    link.delay(&packet.payload);
                     continue;
                 }
                 let unknown = &link.counters.unknown_group;
