@@ -1,6 +1,9 @@
 //! Connections to the members: leader tracking, and retries until a member answers.
 
+mod attempts;
+
 use crate::{Channel, ClientError, Credentials, Failed, Tried, named_leader};
+use attempts::Attempts;
 use parking_lot::Mutex;
 use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls};
 use rand::Rng;
@@ -154,7 +157,7 @@ impl<S: Clone> Members<S> {
     }
 
     /// Makes `attempt` at the member that answered last, and then at others, until one succeeds, an answer is final or
-    /// the deadline has passed. An attempt times out after `attempt_timeout`.
+    /// the deadline has passed. After `attempt_timeout` the next member is asked, but a late answer is still accepted.
     ///
     /// # Errors
     ///
@@ -169,11 +172,18 @@ impl<S: Clone> Members<S> {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let mut journey = Journey::default();
+        let mut attempts = Attempts::new(attempt_timeout);
         loop {
             let (member, stub) = self.next();
             let until = deadline.min(Instant::now() + attempt_timeout);
-            let status = match timeout_at(until, attempt(stub)).await {
-                Ok(Ok(response)) => return Ok(response.into_inner()),
+            attempts.ask(&member, || attempt(stub));
+            let status = match timeout_at(until, attempts.answer(&member)).await {
+                Ok(Ok((answered, response))) => {
+                    if answered != member {
+                        self.failed(&member, Some(&answered));
+                    }
+                    return Ok(response.into_inner());
+                }
                 Ok(Err(status)) => Some(status),
                 Err(_) => None,
             };

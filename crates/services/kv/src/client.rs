@@ -47,7 +47,8 @@ fn read_request<T>(message: T, any_member: bool) -> Request<T> {
 pub struct ClientOptions {
     /// The timeout of an operation, including all attempts.
     pub timeout: Duration,
-    /// The timeout of one attempt: an unresponsive member delays an operation by this much.
+    /// The timeout of one attempt: an unresponsive member delays an operation by this much. A long write gets up to
+    /// 8 µs more for each byte.
     pub attempt_timeout: Duration,
     /// The maximum number of writes in flight, each with a session of its own; further writes wait.
     pub concurrent_writes: usize,
@@ -60,6 +61,16 @@ impl Default for ClientOptions {
             attempt_timeout: Duration::from_secs(2),
             concurrent_writes: 1024,
         }
+    }
+}
+
+impl ClientOptions {
+    /// The timeout of an attempt that uploads `bytes`. An upload to the next member would compete for the same link, so
+    /// this one gets the time that it needs at 1 Mbit/s, but leaves time for other attempts.
+    fn attempt_timeout_for(&self, bytes: usize) -> Duration {
+        let upload = Duration::from_micros(8 * bytes as u64);
+        self.attempt_timeout
+            .saturating_add(upload.min(self.timeout / 2))
     }
 }
 
@@ -514,7 +525,10 @@ impl Client {
             false => Command::On(self.write_options.clone(), Box::new(command)),
         };
         let command = proto::Command::from(command.checked()?);
-        let attempt_timeout = self.inner.options.attempt_timeout;
+        let attempt_timeout = self
+            .inner
+            .options
+            .attempt_timeout_for(prost::Message::encoded_len(&command));
         let turn = timeout_at(deadline, self.inner.sessions.turn()).await;
         let Ok(_turn) = turn else {
             return Err(ClientError::Unavailable { tried: Vec::new() });

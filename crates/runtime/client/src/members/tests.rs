@@ -140,6 +140,28 @@ async fn another_program_at_one_address_does_not_keep_the_others_from_being_aske
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn late_answer_is_accepted_and_a_request_is_repeated_only_after_several_timeouts() {
+    for (takes, requests) in [(4, 1), (8, 2)] {
+        let members = members(&["a:1", "b:1"]);
+        let made = AtomicUsize::new(0);
+        let answer = members.call(Instant::now() + 20 * SOON, SOON, |_| {
+            let leads = members.next().0 == "a:1";
+            made.fetch_add(leads.into(), Ordering::Relaxed);
+            async move {
+                if !leads {
+                    return Err(not_leading("a:1"));
+                }
+                tokio::time::sleep(takes * SOON).await;
+                Ok(Response::new(7))
+            }
+        });
+        assert_eq!(answer.await.unwrap(), 7);
+        assert_eq!(made.into_inner(), requests);
+        assert_eq!(members.next().0, "a:1");
+    }
+}
+
 /// A web server: what it answers is not HTTP/2.
 #[tokio::test]
 async fn a_program_that_does_not_speak_grpc_is_named_as_such() {

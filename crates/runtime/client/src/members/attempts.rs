@@ -1,0 +1,76 @@
+//! The attempts of one operation that have not been answered yet.
+//!
+//! An attempt that times out is not cancelled. On a slow link its request or answer is still on its way, and a new
+//! attempt would send the same bytes behind it and time out as well. So it continues while other members are asked.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A member that has not answered for so many attempt timeouts gets the request again, in case it has dropped it.
+const REPEAT_TIMEOUTS: u32 = 5;
+
+/// At most two for each member: the first one and the latest.
+pub(super) struct Attempts<F> {
+    attempts: Vec<Attempt<F>>,
+    repeat_after: Duration,
+}
+
+struct Attempt<F> {
+    member: String,
+    began: Instant,
+    answer: Pin<Box<F>>,
+}
+
+impl<T, E, F: Future<Output = Result<T, E>>> Attempts<F> {
+    pub(super) fn new(attempt_timeout: Duration) -> Self {
+        Attempts {
+            attempts: Vec::new(),
+            repeat_after: attempt_timeout.saturating_mul(REPEAT_TIMEOUTS),
+        }
+    }
+
+    /// Makes an attempt at `member`, unless a recent one is still unanswered.
+    pub(super) fn ask(&mut self, member: &str, attempt: impl FnOnce() -> F) {
+        if let Some(latest) = self.latest(member) {
+            if self.attempts[latest].began.elapsed() < self.repeat_after {
+                return;
+            }
+            if self.attempts[..latest].iter().any(|it| it.member == member) {
+                self.attempts.remove(latest);
+            }
+        }
+        self.attempts.push(Attempt {
+            member: member.to_owned(),
+            began: Instant::now(),
+            answer: Box::pin(attempt()),
+        });
+    }
+
+    /// Waits for the success of any attempt, which it returns with its member, or for the failure of the latest
+    /// attempt at `member`. Other failures are dropped: those attempts already count as having timed out.
+    pub(super) async fn answer(&mut self, member: &str) -> Result<(String, T), E> {
+        poll_fn(|cx| {
+            let mut at = 0;
+            while at < self.attempts.len() {
+                let Poll::Ready(answer) = self.attempts[at].answer.as_mut().poll(cx) else {
+                    at += 1;
+                    continue;
+                };
+                let is_awaited = self.latest(member) == Some(at);
+                let ended = self.attempts.remove(at);
+                if answer.is_ok() || is_awaited {
+                    return Poll::Ready(answer.map(|answer| (ended.member, answer)));
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    fn latest(&self, member: &str) -> Option<usize> {
+        self.attempts.iter().rposition(|it| it.member == member)
+    }
+}
