@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/owner       locked while a process has the log open; holds its process id
 //! DIR/log-id      format version and random id of the log, with a checksum
+//! DIR/log-end     the last round that is known to be durable
 //! DIR/reserve     space for a full disk
 //! DIR/segments/   the engine's files
 //! ```

@@ -16,8 +16,8 @@
 //! - A full disk is not a failure: [`RecordLog::shortage`] reports it in advance, a reserve helps for a while, and then
 //!   writes wait until there is space.
 //! - A disk that has lost or changed what was acknowledged is noticed at the start, before anything is modified, or
-//!   when the batch is replayed; a log is never shortened silently. The argument, and the one case in which it cannot
-//!   be detected, is at the top of `scan.rs`.
+//!   when the batch is replayed; a log is never shortened silently. The argument, and the cases in which it cannot
+//!   be detected, are at the top of `scan.rs`.
 //! - One process per data directory.
 //!
 //! ```
@@ -51,14 +51,17 @@
 //!
 //! The source files, from the API down: `log.rs` is the handle, `writer.rs` the thread, `frame.rs` a batch as bytes,
 //! `retention.rs` what is still needed, `scan.rs` what a crash may have taken, `directory.rs` lock and identity,
+//! `end.rs` the known end of the log, in a file of `hint.rs`,
 //! `space.rs` what is left on the disk, `pace.rs` how slow it is, `disk/` the files and their fsync, real or failing on
 //! purpose. `anew.rs` repairs journals of other engines after a failed sync.
 
 mod anew;
 mod directory;
 mod disk;
+mod end;
 mod error;
 mod frame;
+mod hint;
 mod log;
 mod options;
 mod pace;
@@ -71,6 +74,7 @@ mod writer;
 pub use anew::write_journal_anew;
 pub use disk::{Disk, DiskError, Faults};
 pub use error::{AppendError, OpenError, ReadError, Refusal, StorageError};
+pub use hint::HintFile;
 pub use log::RecordLog;
 pub use options::{EXIT_DISK_FAILED, FailureHook, MAX_BATCH_BYTES, Options};
 pub use quorate_machine::GroupId;

@@ -2,6 +2,7 @@
 
 use crate::directory::{self, Directory};
 use crate::disk::LogFiles;
+use crate::end;
 use crate::frame;
 use crate::pace::Pace;
 use crate::retention::{Progress, Retention};
@@ -87,7 +88,7 @@ impl RecordLog {
         let directory = Directory::lock(dir)?;
         let known = directory.id()?;
         let scan = match known {
-            Some(id) => scan::scan(&directory.segments(), id)?,
+            Some(id) => scan::scan(&directory.segments(), id, end::read(&directory, id)?)?,
             None => empty(&directory)?,
         };
         let space = Space::new(dir, options.spare_bytes, disk.faults.clone());
@@ -126,7 +127,7 @@ impl RecordLog {
         let mut writer = Writer::new(Arc::clone(&shared), next_round);
         // What was recovered is not in the last round any more, so no later damage can pass for a tear.
         writer
-            .write_empty_round()
+            .write_first_round()
             .map_err(|error| io_error(dir, "writing", &error))?;
         shared.space.set_waits_for_space(true);
         let writer = std::thread::Builder::new()

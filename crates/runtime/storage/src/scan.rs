@@ -23,8 +23,12 @@
 //! comes round *r + 1*.
 //!
 //! An opened log begins with an empty round, and a closed one ends with one, so what was there before
-//! is never in the last round. What remains undecidable, here as in every log that appends, is a bit
-//! that flips in the last round before a crash and the next start.
+//! is never in the last round.
+//!
+//! A log whose end was cut off looks like one with a torn write. The last durable round is therefore also recorded
+//! outside the log ([`end`](crate::end)), and a log without that round is refused. Three cases remain undecidable: damage
+//! in the last round before a crash, the loss of rounds whose record a power failure has taken too, and an older copy of
+//! the whole directory.
 
 use crate::OpenError;
 use crate::frame::{self, Header};
@@ -84,8 +88,8 @@ pub(crate) fn segment_bytes(dir: &Path) -> Result<u64, OpenError> {
     Ok(bytes)
 }
 
-/// Reads all files of the log and says what recovery must keep.
-pub(crate) fn scan(dir: &Path, id: LogId) -> Result<Scan, OpenError> {
+/// Reads all files of the log and says what recovery must keep. The rounds up to `durable` are known to have been synced.
+pub(crate) fn scan(dir: &Path, id: LogId, durable: u64) -> Result<Scan, OpenError> {
     let segments = segments(dir)?;
     let mut scanner = Scanner::default();
     let Some((first, oldest)) = segments.first() else {
@@ -98,6 +102,7 @@ pub(crate) fn scan(dir: &Path, id: LogId) -> Result<Scan, OpenError> {
         scanner.file(*number, path, id)?;
         scanner.found.files.push(path.clone());
     }
+    scanner.require(durable, oldest)?;
     scanner.finish(oldest)
 }
 
@@ -162,6 +167,26 @@ impl Scanner {
         Ok(())
     }
 
+    /// Checks that the log reaches the end of the round `durable`, and protects that round from recovery.
+    fn require(&mut self, durable: u64, oldest: &Path) -> Result<(), OpenError> {
+        if durable == 0 || durable < self.found.last_round {
+            return Ok(());
+        }
+        if durable > self.found.last_round || !self.is_round_complete() {
+            let end = self.gap.take().or(self.end.take());
+            let (file, offset) = end.unwrap_or((oldest.to_owned(), 0));
+            let problem =
+                format!("the end of the log is missing: round {durable} was acknowledged");
+            return Err(damaged(&file, offset, problem));
+        }
+        self.acknowledge();
+        Ok(())
+    }
+
+    fn is_round_complete(&self) -> bool {
+        self.next.1 == self.frames && self.gap.is_none()
+    }
+
     fn finish(self, oldest: &Path) -> Result<Scan, OpenError> {
         let found = self.found;
         let first_round = found.segments.first().map(|file| file.first_round);
@@ -176,7 +201,7 @@ impl Scanner {
         let (round, position) = self.next;
         if header.round > self.found.last_round {
             let is_first = self.found.last_round == 0;
-            let complete = position == self.frames && self.gap.is_none();
+            let complete = self.is_round_complete();
             if !is_first && (!complete || header.round != self.found.last_round + 1) {
                 let (file, offset) = self.gap.take().unwrap_or((path.to_owned(), at));
                 let problem = format!("a batch is missing, though round {} follows", header.round);
@@ -195,13 +220,18 @@ impl Scanner {
         Ok(())
     }
 
-    /// A new round has begun: what came before was acknowledged.
-    fn begin_round(&mut self, header: Header) {
+    /// Marks all frames found so far as acknowledged.
+    fn acknowledge(&mut self) {
         if let Some((path, bytes)) = self.end.take() {
             self.found.acknowledged.insert(path, bytes);
         }
         let before = std::mem::take(&mut self.found.last_batches);
         self.found.batches.extend(before);
+    }
+
+    /// A new round has begun: what came before was acknowledged.
+    fn begin_round(&mut self, header: Header) {
+        self.acknowledge();
         self.found.last_round = header.round;
         self.frames = header.frames;
         self.next = (header.round, 0);

@@ -6,6 +6,7 @@
 //!
 //! Between rounds it deletes the files that nobody needs any more.
 
+use crate::end::End;
 use crate::frame::{self, Header};
 use crate::log::{Frames, OWN_GROUP, Shared};
 use crate::retention::{Marks, Retention};
@@ -169,12 +170,14 @@ pub(crate) struct Writer {
     round: LogBatch,
     /// One frame on its way into `round`; reused.
     frame: BytesValue,
+    end: End,
 }
 
 impl Writer {
     pub(crate) fn new(shared: Arc<Shared>, next_round: u64) -> Writer {
         let own_batches = shared.engine.last_index(OWN_GROUP.0).unwrap_or(0);
         Writer {
+            end: End::new(&shared.directory, shared.id),
             shared,
             next_round,
             own_batches,
@@ -216,11 +219,24 @@ impl Writer {
                 self.delete_files()?;
             }
         }
+        if !self.shared.options.sync {
+            self.shared.engine.sync().map_err(io::Error::other)?;
+            self.check_disk()?;
+        }
+        self.end.record(self.next_round - 1);
+        self.write_empty_round()?;
+        self.end.sync();
+        Ok(())
+    }
+
+    /// Records the end of the recovered log, which has been synced, and writes an empty round after it.
+    pub(crate) fn write_first_round(&mut self) -> io::Result<()> {
+        self.end.record(self.next_round.saturating_sub(1));
         self.write_empty_round()
     }
 
     /// Writes a round without batches, which puts the one before it out of doubt.
-    pub(crate) fn write_empty_round(&mut self) -> io::Result<()> {
+    fn write_empty_round(&mut self) -> io::Result<()> {
         let marks = self.shared.queue.retention(Retention::take_changes);
         self.add_own(marks.as_ref(), 0, 1)?;
         self.commit(0, std::iter::empty())
@@ -239,6 +255,10 @@ impl Writer {
         }
         let batches = jobs.range(..count).map(|job| (job.group, job.batch));
         self.commit(bytes as u64, batches)?;
+        if self.shared.options.sync {
+            // The round before this one: after a crash, damage in the last round counts as a torn write.
+            self.end.record(self.next_round - 2);
+        }
         self.shared.queue.written(bytes);
         for job in jobs.drain(..count) {
             (job.done)();

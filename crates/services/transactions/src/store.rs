@@ -31,12 +31,13 @@ use bytes::Bytes;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
-use quorate::storage::{AppendError, ReadError, RecordLog, write_journal_anew};
+use quorate::storage::{AppendError, HintFile, ReadError, RecordLog, write_journal_anew};
 use quorate::{GroupId, Malformed, Node};
 use quorate_commit::{Decision, TxnId};
 use state::{Changes, Prepared, Record, Refused, State};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -140,6 +141,7 @@ impl Store {
             None => 0,
             Some(bytes) => restore(bytes, &mut state).ok_or(StoreError::Checkpoint)?,
         };
+        let last_checkpoint = check_checkpoint(&dir.with_extension("checkpoint"), group, done)?;
         let mut is_empty = true;
         node.log().replay_batches(group, &mut |batch, record| {
             if batch > done {
@@ -169,6 +171,7 @@ impl Store {
             store: store.clone(),
             db,
             own,
+            last_checkpoint,
             log: node.log().clone(),
             group,
             collected: Collected::default(),
@@ -320,11 +323,36 @@ fn restore(bytes: Bytes, state: &mut State) -> Option<u64> {
     Some(checkpoint.batch)
 }
 
+/// Checks that the files, whose checkpoint is at the batch `found`, have the latest checkpoint that `path` records: the log
+/// before that one may have been released. Returns the file for recording later checkpoints.
+fn check_checkpoint(path: &Path, group: GroupId, found: u64) -> Result<HintFile<1>, StoreError> {
+    if let Some([batch]) = HintFile::read(path).map_err(fjall::Error::from)?
+        && batch > found
+    {
+        let problem = format!(
+            "the files in {} are missing or older than the last checkpoint. Move the data directory away and recover \
+             it from the other members: quorate member restore",
+            path.with_extension("").display()
+        );
+        return Err(StoreError::Log(ReadError::Damaged {
+            group,
+            batch,
+            problem,
+        }));
+    }
+    let file = HintFile::open(path).map_err(fjall::Error::from)?;
+    // A store of release 0.2 has no such file yet. A full disk must not prevent the start.
+    let _ = file.write([found]);
+    Ok(file)
+}
+
 /// The embedded store as a [`Participant`].
 pub struct EmbeddedStore {
     store: Store,
     db: Database,
     own: Keyspace,
+    /// The batch of the latest checkpoint, outside the store's files.
+    last_checkpoint: HintFile<1>,
     log: RecordLog,
     group: GroupId,
     collected: Collected,
@@ -497,6 +525,8 @@ impl EmbeddedStore {
         batch.insert(&self.own, CHECKPOINT, checkpoint.encode_to_vec());
         batch.commit()?;
         self.store.state().leaving = Changes::new();
+        // An earlier number is still a lower bound, so a full disk is no reason to stop.
+        let _ = self.last_checkpoint.write([checkpoint.batch]);
         self.log.release(self.group, checkpoint.batch);
         Ok(())
     }

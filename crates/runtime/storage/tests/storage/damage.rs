@@ -84,6 +84,69 @@ fn a_flipped_bit_in_a_crashed_log_is_refused_before_the_last_round() {
 }
 
 #[test]
+fn a_log_that_was_cut_short_is_refused() {
+    for (sync, is_closed) in [(true, true), (true, false), (false, true)] {
+        let temp = tempfile::tempdir().unwrap();
+        let options = Options {
+            sync,
+            ..Options::default()
+        };
+        let batches = [batch(1, "first"), batch(2, "second"), batch(1, "last")];
+        let mut probe = Probe::open_with(temp.path(), options);
+        probe.append_all(&batches);
+        let acknowledged = std::fs::read(newest_segment(temp.path())).unwrap();
+        match is_closed {
+            true => probe.log.close().unwrap(),
+            false => {
+                probe.append_all(&[batch(1, "in the last round, which may be torn")]);
+                // Dropping the probe closes the log, which a crash does not.
+                let end = temp.path().join("log-end");
+                let at_crash = std::fs::read(&end).unwrap();
+                drop(probe);
+                std::fs::write(end, at_crash).unwrap();
+            }
+        }
+        let file = newest_segment(temp.path());
+        for length in 0..acknowledged.len() {
+            std::fs::write(&file, &acknowledged[..length]).unwrap();
+            let error = reopen(temp.path()).unwrap_err();
+            assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
+            assert_eq!(file.metadata().unwrap().len(), length as u64, "changed");
+        }
+        std::fs::write(&file, &acknowledged).unwrap();
+        assert!(holds(&reopen(temp.path()).unwrap(), &batches));
+    }
+}
+
+#[test]
+fn a_log_without_its_newest_files_is_refused() {
+    let temp = tempfile::tempdir().unwrap();
+    let options = Options {
+        segment_bytes: 1,
+        ..Options::default()
+    };
+    let mut probe = Probe::open_with(temp.path(), options);
+    probe.append_all(&[batch(1, "first")]);
+    let older = segments(temp.path()).len();
+    probe.append_all(&[batch(1, "second"), batch(1, "last")]);
+    probe.log.close().unwrap();
+    for newer in &segments(temp.path())[older..] {
+        std::fs::remove_file(newer).unwrap();
+    }
+    let error = reopen(temp.path()).unwrap_err().to_string();
+    assert!(error.contains("the end of the log is missing"), "{error}");
+}
+
+#[test]
+fn a_torn_record_of_the_end_does_not_prevent_the_start() {
+    let temp = tempfile::tempdir().unwrap();
+    let (probe, batches) = five_rounds(temp.path());
+    probe.log.close().unwrap();
+    Faults::flip_bit(&temp.path().join("log-end"), 100).unwrap();
+    assert!(holds(&reopen(temp.path()).unwrap(), &batches));
+}
+
+#[test]
 fn the_message_names_the_file_and_the_place() {
     let temp = tempfile::tempdir().unwrap();
     let (probe, batches) = five_rounds(temp.path());

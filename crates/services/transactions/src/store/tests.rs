@@ -217,6 +217,26 @@ async fn a_restart_finds_what_was_there_with_and_without_checkpoints() {
     }
 }
 
+#[tokio::test]
+async fn files_that_lack_the_last_checkpoint_are_refused() {
+    let temp = tempfile::tempdir().unwrap();
+    let node = node(temp.path()).await;
+    let (store, mut embedded) = Store::open(&node, GROUP).unwrap();
+    let operations = vec![Operation::add("sum", 7)];
+    embedded.try_prepare(1, operations).unwrap();
+    embedded.carry_out(1, Decision::Commit);
+    embedded.sync();
+    store.state().recent_bytes = CHECKPOINT_BYTES;
+    embedded.begin_checkpoint();
+    embedded.end_checkpoint().unwrap();
+    drop((store, embedded));
+
+    std::fs::remove_dir_all(temp.path().join("store-2")).unwrap();
+    let error = Store::open(&node, GROUP).err().unwrap().to_string();
+    assert!(error.contains("store-2 are missing or older"), "{error}");
+    node.shutdown().await.unwrap();
+}
+
 /// The files never get ahead of the log: what was not durable is not in a checkpoint.
 #[tokio::test]
 async fn a_checkpoint_waits_for_the_log() {

@@ -1,0 +1,65 @@
+//! The file `log-end`: the last round that is known to be durable.
+//!
+//! The log's own files cannot show that their end is missing: a shortened log looks like one whose last write was torn.
+//! A round is therefore recorded outside them: the last but one while the log runs, and the last one when it is opened
+//! or closed. The file is synced only at the close, so after a power failure it may name an earlier round, which is still a
+//! lower bound.
+
+use crate::directory::Directory;
+use crate::log::LogId;
+use crate::{HintFile, OpenError};
+use std::io;
+use std::path::PathBuf;
+
+fn path(directory: &Directory) -> PathBuf {
+    directory.path().join("log-end")
+}
+
+/// The last round of the log `id` that is known to have been durable; 0 if none is known, as with release 0.2.
+pub(crate) fn read(directory: &Directory, id: LogId) -> Result<u64, OpenError> {
+    let path = path(directory);
+    match HintFile::read(&path).map_err(OpenError::io("reading", &path))? {
+        Some([log, round]) if log == u64::from_le_bytes(id.0) => Ok(round),
+        _ => Ok(0),
+    }
+}
+
+/// The writer of the file. Its failures do not stop the log, which must open and continue on a full disk.
+pub(crate) struct End {
+    path: PathBuf,
+    id: LogId,
+    file: Option<HintFile<2>>,
+    has_warned: bool,
+}
+
+impl End {
+    pub(crate) fn new(directory: &Directory, id: LogId) -> End {
+        End {
+            path: path(directory),
+            id,
+            file: None,
+            has_warned: false,
+        }
+    }
+
+    /// Records that `round` is durable.
+    pub(crate) fn record(&mut self, round: u64) {
+        let numbers = [u64::from_le_bytes(self.id.0), round];
+        self.with_file(|file| file.write(numbers));
+    }
+
+    /// Makes the recorded round survive a power failure.
+    pub(crate) fn sync(&mut self) {
+        self.with_file(HintFile::sync);
+    }
+
+    fn with_file(&mut self, action: impl FnOnce(&HintFile<2>) -> io::Result<()>) {
+        let file = self.file.take();
+        let file = file.map_or_else(|| HintFile::open(&self.path), Ok);
+        if let Err(error) = file.and_then(|file| action(self.file.insert(file)))
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            tracing::warn!(file = %self.path.display(), %error, "cannot record the end of the log");
+        }
+    }
+}
