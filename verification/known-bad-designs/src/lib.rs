@@ -11,6 +11,7 @@ pub mod forgotten_decision;
 pub mod hasty_completion;
 pub mod naive_broadcast;
 pub mod naive_paxos;
+pub mod restored_copy;
 
 use careless_saga::Flaw;
 use naive_paxos::Rule;
@@ -36,6 +37,7 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
         Box::new(careless_saga::design(Flaw::ForgetsProgress)),
         Box::new(arrival_set::design(false)),
         Box::new(arrival_set::design(true)),
+        Box::new(restored_copy::design()),
     ]
 }
 

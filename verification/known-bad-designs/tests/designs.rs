@@ -5,7 +5,7 @@
 use quorate_known_bad_designs::naive_paxos::Rule;
 use quorate_known_bad_designs::{
     arrival_set, blind_comparison, careless_saga, counter_reset, expiring_lock, forgotten_decision,
-    hasty_completion, naive_broadcast, naive_paxos,
+    hasty_completion, naive_broadcast, naive_paxos, restored_copy,
 };
 use quorate_machine::Machine;
 use quorate_model::{Configuration, KnownBadDesign, Options, Scenario, Verdict, check};
@@ -33,6 +33,7 @@ fn every_design_is_refuted_as_shortly_as_can_be() {
     assert_eq!(saga(careless_saga::Flaw::ForgetsProgress), Some(4));
     assert_eq!(refuted(arrival_set::design(false)), Some(8));
     assert_eq!(refuted(arrival_set::design(true)), Some(8));
+    assert_eq!(refuted(restored_copy::design()), Some(10));
     let naive = |rule| refuted(naive_paxos::design(rule));
     assert_eq!(naive(Rule::PromisesTellBallots), Some(19));
     assert_eq!(naive(Rule::BallotsAreOwned), Some(13));
@@ -51,6 +52,7 @@ fn what_mends_them_holds() {
     assert!(passes(careless_saga::scenario(careless_saga::Flaw::None)));
     assert!(passes(arrival_set::scenario(false, true)));
     assert!(passes(arrival_set::scenario(true, true)));
+    assert!(passes(restored_copy::scenario(true)));
     let sound = naive_broadcast::Flaw::None;
     assert!(passes(naive_broadcast::scenario(
         "a causal broadcast",
