@@ -110,6 +110,7 @@ mod inert;
 mod manual;
 mod node;
 mod quorum;
+mod retransmissions;
 mod timers;
 
 #[allow(deprecated)]
@@ -121,10 +122,11 @@ pub use host::{EffectQueue, Environment, Host};
 pub use manual::{ManualEnvironment, ManualLog};
 pub use node::{GroupId, NodeId};
 pub use quorum::{committed_by_majority, majority};
+pub use retransmissions::Retransmissions;
 pub use timers::{Timers, Turn};
 
 use std::fmt::Debug;
-use std::hash::Hash;
+use std::hash::{Hash, Hasher};
 use std::ops::RangeInclusive;
 
 /// A number of timer ticks, both ends included; the driver draws one of them.
@@ -223,6 +225,13 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// too long for the network. `None` by default.
     fn split(_message: &Self::Message) -> Option<[Self::Message; 2]> {
         None
+    }
+
+    /// Returns whether the protocol sends `message` again until it is answered, and if so hashes what all its copies have
+    /// in common. The driver drops copies of a large message while the original can still be in transit
+    /// ([`Retransmissions`]). False by default: every message is sent.
+    fn hash_retransmitted(_message: &Self::Message, _hasher: &mut impl Hasher) -> bool {
+        false
     }
 
     /// Whether the sender's disk supports what `message`, addressed to `to`, claims about it.

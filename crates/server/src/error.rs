@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 
 use quorate::storage::OpenError;
-use quorate::{FoundingError, GroupId, NodeError, RestoreError, StartError};
+use quorate::{DataLoss, FoundingError, GroupId, NodeError, RestoreError, StartError};
 
 use crate::FIRST_USER_GROUP;
 
@@ -53,6 +53,9 @@ pub enum Error {
     /// The cluster does not accept this member with its data directory.
     #[error("{0}. {advice}", advice = remedy(.0))]
     Refused(FoundingError),
+    /// This member or another one has lost acknowledged entries.
+    #[error(transparent)]
+    DataLoss(DataLoss),
     /// The service with this name has stopped, for example because its state machine panicked.
     #[error("the service \"{0}\" has stopped because of a fault")]
     ServiceStopped(String),

@@ -127,7 +127,10 @@ impl Server {
         report(self.config.ready_event());
 
         let result = tokio::select! {
+            // A data loss also stops a service, and is the better message.
+            biased;
             _ = stop_requests.recv() => Ok(()),
+            loss = node.data_loss() => Err(Error::DataLoss(loss)),
             refusal = wait_for_refusal(&node, &report) => match refusal {
                 // A removal is not a failure: a supervisor should not restart the member.
                 FoundingError::Removed { .. } => {

@@ -25,6 +25,7 @@ mod histories;
 mod hostile;
 mod limits;
 mod local;
+mod lost_writes;
 mod membership;
 mod monitoring;
 mod process;

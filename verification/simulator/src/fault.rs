@@ -276,7 +276,12 @@ pub fn schedule(random: &mut Random, nodes: usize, end: Time) -> Vec<Injected> {
         }
     }
     drawn.sort_by_key(|(from, ..)| *from);
-    let numbered = drawn.into_iter().enumerate();
+    numbered(drawn)
+}
+
+/// Numbers faults that are given with their start and end times.
+pub(crate) fn numbered(faults: impl IntoIterator<Item = (Time, Time, Fault)>) -> Vec<Injected> {
+    let numbered = faults.into_iter().enumerate();
     let injected = numbered.map(|(number, (from, until, fault))| Injected {
         number,
         from,

@@ -67,6 +67,12 @@
 //! }
 //! ```
 //!
+//! # Broken assumptions
+//!
+//! Two conditions are not drawn from the seed, because protocols do not promise their properties under them. A subject
+//! asks for them: links with [limited bandwidth](Subject::bytes_per_second), and a disk that is
+//! [rolled back](Subject::rollback) to less than it has acknowledged.
+//!
 //! # What it does not do
 //!
 //! Machines have no clock to read, so clocks show in timers alone. A torn write is a lost one: the record log finds it

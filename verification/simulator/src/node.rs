@@ -2,7 +2,7 @@
 
 use crate::journal::{Consequence, Journal};
 use crate::{Random, Time};
-use quorate_machine::{Environment, Event, Host, Machine, NodeId, Ticks, Timers};
+use quorate_machine::{Environment, Event, Host, Machine, NodeId, Retransmissions, Ticks, Timers};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Events that a node may have before it; what comes beyond is lost.
@@ -51,6 +51,8 @@ pub(crate) struct Up<M: Machine> {
     /// When it is woken next to look at its timers.
     pub(crate) wake_at: Option<Time>,
     pub(crate) turn: Collected<M>,
+    /// The large messages that it has sent on links with limited bandwidth.
+    pub(crate) retransmissions: Retransmissions,
 }
 
 /// What leaves at the end of a turn. And the timers, which fire in later ones.
@@ -131,6 +133,7 @@ impl<M: Machine> Up<M> {
             turn_at: None,
             wake_at: None,
             turn,
+            retransmissions: Retransmissions::default(),
         }
     }
 
@@ -154,6 +157,8 @@ pub(crate) struct Disk<M: Machine> {
     pub(crate) syncing: usize,
     /// How many of them, from the first, the node was told are durable although they are not.
     pub(crate) promised: usize,
+    /// Earlier durable states with their times, oldest first, if the disk can be rolled back.
+    copies: VecDeque<(Time, M::Durable)>,
 }
 
 impl<M: Machine> Disk<M> {
@@ -163,7 +168,23 @@ impl<M: Machine> Disk<M> {
             unsynced: VecDeque::new(),
             syncing: 0,
             promised: 0,
+            copies: VecDeque::new(),
         }
+    }
+
+    /// Remembers the durable state, and forgets the copies that a rollback by `age` cannot need any more.
+    pub(crate) fn keep_copy(&mut self, now: Time, age: Time) {
+        self.copies.push_back((now, self.durable.clone()));
+        while self.copies.get(1).is_some_and(|(at, _)| *at <= now - age) {
+            self.copies.pop_front();
+        }
+    }
+
+    /// Returns to the durable state at the time `to`.
+    pub(crate) fn roll_back(&mut self, to: Time) {
+        self.copies.retain(|(at, _)| *at <= to);
+        let latest = self.copies.back().map(|(_, durable)| durable.clone());
+        self.durable = latest.unwrap_or_default();
     }
 
     pub(crate) fn write(&mut self, records: Vec<M::Record>) {

@@ -43,9 +43,20 @@ impl Plan {
     }
 
     /// The faults, as far as the plan has them.
-    fn faults(&self, nodes: usize) -> Vec<Injected> {
+    fn faults(&self, subject: &impl Subject) -> Vec<Injected> {
         let mut random = Random::new(self.seed, 2);
-        let mut faults = fault::schedule(&mut random, nodes, Time::seconds(self.seconds));
+        let mut faults = match subject.scripted_faults() {
+            Some(script) => fault::numbered(
+                script
+                    .into_iter()
+                    .map(|(at, fault)| (at.start, at.end, fault)),
+            ),
+            None => fault::schedule(
+                &mut random,
+                subject.nodes().len(),
+                Time::seconds(self.seconds),
+            ),
+        };
         let end = self.end();
         faults.retain_mut(|injected| {
             injected.until = injected.until.min(end);
@@ -66,7 +77,7 @@ pub fn run<S: Subject>(plan: &Plan, make: impl FnOnce(&mut Random) -> S) -> RunR
     let subject = make(&mut stream(1));
     let ids = subject.nodes().to_vec();
     let nodes = ids.len();
-    let faults = plan.faults(nodes);
+    let faults = plan.faults(&subject);
     let streams = Streams {
         network: stream(3),
         disks: stream(4),

@@ -1,8 +1,11 @@
 //! The interface that a protocol implements to be simulated.
 
+use crate::fault::Fault;
 use crate::node::Node;
 use crate::{Random, Time};
 use quorate_machine::{Host, Machine, NodeId};
+use std::num::NonZeroU64;
+use std::ops::Range;
 
 /// A protocol in one run: its machine, its nodes, what its clients do, and what must hold.
 ///
@@ -135,6 +138,43 @@ pub trait Subject {
     /// is then not checked, so that the harm itself must be found.
     fn disks_lie(&self) -> bool {
         false
+    }
+
+    /// Faults at fixed times, in place of those that the seed draws. `None` by default.
+    fn scripted_faults(&self) -> Option<Vec<(Range<Time>, Fault)>> {
+        None
+    }
+
+    /// If the disk of `node` returns from a crash with less than it has acknowledged: the age of the copy that replaces
+    /// it. No protocol survives that in general, so it is for checking that the loss is noticed. `None` by default.
+    fn rollback(&self, node: usize) -> Option<Time> {
+        let _ = node;
+        None
+    }
+
+    /// Whether `node` steps a message that has arrived, like the message filter of the production driver. True by
+    /// default.
+    fn admits(
+        &mut self,
+        view: View<'_, Self::Machine>,
+        node: usize,
+        from: NodeId,
+        message: &<Self::Machine as Machine>::Message,
+    ) -> bool {
+        let _ = (view, node, from, message);
+        true
+    }
+
+    /// The bandwidth of the link between two nodes; unlimited by default. Messages queue on a limited link in the order
+    /// in which they are sent, each for the time that its [size](Subject::message_bytes) takes.
+    fn bytes_per_second(&self, from: usize, to: usize) -> Option<NonZeroU64> {
+        let _ = (from, to);
+        None
+    }
+
+    /// The encoded size of a message, for links with limited bandwidth. Its size in memory by default.
+    fn message_bytes(&self, message: &<Self::Machine as Machine>::Message) -> usize {
+        size_of_val(message)
     }
 }
 

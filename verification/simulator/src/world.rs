@@ -5,6 +5,8 @@
 //! ticks, hands its records to the disk, and sends what is due. All effects pass through the same
 //! [`Gate`](quorate_machine::Gate). What a step releases is judged with the step, before the next event.
 
+mod network;
+
 use crate::fault::{Fault, Injected};
 use crate::journal::{Cause, Consequence, Journal};
 use crate::node::{Collected, Disk, INBOX_MAX, Node, NodeEnvironment, Returning, UNSYNCED_MAX, Up};
@@ -12,8 +14,8 @@ use crate::queue::{Delivery, Queue, What};
 use crate::report::Counts;
 use crate::subject::{Happened, Subject, View, Violation};
 use crate::{Random, Time};
-use quorate_machine::{Effects, Event, Host, Machine, NodeId, Turn};
-use std::collections::BTreeSet;
+use quorate_machine::{Effects, Event, Host, Machine, Turn};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Steps of a run, at most: a machine that talks to itself for ever is stopped here.
 const STEPS_MAX: u64 = 20_000_000;
@@ -43,6 +45,8 @@ pub(crate) struct World<S: Subject> {
     failed: BTreeSet<usize>,
     /// Messages that will come again.
     kept: Vec<Delivery<S::Machine>>,
+    /// When each link with limited bandwidth has sent what is queued on it, by sender and receiver.
+    busy_until: BTreeMap<(usize, usize), Time>,
     random: Streams,
     pub(crate) counts: Counts,
     pub(crate) journal: Journal,
@@ -81,6 +85,7 @@ impl<S: Subject> World<S> {
             active: Vec::new(),
             failed: BTreeSet::new(),
             kept: Vec::new(),
+            busy_until: BTreeMap::new(),
             random,
             counts: Counts::default(),
             journal,
@@ -200,6 +205,12 @@ impl<S: Subject> World<S> {
         let waiting = state.disk.waiting() as u64;
         let lost = state.disk.crash((waiting * kept / 100) as usize);
         let id = state.id;
+        if let Some(age) = self.subject.rollback(node) {
+            state.disk.roll_back(self.now - age);
+            self.journal.note(self.now, || {
+                format!("the disk of {id} is replaced by a copy that is {age:?} old")
+            });
+        }
         self.counts.crashes += 1;
         self.counts.lost_writes += lost as u64;
         self.journal.note(self.now, || {
@@ -391,8 +402,13 @@ impl<S: Subject> World<S> {
         if state.up.is_none() {
             return Ok(());
         }
-        self.steps += 1;
         let id = state.id;
+        if let Event::Receive { from, message } = &event
+            && !self.subject.admits(View(&self.nodes), node, *from, message)
+        {
+            return Ok(());
+        }
+        self.steps += 1;
         self.journal.note(self.now, || match &event {
             Event::Command(command) => format!("{id} receives the command {command:?}"),
             Event::Receive { from, message } => format!("{id} receives from {from}: {message:?}"),
@@ -563,6 +579,9 @@ impl<S: Subject> World<S> {
                 .effect(id, || Consequence::Durable(format!("{record:?}")));
         }
         let records = state.disk.sync(steps);
+        if let Some(age) = self.subject.rollback(node) {
+            state.disk.keep_copy(self.now, age);
+        }
         self.journal
             .note(self.now, || format!("{id} has synced {records} records"));
         if lie {
@@ -573,62 +592,6 @@ impl<S: Subject> World<S> {
         self.schedule_turn(node);
         self.start_sync(node);
         self.check(node, Happened::Synced)
-    }
-
-    // The network.
-
-    fn send(
-        &mut self,
-        from: usize,
-        to: NodeId,
-        message: <S::Machine as Machine>::Message,
-        sent_in: u64,
-    ) {
-        let Some(to) = self.nodes.iter().position(|node| node.id == to) else {
-            return;
-        };
-        let delivery = Delivery {
-            from,
-            to,
-            disks: self.nodes[from].disks + self.nodes[to].disks,
-            message,
-            sent_in,
-        };
-        self.counts.messages += 1;
-        let random = &mut self.random.network;
-        let mut arrival = self.now + Time(random.within(100..=500));
-        let mut again = None;
-        for &fault in &self.active {
-            let injected = &self.faults[fault];
-            match injected.fault {
-                Fault::Loss(percent) if random.percent(percent) => {
-                    self.counts.lost += 1;
-                    return;
-                }
-                Fault::Duplication(percent) if random.percent(percent) => {
-                    again = Some(random.heavy_tail(1_000));
-                }
-                Fault::Delay(scale) => arrival = arrival + Time(random.heavy_tail(scale.0)),
-                Fault::SlowLink(a, b, by) if (a, b) == (from, to) => arrival = arrival + by,
-                Fault::Clog(a, b) if (a, b) == (from, to) => {
-                    arrival = arrival.max(injected.until + Time(random.below(50)));
-                }
-                Fault::Replay if random.percent(1) && self.kept.len() < INBOX_MAX => {
-                    self.kept.push(delivery.clone());
-                }
-                _ if injected.fault.cuts(from, to) => {
-                    self.counts.cut += 1;
-                    return;
-                }
-                _ => {}
-            }
-        }
-        if let Some(later) = again {
-            self.counts.duplicated += 1;
-            let copy = What::Deliver(delivery.clone());
-            self.queue.push(arrival + Time(later), copy);
-        }
-        self.queue.push(arrival, What::Deliver(delivery));
     }
 
     fn client(&mut self, client: usize) {

@@ -55,6 +55,7 @@ pub use ledger::Ledger;
 pub use message::{Command, Message, Output, Record, Refusal, Timer};
 
 use quorate_machine::{Effects, Event, Machine, NodeId};
+use std::hash::{Hash, Hasher};
 
 /// One member of a broadcast group. See the [crate's introduction](crate).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -207,6 +208,23 @@ impl<P: Payload> Machine for Broadcast<P> {
     // The deprecated name of `compact`, for existing callers.
     fn restate(&self, config: &Config, last: Option<&Record<P>>) -> Vec<Record<P>> {
         self.compact(config, last)
+    }
+
+    /// A peer asks again at each repair interval. The supplies begin with the same batch of each sender, but later ones
+    /// may be longer.
+    fn hash_retransmitted(message: &Message<P>, hasher: &mut impl Hasher) -> bool {
+        let Message::Supply { batches, .. } = message else {
+            return false;
+        };
+        let mut senders = Vec::new();
+        for batch in batches {
+            if senders.contains(&batch.sender) {
+                break;
+            }
+            senders.push(batch.sender);
+            (batch.sender, batch.first).hash(hasher);
+        }
+        true
     }
 
     fn backed(_: NodeId, message: &Message<P>, sender: &Ledger<P>) -> bool {

@@ -78,6 +78,7 @@ pub use proposer::{Attempt, Phase, RequestKind, Waiting};
 use quorate_machine::{Effects, Event, Machine, NodeId, Value};
 use slots::Slots;
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 /// One node of a group that decides. See the [crate's introduction](crate).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -201,6 +202,12 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
             Event::Timeout(Timer::Retry(slot)) => self.on_retry(config, slot, fx),
         }
         debug_assert_eq!(invariants::node(config, self), Ok(()));
+    }
+
+    /// Requests are repeated until they are answered, and each copy is answered.
+    fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
+        message.hash(hasher);
+        true
     }
 
     fn backed(_to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {

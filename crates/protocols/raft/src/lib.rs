@@ -40,6 +40,9 @@
 //! **Slow disks** (`slow_disks.rs`). Members that are only slow are waited for; a leader whose disk is much slower than
 //! others steps down.
 //!
+//! **Lost data** (`data_loss.rs`). A disk that lacks acknowledged entries breaks the protocol's assumptions. Leaders and
+//! followers can find evidence of that.
+//!
 //! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests
 //! share them.
 //!
@@ -49,6 +52,7 @@
 mod change;
 mod compact;
 mod config;
+mod data_loss;
 mod election;
 mod hand_over;
 pub mod invariants;
@@ -70,6 +74,7 @@ mod types;
 mod wire;
 
 pub use config::{Config, ConfigError};
+pub use data_loss::{Acknowledged, Committed};
 pub use leader::{Flow, Leader, Progress};
 pub use lease::{Lease, Promise};
 pub use log::Log;
@@ -83,6 +88,7 @@ use bytes::Bytes;
 use members::Configurations;
 use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId};
 use snapshot::Incoming;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// A node's role in its term.
@@ -383,6 +389,15 @@ impl<S: StateMachine> Machine for Raft<S> {
     /// Entries are as long as the state machine says, which need not be true.
     fn split(message: &Self::Message) -> Option<[Self::Message; 2]> {
         message.split()
+    }
+
+    /// Appends are not limited here: a repeated one carries few entries or none.
+    fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
+        let Message::Install { term, part } = message else {
+            return false;
+        };
+        (term, part.at, part.number).hash(hasher);
+        true
     }
 
     fn backed(to: NodeId, message: &Self::Message, sender: &Self::Durable) -> bool {

@@ -22,6 +22,13 @@ const APPLIED_MAX: usize = 16 * 1024;
 /// Bytes of commands that a follower is sent and has not acknowledged, at most, as a multiple of [`Config::batch_bytes`].
 const WINDOW_BATCHES: usize = 16;
 
+/// An unanswered probe is repeated at every heartbeat. Above this size the repetition has no entries, because they may
+/// still be in transit on a slow link. If they were lost, the answer to the empty probe has them sent again.
+const REPEATED_BYTES_MAX: usize = 4 << 10;
+
+/// The approximate size of an encoded entry without its command.
+const ENTRY_OVERHEAD_BYTES: usize = 16;
+
 impl<S: StateMachine> Raft<S> {
     pub(crate) fn on_command(
         &mut self,
@@ -167,7 +174,10 @@ impl<S: StateMachine> Raft<S> {
                 return;
             }
             let prev = self.log.position(progress.next.previous());
-            let entries = batch(config, self.log.after(prev.index), room);
+            let mut entries = batch(config, self.log.after(prev.index), room);
+            if progress.flow == (Flow::Probe { awaiting: true }) && is_large::<S>(&entries) {
+                entries.clear();
+            }
             in_flight_bytes = in_flight_bytes.saturating_add(size_bytes::<S>(&entries));
             match progress.flow {
                 Flow::Stream => progress.next = progress.next.plus(entries.len()),
@@ -431,6 +441,11 @@ fn in_flight_bytes<S: StateMachine>(log: &Log<S::Command>, progress: &Progress) 
     let matched = progress.matched.max(log.base().index);
     let count = progress.next.previous().0.saturating_sub(matched.0);
     size_bytes::<S>(log.after(matched).take(count as usize))
+}
+
+fn is_large<S: StateMachine>(entries: &[Entry<S::Command>]) -> bool {
+    let overhead = entries.len().saturating_mul(ENTRY_OVERHEAD_BYTES);
+    size_bytes::<S>(entries).saturating_add(overhead) > REPEATED_BYTES_MAX
 }
 
 fn size_bytes<'a, S: StateMachine>(

@@ -281,6 +281,20 @@ impl<M: Machine> Machine for Views<M> {
         }
     }
 
+    fn hash_retransmitted(message: &Message<M>, hasher: &mut impl Hasher) -> bool {
+        match message {
+            Message::Part { view, message } => {
+                view.hash(hasher);
+                M::hash_retransmitted(message, hasher)
+            }
+            Message::Fetch { .. } | Message::Piece(_) => {
+                message.hash(hasher);
+                true
+            }
+            Message::Entered { .. } => false,
+        }
+    }
+
     fn backed(to: NodeId, message: &Message<M>, sender: &Durable<M>) -> bool {
         match message {
             Message::Part { view, message } => match sender.number().cmp(view) {

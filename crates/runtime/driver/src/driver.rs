@@ -1,14 +1,15 @@
 //! The task that drives one machine.
 
 use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Progress};
-use crate::edge::{DrivenMachine, Inbox, Log, Network, Waiting};
+use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, Waiting};
 use crate::event_log::Recorder;
 use crate::handle::DriverConfig;
 use crate::suspension::Suspension;
 use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
 use quorate_machine::{
-    Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Ticks, Timers, Turn,
+    Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Retransmissions, Ticks, Timers,
+    Turn,
 };
 use quorate_transport::Wire;
 use rand::rngs::StdRng;
@@ -71,6 +72,9 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     compaction: Compaction<M::Record>,
     delays: Delays<Instant>,
     suspension: Suspension,
+    filter: Option<Filter<M>>,
+    retransmissions: Retransmissions,
+    started: Instant,
     /// Events of the current turn, and effects of the current step: buffers that are reused, so that a turn allocates
     /// little.
     events: Vec<Waiting<M>>,
@@ -91,7 +95,8 @@ struct Collected<M: DrivenMachine> {
     /// Where in `records` the step begins that begins a checkpoint, and whether one is completed before and after it.
     begins: Option<usize>,
     completes: [bool; 2],
-    messages: Vec<(NodeId, Bytes)>,
+    /// Each message with its receiver, and its key if copies of it are limited.
+    messages: Vec<(NodeId, Bytes, Option<u64>)>,
     message_bytes_max: usize,
     told: Vec<M::Output>,
     block: BytesMut,
@@ -139,7 +144,8 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
             self.block.clear();
             return parts.into_iter().for_each(|part| self.send(to, part));
         }
-        self.messages.push((to, self.block.split().freeze()));
+        let key = Retransmissions::key::<M>(&message, self.block.len());
+        self.messages.push((to, self.block.split().freeze(), key));
     }
 
     fn output(&mut self, output: M::Output) {
@@ -205,6 +211,9 @@ where
             compaction: Compaction::new(turn.now),
             delays: Delays::new(turn.now + taken, config.tick),
             suspension: Suspension::new(),
+            filter: None,
+            retransmissions: Retransmissions::default(),
+            started: turn.now,
             signals,
             counters,
             events: Vec::new(),
@@ -294,7 +303,9 @@ where
         let mut events = std::mem::take(&mut self.events);
         for waiting in events.drain(..) {
             match waiting {
+                Waiting::Event { event, .. } if !self.admits(&event) => {}
                 Waiting::Event { event, .. } => self.step(event),
+                Waiting::Filter(filter) => self.filter = Some(filter),
                 Waiting::Look(look) => look(&self.host.machine),
                 Waiting::Hasten(choose) => {
                     let timer = choose(&self.host.machine);
@@ -404,6 +415,16 @@ where
         Some(Progress::default())
     }
 
+    /// Whether `event` passes the filter. A dropped message is not in the event log, like one that the network has lost.
+    fn admits(&mut self, event: &Event<M>) -> bool {
+        match (event, &mut self.filter) {
+            (Event::Receive { from, message }, Some(filter)) => {
+                filter(&self.host.machine, *from, message)
+            }
+            _ => true,
+        }
+    }
+
     /// Steps the machine. Nothing leaves the node here.
     fn step(&mut self, event: Event<M>) {
         self.counters.steps.fetch_add(1, Ordering::Relaxed);
@@ -420,9 +441,17 @@ where
     /// Lets out what the turn has collected.
     fn leave(&mut self) {
         self.append();
+        let now = self.turn.now - self.started;
+        self.turn.messages.retain(|(to, payload, key)| {
+            key.is_none_or(|key| {
+                let losses = self.network.losses(*to);
+                self.retransmissions
+                    .admit(*to, key, payload.len(), now, losses)
+            })
+        });
         let sent = self.turn.messages.len() as u64;
         self.counters.sent.fetch_add(sent, Ordering::Relaxed);
-        for (to, payload) in self.turn.messages.drain(..) {
+        for (to, payload, _) in self.turn.messages.drain(..) {
             self.network.send(to, self.config.group, payload);
         }
         for output in self.turn.told.drain(..) {

@@ -133,6 +133,11 @@ pub trait Network: Clone + Send + 'static {
     /// Drops the messages of `group` from now on.
     fn unregister(&self, group: GroupId);
 
+    /// A number that changes whenever messages to `to` are known to be lost. Constant by default.
+    fn losses(&self, _to: NodeId) -> u64 {
+        0
+    }
+
     /// Notifies `to` that messages for it wait for this node's slow disk. May do nothing, which is the default.
     fn notify_delay(&self, _to: NodeId) {}
 
@@ -158,6 +163,11 @@ impl Network for Transport {
     fn unregister(&self, group: GroupId) {
         Transport::unregister(self, group);
     }
+    fn losses(&self, to: NodeId) -> u64 {
+        self.stats().get(&to).map_or(0, |peer| {
+            peer.failures + peer.reconnects + peer.dropped_full + peer.dropped_disconnected
+        })
+    }
     fn notify_delay(&self, to: NodeId) {
         Transport::notify_delay(self, to);
     }
@@ -177,7 +187,12 @@ pub(crate) enum Waiting<M: Machine> {
     Look(Box<dyn FnOnce(&M) + Send>),
     /// A timer is to fire in this turn, if the machine as it is then has one armed that should.
     Hasten(Choice<M>),
+    /// A new filter for the messages of peers.
+    Filter(Filter<M>),
 }
+
+/// Decides whether a peer's message is stepped.
+pub(crate) type Filter<M> = Box<dyn FnMut(&M, NodeId, &<M as Machine>::Message) -> bool + Send>;
 
 /// Chooses a timer of a machine, or none.
 pub(crate) type Choice<M> = Box<dyn FnOnce(&M) -> Option<<M as Machine>::Timer> + Send>;
@@ -186,7 +201,7 @@ impl<M: Machine> Waiting<M> {
     fn bytes(&self) -> u64 {
         match self {
             Waiting::Event { bytes, .. } => *bytes,
-            Waiting::Look(_) | Waiting::Hasten(_) => 0,
+            Waiting::Look(_) | Waiting::Hasten(_) | Waiting::Filter(_) => 0,
         }
     }
 }

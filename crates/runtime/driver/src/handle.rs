@@ -4,7 +4,7 @@ use crate::driver::{Counters, Driver};
 use crate::edge::{DrivenMachine, Edge, Inbox, Log, LogError, Network, Waiting};
 use crate::event_log::{Fingerprint, Recorder};
 use quorate_handoff::{Budget, Signals};
-use quorate_machine::{Event, GroupId, Machine};
+use quorate_machine::{Event, GroupId, Machine, NodeId};
 use quorate_transport::Wire;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -246,6 +246,20 @@ impl<M: Machine> Handle<M> {
         choose: impl FnOnce(&M) -> Option<M::Timer> + Send + 'static,
     ) -> Result<(), TrySubmitError> {
         self.offer(Waiting::Hasten(Box::new(choose)))
+    }
+
+    /// Calls `filter` with each later message of a peer, before the machine is stepped. A message for which it returns
+    /// false is dropped, as if the network had lost it. The filter runs on the driver's task and must not block. It
+    /// replaces an earlier one.
+    ///
+    /// # Errors
+    ///
+    /// If the inbox is full or the driver has stopped.
+    pub fn filter_messages(
+        &self,
+        filter: impl FnMut(&M, NodeId, &M::Message) -> bool + Send + 'static,
+    ) -> Result<(), TrySubmitError> {
+        self.offer(Waiting::Filter(Box::new(filter)))
     }
 
     fn offer(&self, waiting: Waiting<M>) -> Result<(), TrySubmitError> {

@@ -40,8 +40,9 @@ pub use compat::Described;
 pub use compat::Standing;
 pub use machine::{Effects, Event, GroupId, Machine, NodeId, majority};
 pub use node::{
-    DiskFull, FoundingError, GroupError, Member, MembershipStatus, MemoryFull, MemoryUse, Network,
-    NoRoom, Node, NodeError, NodeOptions, RestoreError, Running, serve_clients, serve_clients_by,
+    DataLoss, DiskFull, FoundingError, GroupError, Member, MembershipStatus, MemoryFull, MemoryUse,
+    Network, NoRoom, Node, NodeError, NodeOptions, RestoreError, Running, serve_clients,
+    serve_clients_by,
 };
 pub use pending::{Entered, Pending, Rejected};
 pub use raft::{Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term};

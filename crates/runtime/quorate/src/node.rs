@@ -12,6 +12,7 @@
 //! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
 //! group has the same number on all nodes.
 
+mod data_loss;
 mod error;
 mod identity;
 mod members;
@@ -23,6 +24,7 @@ mod space;
 
 #[allow(deprecated)]
 pub use crate::compat::{Applicant, Standing};
+pub use data_loss::DataLoss;
 pub use error::{GroupError, NodeError};
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
@@ -115,6 +117,8 @@ struct Inner {
     /// See [`Node::has_lost`].
     lost: Mutex<BTreeSet<GroupId>>,
     memory: Arc<Memory>,
+    /// See [`Node::data_loss`].
+    data_loss: watch::Sender<Option<DataLoss>>,
 }
 
 /// The groups and tasks that stop with the node.
@@ -189,6 +193,7 @@ impl Node {
     ) -> Result<Self, NodeError> {
         options.check()?;
         identity::open(&options)?;
+        data_loss::check(&options.data)?;
         let log = RecordLog::open(&options.data, LogOptions::default(), Disk::real())?;
         let address = members::own_address(&options, network.tls.as_ref());
         let identity = identity::start(&options, address)?;
@@ -230,6 +235,7 @@ impl Node {
             returning: Mutex::default(),
             lost: Mutex::new(lost),
             memory: Arc::default(),
+            data_loss: watch::Sender::new(None),
         }));
         let memory = restore::Remembering(Arc::downgrade(&node.0));
         node.0.transport.remember(memory);

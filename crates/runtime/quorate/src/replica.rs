@@ -115,6 +115,7 @@
 //! ```
 
 mod anywhere;
+mod data_loss;
 mod error;
 mod first_election;
 mod follow;
@@ -262,6 +263,9 @@ where
         let take = move |output| outputs.take(output);
         let has_pre_vote = raft.pre_vote;
         let handle = node.spawn::<Raft<S>>(group, raft, take)?;
+        data_loss::watch(node, group, &handle).map_err(|error| {
+            GroupError::Driver(quorate_driver::StartError::Replay(error.into()))
+        })?;
         let held_back = node.held_back_bytes(group);
         let is_short = node.is_short_of_memory();
         tokio::spawn(snapshots.run(

@@ -1,0 +1,107 @@
+//! Stopping a node that has evidence of lost data.
+
+use crate::{GroupId, Index, Node, NodeId};
+use quorate_storage::OpenError;
+use quorate_transport::Transport;
+use std::path::{Path, PathBuf};
+use tokio::sync::watch;
+
+/// This file marks a data directory that lacks acknowledged entries. Without it the member could restart, find another
+/// leader that has no proof, and vote with its incomplete log.
+const INCOMPLETE: &str = "incomplete";
+
+/// Evidence that a disk has lost acknowledged entries, for example because a copy of a running member was put back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DataLoss {
+    /// This member lacks entries that it has acknowledged.
+    #[error(
+        "this member has acknowledged entry {} of group {} to member {}, but its log no longer has that entry: the data \
+         directory is an older copy, or the disk has lost writes. Move the directory away and recover its data from the \
+         other members: quorate member restore",
+        index.0, group.0, leader.0
+    )]
+    FallenBack {
+        /// The group whose log is incomplete.
+        group: GroupId,
+        /// The leader that has the acknowledgement.
+        leader: NodeId,
+        /// The last acknowledged entry.
+        index: Index,
+    },
+    /// The leader lacks entries that this member knows to be committed.
+    #[error(
+        "the cluster has lost acknowledged writes: the log of its leader, member {}, contradicts committed entries of \
+         group {} at index {}. Another member probably runs on an older copy of its data directory. This member has \
+         stopped so that its entries are not overwritten. Keep its data directory, which may have the only copy of them",
+        leader.0, group.0, index.0
+    )]
+    Diverged {
+        /// The group whose logs differ.
+        group: GroupId,
+        /// The leader with the other log.
+        leader: NodeId,
+        /// An index at which the logs differ.
+        index: Index,
+    },
+}
+
+/// Refuses a data directory that is marked as incomplete.
+pub(super) fn check(dir: &Path) -> Result<(), OpenError> {
+    if !dir.join(INCOMPLETE).exists() {
+        return Ok(());
+    }
+    Err(OpenError::Identity {
+        dir: dir.to_owned(),
+        problem: "lacks entries that its member has acknowledged; move the directory away and recover the member's \
+                  data from the other members: quorate member restore"
+            .to_owned(),
+    })
+}
+
+impl Node {
+    /// Waits until this node has evidence of lost data. It has then closed its connections to all peers, and the
+    /// program should [shut it down](Node::shutdown) and report the error.
+    pub async fn data_loss(&self) -> DataLoss {
+        let mut found = self.0.data_loss.subscribe();
+        loop {
+            if let Some(loss) = *found.borrow_and_update() {
+                return loss;
+            }
+            // The node owns the sender, so this cannot fail.
+            let _ = found.changed().await;
+        }
+    }
+
+    pub(crate) fn data_loss_alarm(&self) -> Alarm {
+        Alarm {
+            transport: self.0.transport.clone(),
+            dir: self.0.options.data.clone(),
+            found: self.0.data_loss.clone(),
+        }
+    }
+}
+
+/// Reports a loss to a node. Unlike a [`Node`], this does not keep the data directory locked.
+pub(crate) struct Alarm {
+    transport: Transport,
+    dir: PathBuf,
+    found: watch::Sender<Option<DataLoss>>,
+}
+
+impl Alarm {
+    /// Disconnects all groups, because they share the disk that `loss` is about.
+    pub(crate) async fn raise(self, loss: DataLoss) {
+        tracing::error!("{loss}");
+        self.transport.shutdown();
+        if matches!(loss, DataLoss::FallenBack { .. }) {
+            let path = self.dir.join(INCOMPLETE);
+            let mark =
+                move || quorate_process::disk::replace(&path, format!("{loss}\n").as_bytes());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(mark).await {
+                tracing::error!(%error, "cannot mark the data directory as incomplete: do not start the member with it");
+            }
+        }
+        self.found.send_replace(Some(loss));
+    }
+}
