@@ -24,6 +24,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const LOG_VARIABLE: &str = "QUORATE_LOG";
 
 fn main() -> ExitCode {
+    quorate_coordination::program::init();
     let cli = grammar::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     start_log(cli.verbose);
     let outcome = cli.command.run(cli.verbose > 0).unwrap_or_else(|failure| {

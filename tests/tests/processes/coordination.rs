@@ -2,7 +2,10 @@
 
 mod clocks;
 mod hand_overs;
+mod programs;
 mod recipes;
+mod terminal;
+mod waits;
 
 use quorate_coordination::{LockRequest, Observer, Session};
 use quorate_kv::client::is_not_held;
@@ -26,6 +29,20 @@ fn store(cluster: &Cluster) -> Client {
         ..ClientOptions::default()
     };
     Client::new(cluster.endpoints(), patient).unwrap()
+}
+
+/// Returns once one client waits for the lock `name`.
+async fn waits_in_queue(store: &Client, name: &'static str) {
+    eventually("a client waits", || async {
+        let seen = Seen {
+            name: name.into(),
+            now: true,
+            ..Seen::default()
+        };
+        let holding = store.wait(Subject::Holding(seen)).await.ok()?;
+        matches!(holding, Kind::Holding(holding) if holding.waiting == 1).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -178,16 +195,7 @@ async fn the_command_line_holds_a_lock_while_a_program_runs() {
         ])
         .spawn()
         .unwrap();
-    eventually("it waits", || async {
-        let seen = Seen {
-            name: "it".into(),
-            now: true,
-            ..Seen::default()
-        };
-        let holding = store.wait(Subject::Holding(seen)).await.ok()?;
-        matches!(holding, Kind::Holding(holding) if holding.waiting == 1).then_some(())
-    })
-    .await;
+    waits_in_queue(&store, "it").await;
     kill_process(Pid::from_child(&waits), Signal::TERM).unwrap();
     assert_eq!(waits.wait().unwrap().code(), Some(130));
     hold.release().await.unwrap();

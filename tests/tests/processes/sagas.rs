@@ -2,6 +2,8 @@
 //!
 //! `QUORATE_TEST_SCALE=100` runs more than 1 000 sagas.
 
+mod requests;
+
 use axum::extract::State;
 use axum::{Json, Router, routing};
 use http::StatusCode;
@@ -78,7 +80,8 @@ impl Shop {
             false => self.refunds_fail || (flaky && self.dice.random_bool(0.05)),
         };
         if refuses {
-            return StatusCode::CONFLICT;
+            // After a change of worker, 409 would be retried before it counts as a refusal.
+            return StatusCode::UNPROCESSABLE_ENTITY;
         }
         if flaky && self.dice.random_bool(0.05) {
             return StatusCode::SERVICE_UNAVAILABLE;
@@ -299,7 +302,7 @@ async fn a_compensation_that_keeps_failing_waits_for_an_operator() {
 
     let why = settled(&store, "order").await.stuck.unwrap();
     assert!(
-        why.starts_with("step 1 cannot be undone") && why.contains("409"),
+        why.starts_with("step 1 cannot be undone") && why.contains("422"),
         "{why}"
     );
     assert_eq!(shop.lock().effects["order"], ["do 0"]);

@@ -1,12 +1,14 @@
 //! `quorate barrier`: waits until all parties have arrived.
 
+use std::time::Duration;
+
 use clap::Args;
 use quorate_coordination::{Barrier, Passed};
 use quorate_tool_support::{Failure, Outcome, print};
 
 use super::client::ClientArgs;
-use super::held::{Ended, Running, in_session, unless_interrupted, with_store};
-use super::lock::wait_of;
+use super::held::{Ended, Running, announced, in_session, unless_interrupted, with_store};
+use super::lock::parse_wait;
 
 /// Options of `quorate barrier`.
 #[derive(Debug, Args)]
@@ -20,8 +22,8 @@ pub(crate) struct BarrierArgs {
     parties: u32,
 
     /// Give up after this many seconds, which breaks the barrier for all waiting parties.
-    #[arg(long, value_name = "SECONDS")]
-    within: Option<f64>,
+    #[arg(long, value_name = "SECONDS", value_parser = parse_wait)]
+    within: Option<Duration>,
 
     #[command(flatten)]
     running: Running,
@@ -43,12 +45,13 @@ Examples:
 
 impl BarrierArgs {
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
-        let within = self.within.map(wait_of).transpose()?;
+        let within = self.within;
         let json = self.client.json;
         with_store(&self.client, async |store| {
             in_session(&store, self.running.ttl, async |session| {
                 let mut barrier = Barrier::new(session, self.name.clone(), self.parties);
-                let Some(passed) = unless_interrupted(barrier.enter(within)).await? else {
+                let entered = announced(barrier.enter(within), "the other parties");
+                let Some(passed) = unless_interrupted(entered).await? else {
                     return Ok(Ended::Interrupted);
                 };
                 let mut passed = passed?;
@@ -57,7 +60,8 @@ impl BarrierArgs {
                     if !ended.is_success() {
                         return Ok(ended);
                     }
-                    let Some(left) = unless_interrupted(barrier.leave()).await? else {
+                    let left = announced(barrier.leave(), "the programs of the other parties");
+                    let Some(left) = unless_interrupted(left).await? else {
                         return Ok(Ended::Interrupted);
                     };
                     passed = left?;

@@ -6,7 +6,9 @@ use quorate_tool_support::{Failure, Outcome, insert, print, text};
 use serde_json::{Map, Value};
 
 use super::client::ClientArgs;
-use super::held::{Ended, LOCK, Running, TOKEN, in_session, unless_interrupted, with_store};
+use super::held::{
+    Ended, LOCK, Running, TOKEN, announced, in_session, unless_interrupted, with_store,
+};
 
 /// Options of `quorate elect`.
 #[derive(Debug, Args)]
@@ -32,7 +34,7 @@ pub(crate) struct ElectArgs {
 
 const HELP: &str = "\
 Without a program leadership is held until Ctrl-C. The epoch grows with every leader: it is the token of a lock, and protects in the
-same way (see `quorate help lock`).
+same way (see `quorate help lock`). --observe ends with exit status 3 if the cluster does not answer for --timeout.
 
 Examples:
   quorate elect scheduler --as host-a:8080 -- ./scheduler
@@ -51,7 +53,9 @@ impl ElectArgs {
             }
             in_session(&store, self.running.ttl, async |session| {
                 let ask = LockRequest::exclusive(self.name.clone()).with_value(self.value.clone());
-                let Some(held) = unless_interrupted(session.hold(ask)).await? else {
+                let what = format!("the leadership of {}", self.name);
+                let Some(held) = unless_interrupted(announced(session.hold(ask), &what)).await?
+                else {
                     return Ok(Ended::Interrupted);
                 };
                 let Some(hold) = held? else {

@@ -1,18 +1,19 @@
 //! Runs a program under a lease, for `quorate lock`, `elect` and `barrier`.
 
 use std::ffi::OsString;
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::process::ExitStatusExt;
+use std::pin::pin;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use clap::Args;
 use quorate_coordination::Session;
+use quorate_coordination::program::{Exit, Notice, Program};
 use quorate_kv::{Client, ClientOptions};
-use quorate_process::signals::{self, Signals};
+use quorate_process::signals::Signals;
 use quorate_tool_support::{Failure, Outcome, runtime};
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::client::{ClientArgs, Needs, explained};
 
@@ -25,6 +26,9 @@ pub(super) const SHARED: &str = "QUORATE_SHARED_LOCK";
 
 /// How long the cluster may take to hear that a session has ended.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time after which a user at a terminal is shown what the command waits for.
+const WAIT_NOTICE: Duration = Duration::from_secs(2);
 
 /// A session, and what runs in it.
 #[derive(Debug, Args)]
@@ -43,15 +47,14 @@ impl Running {
         !self.program.is_empty()
     }
 
-    /// Runs the program to its end, or until a signal comes if there is none. Ends it when the session is over: first politely, then
-    /// by force before others can go on.
+    /// Runs the program until all its processes have ended. Without a program, waits for a signal.
     pub(super) async fn run(
         &self,
         session: &Session,
         variables: &[(&str, String)],
     ) -> Result<Ended, Failure> {
         let fault = Failure::local("waiting for signals");
-        let mut signals = Signals::new().map_err(fault)?;
+        let mut signals = Signals::terminating().map_err(fault)?;
         let Some((program, arguments)) = self.program.split_first() else {
             return Ok(tokio::select! {
                 _ = signals.next() => Ended::Interrupted,
@@ -59,53 +62,26 @@ impl Running {
             });
         };
         let variables = variables.iter().map(|(name, value)| (*name, value));
-        let child = Command::new(program)
-            .args(arguments)
-            .envs(variables)
-            .spawn();
+        let mut command = Command::new(program);
+        command.args(arguments).envs(variables);
         let name = program.to_string_lossy();
-        let mut child = child.map_err(Failure::local(format!("starting {name}")))?;
-        let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-        let tell = |signal| {
-            if let Some(pid) = pid {
-                // An error means that the program has ended by itself.
-                let _ = kill_process(pid, signal);
-            }
+        let program =
+            Program::start(command, session).map_err(Failure::local(format!("starting {name}")))?;
+        // `eprintln!` would panic after the terminal has hung up.
+        let notify = |notice: Notice| {
+            drop(writeln!(
+                io::stderr(),
+                "quorate: {}",
+                notice.describe(&name)
+            ))
         };
-        let mut ended = spawn_blocking(move || child.wait());
-        let mut lost = false;
-        let status = loop {
-            tokio::select! {
-                status = &mut ended => break status,
-                signal = signals.next() => match signal {
-                    signals::Signal::Terminate => tell(Signal::TERM),
-                    signals::Signal::Hangup => tell(Signal::HUP),
-                    // The terminal sends Ctrl-C to the program too.
-                    _ => {}
-                },
-                () = session.over(), if !lost => {
-                    lost = true;
-                    eprintln!("quorate: the session has ended, and its lock, leadership or place at a barrier is lost: {name} is stopped");
-                    tell(Signal::TERM);
-                    let grace = self.ttl / 10;
-                    if let Some(pid) = pid {
-                        tokio::spawn(async move {
-                            sleep(grace).await;
-                            let _ = kill_process(pid, Signal::KILL);
-                        });
-                    }
-                }
-            }
-        };
-        let status = status
-            .map_err(std::io::Error::other)
-            .and_then(|status| status);
-        let status = status.map_err(Failure::local(format!("waiting for {name}")))?;
-        Ok(if lost {
-            Ended::Lost
-        } else {
-            Ended::Program(status)
-        })
+        let exit = program.wait(&mut signals, notify).await;
+        Ok(
+            match exit.map_err(Failure::local(format!("waiting for {name}")))? {
+                Exit::Status(status) => Ended::Program(status),
+                _ => Ended::Lost,
+            },
+        )
     }
 }
 
@@ -152,7 +128,8 @@ pub(super) fn with_store(
             timeout: args.timeout,
             ..ClientOptions::default()
         };
-        let store = Client::with_tls(members.endpoints.clone(), options, members.tls.clone())?;
+        let store =
+            Client::with_credentials(members.endpoints.clone(), options, members.credentials())?;
         explained(request(store).await, &members, Needs::Leader).await
     })
 }
@@ -178,11 +155,23 @@ async fn close(session: Session, ttl: Duration) {
     }
 }
 
+/// Awaits `waited`. If that takes long, a user at a terminal is shown `what` the command waits for.
+pub(super) async fn announced<T>(waited: impl Future<Output = T>, what: &str) -> T {
+    let mut waited = pin!(waited);
+    if let Ok(done) = timeout(WAIT_NOTICE, &mut waited).await {
+        return done;
+    }
+    if io::stderr().is_terminal() {
+        let _ = writeln!(io::stderr(), "quorate: waiting for {what}");
+    }
+    waited.await
+}
+
 /// Awaits `waited`; `None` if a signal comes first.
 pub(super) async fn unless_interrupted<T>(
     waited: impl Future<Output = T>,
 ) -> Result<Option<T>, Failure> {
-    let mut signals = Signals::new().map_err(Failure::local("waiting for signals"))?;
+    let mut signals = Signals::terminating().map_err(Failure::local("waiting for signals"))?;
     tokio::select! {
         done = waited => Ok(Some(done)),
         _ = signals.next() => Ok(None),

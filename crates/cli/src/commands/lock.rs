@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::client::ClientArgs;
 use super::held::{
-    Ended, LOCK, Running, SHARED, TOKEN, in_session, unless_interrupted, with_store,
+    Ended, LOCK, Running, SHARED, TOKEN, announced, in_session, unless_interrupted, with_store,
 };
 
 /// Options of `quorate lock`.
@@ -28,8 +28,8 @@ pub(crate) struct LockArgs {
     permits: Option<u32>,
 
     /// Give up after this many seconds; 0 does not wait at all. By default there is no limit.
-    #[arg(long, value_name = "SECONDS")]
-    within: Option<f64>,
+    #[arg(long, value_name = "SECONDS", value_parser = parse_wait)]
+    within: Option<Duration>,
 
     #[command(flatten)]
     running: Running,
@@ -47,7 +47,8 @@ lock's name in QUORATE_LOCK and its fencing token in QUORATE_TOKEN. `quorate kv`
 lost. The token of an exclusive lock grows with every holder: `quorate txn`, and any other resource, can refuse a token that is lower than
 the highest one seen.
 
-Only the program itself is stopped, not those that it has started, and it goes on if this command is killed by force.
+The lock is held until the program and all processes that it has started have ended; start a daemon with setsid. Signals are passed
+on. If this command is killed or stopped, a watchdog process ends the program before the lock expires.
 
 Examples:
   quorate lock deploy -- ./release.sh
@@ -57,7 +58,6 @@ Examples:
 impl LockArgs {
     /// Waits for the lock, and holds it.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
-        let within = self.within.map(wait_of).transpose()?;
         let json = self.client.json;
         with_store(&self.client, async |store| {
             let ask = match (self.shared, self.permits) {
@@ -65,12 +65,14 @@ impl LockArgs {
                 (_, Some(permits)) => LockRequest::permit(self.name.clone(), permits),
                 _ => LockRequest::exclusive(self.name.clone()),
             };
-            let ask = match within {
+            let ask = match self.within {
                 Some(time) => ask.within(time),
                 None => ask,
             };
             in_session(&store, self.running.ttl, async |session| {
-                let Some(held) = unless_interrupted(session.hold(ask)).await? else {
+                let what = format!("the lock {}", self.name);
+                let Some(held) = unless_interrupted(announced(session.hold(ask), &what)).await?
+                else {
                     return Ok(Ended::Interrupted);
                 };
                 let Some(hold) = held? else {
@@ -95,11 +97,10 @@ impl LockArgs {
     }
 }
 
-/// A time to wait, which may be none.
-pub(super) fn wait_of(seconds: f64) -> Result<Duration, Failure> {
-    match seconds == 0.0 {
-        true => Ok(Duration::ZERO),
-        false => parse_seconds(&seconds.to_string())
-            .map_err(|why| Failure::usage(format!("--within {seconds}: {why}"))),
+/// Parses a time to wait, which may be zero.
+pub(super) fn parse_wait(text: &str) -> Result<Duration, String> {
+    match quorate_process::duration::parse_or_seconds(text) {
+        Ok(Duration::ZERO) => Ok(Duration::ZERO),
+        _ => parse_seconds(text),
     }
 }

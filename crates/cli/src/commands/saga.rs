@@ -49,10 +49,15 @@ const HELP: &str = r#"A file lists the steps in order, each with its compensatio
 A URL gets a POST of {"key": "order-7/1", "action": "do" or "undo", "input": ...}. A program finds key and input in QUORATE_SAGA_STEP and
 QUORATE_SAGA_INPUT, and runs in the directory of this command or of the worker.
 
-             exit status    HTTP status
-  done       0              2xx
-  refused    any other      409, 422            this step and all before it are undone, in reverse order
-  retry      75, a signal   any other, or none
+             exit status              HTTP status
+  done       0                        2xx
+  refused    any other                409, 422            this step and all before it are undone, in reverse order
+  retry      75, 126, 127, a signal   any other, or none
+
+409 after a request without an answer is retried. Retry-After is obeyed for up to an hour, and uses no attempts. A step can also have:
+
+  accepted = "ask-again"   202 means that the step is still running
+  stdin = true             programs get the input on standard input, which an input of about 128 KiB or more needs
 
 A worker continues the saga of a client that crashes: `quorate saga work`, or any member with [sagas] in its configuration.
 
@@ -118,7 +123,7 @@ struct RetryArgs {
 
 #[derive(Debug, Args)]
 struct WorkArgs {
-    /// Sagas that this worker runs at a time.
+    /// Sagas that this worker runs at a time, not counting those that wait to retry.
     #[arg(long, default_value_t = Worker::CONCURRENCY, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(Worker::CONCURRENCY_MAX)))]
     concurrency: u16,
 
@@ -267,18 +272,18 @@ impl Runner {
                 saga::resubmit(session, name, undo).await?;
                 Ok(Outcome::Holds)
             });
-            retried
-                .await?
-                .map_or(Ok(Ended::Interrupted), |outcome| outcome.map(Ended::Said))
+            let retried = retried.await;
+            caller.programs_ended().await;
+            retried?.map_or(Ok(Ended::Interrupted), |outcome| outcome.map(Ended::Said))
         })
         .await
     }
 
     async fn run(&self, name: &str, steps: Vec<String>) -> Result<Outcome, Failure> {
         in_session(&self.store, self.ttl, async |session| {
-            let Some(result) =
-                unless_interrupted(saga::run(session, name, steps, &self.caller)).await?
-            else {
+            let result = unless_interrupted(saga::run(session, name, steps, &self.caller)).await;
+            self.caller.programs_ended().await;
+            let Some(result) = result? else {
                 eprintln!("quorate: a worker continues {name}: `quorate saga work`, or a member with [sagas]");
                 return Ok(Ended::Interrupted);
             };

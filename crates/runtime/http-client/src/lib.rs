@@ -1,7 +1,7 @@
 //! An HTTP client: one request, one answer, both of limited size and time.
 
 use std::error::Error;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode, header};
@@ -39,7 +39,7 @@ enum Connections {
 #[non_exhaustive]
 pub struct Answer {
     pub status: StatusCode,
-    /// When to ask again, if the other side says so in seconds.
+    /// When to ask again, if the response has a valid `Retry-After` header.
     pub retry_after: Option<Duration>,
     pub body: Bytes,
 }
@@ -48,6 +48,9 @@ pub struct Answer {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HttpError {
+    /// No connection could be made, so the request was not sent.
+    #[error("{0}")]
+    Unreachable(String),
     #[error("{0}")]
     Connection(String),
     #[error("no answer within {} seconds", .0.as_secs())]
@@ -141,16 +144,27 @@ impl HttpClient {
             Connections::Plain(client) => client.request(request.map(Full::new)).await,
             Connections::Secured(client) => client.request(request.map(Full::new)).await,
         };
-        let answer = answer.map_err(|error| HttpError::Connection(innermost(&error)))?;
+        let answer = answer.map_err(|error| match error.is_connect() {
+            true => HttpError::Unreachable(innermost(&error)),
+            false => HttpError::Connection(innermost(&error)),
+        })?;
         let retry_after = answer.headers().get(header::RETRY_AFTER);
-        let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
+        let retry_after = retry_after.and_then(|value| delay(value.to_str().ok()?));
         let head = Answer {
             status: answer.status(),
-            retry_after: retry_after.map(Duration::from_secs),
+            retry_after,
             body: Bytes::new(),
         };
         Ok((head, answer.into_body()))
     }
+}
+
+/// Parses `Retry-After`: seconds, or a date (RFC 9110, section 10.2.3).
+fn delay(text: &str) -> Option<Duration> {
+    text.parse().map(Duration::from_secs).ok().or_else(|| {
+        let date = httpdate::parse_http_date(text).ok()?;
+        Some(date.duration_since(SystemTime::now()).unwrap_or_default())
+    })
 }
 
 /// Reads a body up to its end, or up to a length of `bytes`.

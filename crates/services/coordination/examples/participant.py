@@ -27,9 +27,9 @@ def handle(key: str, action: str, seats: int) -> int:
             db.execute("REPLACE INTO steps VALUES (?, 'undone')", [key])
             return 200
         if state is not None:
-            return 200 if state == "done" else 409
+            return 200 if state == "done" else 422
         if db.execute("UPDATE stock SET free = free - ? WHERE free >= ?", [seats, seats]).rowcount == 0:
-            return 409
+            return 422
         db.execute("INSERT INTO steps VALUES (?, 'done')", [key])
         return 200
 

@@ -1,6 +1,7 @@
 //! Barriers: no party passes before all have arrived.
 
 use crate::session::passes;
+use crate::waiting::{Outage, warn_if_long};
 use crate::{Error, Session};
 use bytes::Bytes;
 use quorate_claims::{Answer, Command, Outcome, Place};
@@ -140,12 +141,16 @@ impl Barrier {
             place = match ended {
                 Ok(place) => Answer::Place(place?),
                 // The barrier may have opened meanwhile, and then it has for all.
-                Err(_) => self.session.insist(self.given_up(round)).await?,
+                Err(_) => {
+                    let warning = "the time to wait is over, but the cluster does not answer; retrying until the lease expires";
+                    warn_if_long(self.session.insist(self.given_up(round)), warning).await?
+                }
             };
         }
     }
 
     async fn wait(&self, leaving: bool) -> Result<Place, Error> {
+        let mut outage = Outage::default();
         loop {
             let party = Party {
                 lease: self.session.lease().0,
@@ -159,13 +164,16 @@ impl Barrier {
             };
             match answer {
                 Ok(Kind::Place(place)) => match Place::from(place) {
-                    Place::Waiting { .. } => {}
+                    Place::Waiting { .. } => outage.answered(),
                     // The lease has expired. The round may have opened for the others, so "broken" would be a wrong answer.
                     Place::None => return Err(self.session.expired()),
                     place => return Ok(place),
                 },
                 Ok(_) => return Ok(Place::None),
-                Err(error) if passes(&error) => sleep(Duration::from_millis(50)).await,
+                Err(error) if passes(&error) => {
+                    outage.failed(&error);
+                    sleep(Duration::from_millis(50)).await;
+                }
                 Err(error) => return Err(error.into()),
             }
         }

@@ -2,17 +2,14 @@
 
 use std::time::Duration;
 
-/// The time since some moment.
-#[cfg(target_os = "linux")]
-pub(crate) fn now() -> Duration {
-    use rustix::time::{ClockId, clock_gettime};
-    Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
-}
+use rustix::time::{ClockId, clock_gettime};
 
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::Monotonic;
+
+/// The time since a moment that is the same for all processes of this machine.
 pub(crate) fn now() -> Duration {
-    use std::sync::OnceLock;
-    use std::time::Instant;
-    static BEGUN: OnceLock<Instant> = OnceLock::new();
-    BEGUN.get_or_init(Instant::now).elapsed()
+    Duration::try_from(clock_gettime(CLOCK)).unwrap_or_default()
 }

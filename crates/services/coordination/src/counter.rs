@@ -1,6 +1,7 @@
 //! A counter that many clients change atomically.
 
 use crate::Error;
+use crate::waiting::warn_if_long;
 use bytes::Bytes;
 use quorate_claims::counter::{Addition, Reading, Swap};
 use quorate_kv::{Client, ClientError, Expected};
@@ -45,6 +46,12 @@ impl Counter {
     /// As [`Counter::get`], and on overflow. After [`ClientError::Unknown`] the amount may have
     /// been added.
     pub async fn add(&self, amount: i64) -> Result<i64, Error> {
+        let warning =
+            "the addition is still being retried: the counter is contended or the cluster is slow";
+        warn_if_long(self.add_with_retries(amount), warning).await
+    }
+
+    async fn add_with_retries(&self, amount: i64) -> Result<i64, Error> {
         let mut backoff = Duration::from_millis(2);
         let mut addition = Addition::Read;
         let mut tried = Vec::new();

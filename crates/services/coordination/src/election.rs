@@ -1,14 +1,16 @@
 //! Observing a leader election. A candidate is elected by [holding](crate::Session::hold) the name exclusively.
 
 use crate::Error;
-use crate::session::passes;
 use bytes::Bytes;
-use quorate_kv::client::Client;
+use quorate_kv::client::{Client, ClientError};
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
 use quorate_kv::proto::{Holder, Seen};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::timeout;
+
+/// The time without an answer after which the observer checks that the cluster still works.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// The leader of an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,29 +44,39 @@ impl Observer {
     ///
     /// # Errors
     ///
-    /// If no member can be reached in time. This may be called again.
+    /// If no majority of the members can be reached in time, so the leader is unknown. This may be called again, and
+    /// then returns the current leader without waiting for a change.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         loop {
-            let seen = Seen {
-                name: self.name.clone(),
-                now: self.seen.is_none(),
-                holders: self.seen.clone().unwrap_or_default(),
+            let change = match self.seen {
+                Some(_) => timeout(SILENCE_MAX, self.ask(false)).await.ok(),
+                None => None,
             };
-            match self.store.wait(Subject::Holding(seen)).await {
-                Ok(Kind::Holding(holding)) if self.seen.as_ref() != Some(&holding.holders) => {
-                    let leader = holding.holders.first().map(|holder| Leader {
-                        value: holder.value.clone(),
-                        epoch: holder.token,
-                    });
-                    self.seen = Some(holding.holders);
-                    return Ok(leader);
-                }
-                Ok(_) => {}
-                Err(error) if passes(&error) && self.seen.is_some() => {
-                    sleep(Duration::from_millis(50)).await;
-                }
-                Err(error) => return Err(error.into()),
+            // A wait for a change also fails in a working cluster if the client's timeout is shorter than the wait.
+            let answer = match change {
+                Some(Ok(answer)) => Ok(answer),
+                _ => self.ask(true).await,
+            };
+            if let Kind::Holding(holding) = answer.inspect_err(|_| self.seen = None)?
+                && self.seen.as_ref() != Some(&holding.holders)
+            {
+                let leader = holding.holders.first().map(|holder| Leader {
+                    value: holder.value.clone(),
+                    epoch: holder.token,
+                });
+                self.seen = Some(holding.holders);
+                return Ok(leader);
             }
         }
+    }
+
+    /// Asks for the holders: `now`, or once they differ from those that were seen.
+    async fn ask(&self, now: bool) -> Result<Kind, ClientError> {
+        let seen = Seen {
+            name: self.name.clone(),
+            now,
+            holders: self.seen.clone().unwrap_or_default(),
+        };
+        self.store.wait(Subject::Holding(seen)).await
     }
 }

@@ -1,6 +1,7 @@
 //! Exclusive locks, shared locks and semaphores.
 
 use crate::session::passes;
+use crate::waiting::Outage;
 use crate::{Error, Session};
 use bytes::Bytes;
 use quorate_claims::{ALONE, Answer, ClaimId, ClaimStatus, Command, TOGETHER};
@@ -8,8 +9,13 @@ use quorate_kv::client::Client;
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
 use quorate_kv::{Guard, WriteOptions};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+/// The time for withdrawing a claim whose wait has timed out. After that the withdrawal continues in the background.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request for a lock or a semaphore permit.
 #[derive(Clone, Debug)]
@@ -64,7 +70,7 @@ impl LockRequest {
 /// A lock or permit that a session holds, until it is released, dropped or lost with the session.
 pub struct Hold {
     session: Session,
-    claim: Claim,
+    claim: Arc<Claim>,
     name: Bytes,
     token: u64,
 }
@@ -73,12 +79,12 @@ pub struct Hold {
 struct Claim {
     session: Session,
     id: ClaimId,
-    is_open: bool,
+    is_open: AtomicBool,
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        if !self.is_open || self.session.remaining().is_zero() {
+        if !*self.is_open.get_mut() || self.session.remaining().is_zero() {
             return;
         }
         let (session, id) = (self.session.clone(), self.id);
@@ -92,21 +98,36 @@ impl Drop for Claim {
 }
 
 impl Claim {
-    async fn release(&mut self) -> Result<(), Error> {
+    async fn release(&self) -> Result<(), Error> {
         let id = self.id;
         self.session.insist(Command::Release { id }).await?;
-        self.is_open = false;
+        self.is_open.store(false, Ordering::Relaxed);
         Ok(())
     }
 }
 
+/// Delays the release that dropping a [`Hold`] causes, for work that continues in another task.
+#[cfg_attr(not(feature = "worker"), expect(dead_code))]
+pub(crate) struct Retained(Arc<Claim>);
+
+#[cfg(feature = "worker")]
+impl Retained {
+    pub(crate) fn session(&self) -> &Session {
+        &self.0.session
+    }
+}
+
 impl Hold {
+    pub(crate) fn retain(&self) -> Retained {
+        Retained(Arc::clone(&self.claim))
+    }
+
     pub(crate) async fn ask(session: &Session, ask: LockRequest) -> Result<Option<Self>, Error> {
         let deadline = ask.within.map(|time| Instant::now() + time);
-        let mut claim = Claim {
+        let claim = Claim {
             session: session.clone(),
             id: session.claim_id(),
-            is_open: true,
+            is_open: AtomicBool::new(true),
         };
         let asked = session.insist(Command::Claim {
             id: claim.id,
@@ -124,7 +145,7 @@ impl Hold {
                 ClaimStatus::Held { token } => {
                     return Ok(Some(Hold {
                         session: session.clone(),
-                        claim,
+                        claim: Arc::new(claim),
                         name: ask.name,
                         token,
                     }));
@@ -133,7 +154,7 @@ impl Hold {
                     return Err(Error::SessionOver);
                 }
                 ClaimStatus::None => {
-                    claim.is_open = false;
+                    claim.is_open.store(false, Ordering::Relaxed);
                     return Ok(None);
                 }
                 ClaimStatus::Waiting { .. } => {}
@@ -144,7 +165,12 @@ impl Hold {
                 Some(deadline) => match timeout_at(deadline, granted).await {
                     Ok(status) => status?,
                     Err(_) => {
-                        claim.release().await?;
+                        match timeout(WITHDRAW_TIMEOUT, claim.release()).await {
+                            Ok(released) => released?,
+                            Err(_) => tracing::warn!(
+                                "the time to wait is over, and the cluster does not answer"
+                            ),
+                        }
                         return Ok(None);
                     }
                 },
@@ -200,13 +226,14 @@ impl Hold {
     /// # Errors
     ///
     /// If the session has already ended, so the hold was lost.
-    pub async fn release(mut self) -> Result<(), Error> {
+    pub async fn release(self) -> Result<(), Error> {
         self.claim.release().await
     }
 }
 
 /// Waits until a claim is granted, or is no more.
 async fn wait(session: &Session, id: ClaimId) -> Result<ClaimStatus, Error> {
+    let mut outage = Outage::default();
     loop {
         let waited = session.plain_store().wait(Subject::Claim(id.into()));
         let answer = tokio::select! {
@@ -215,13 +242,16 @@ async fn wait(session: &Session, id: ClaimId) -> Result<ClaimStatus, Error> {
         };
         match answer {
             Ok(Kind::Claim(status)) => match ClaimStatus::from(status) {
-                ClaimStatus::Waiting { .. } => {}
+                ClaimStatus::Waiting { .. } => outage.answered(),
                 // Only the end of its lease removes a waiting claim.
                 ClaimStatus::None => return Err(session.expired()),
                 status => return Ok(status),
             },
             Ok(_) => return Ok(ClaimStatus::None),
-            Err(error) if passes(&error) => sleep(Duration::from_millis(50)).await,
+            Err(error) if passes(&error) => {
+                outage.failed(&error);
+                sleep(Duration::from_millis(50)).await;
+            }
             Err(error) => return Err(error.into()),
         }
     }

@@ -44,8 +44,11 @@ mod clock;
 mod counter;
 mod election;
 mod hold;
+#[cfg(feature = "program")]
+pub mod program;
 pub mod saga;
 mod session;
+mod waiting;
 
 pub use barrier::{Barrier, Passed};
 pub use counter::Counter;

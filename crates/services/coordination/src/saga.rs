@@ -6,7 +6,13 @@
 
 #[cfg(feature = "worker")]
 mod caller;
+mod execution;
 mod pending;
+#[cfg(feature = "worker")]
+mod request;
+mod secrets;
+#[cfg(feature = "worker")]
+mod step_program;
 #[cfg(feature = "worker")]
 mod steps;
 #[cfg(feature = "worker")]
@@ -21,13 +27,14 @@ pub use self::{
 pub use pending::Pending;
 pub use quorate_saga::{End, Next, Part};
 
+use self::execution::{Attempt, Reply, Slot, encoded_as_started, execute};
+use crate::waiting::warn_if_long;
 use crate::{Error, Hold, LockRequest, Session};
 use bytes::Bytes;
 use quorate_kv::client::{Client, ClientError};
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tokio::time::sleep;
 
 /// Where sagas are kept, and the names of their locks begin.
 const PREFIX: &str = "saga/";
@@ -37,10 +44,6 @@ const AFTER: &str = "saga0";
 /// The size of a new saga: less than half a value, so that a reason that quotes a step still fits.
 const BYTES_MAX: usize = 500 << 10;
 
-/// The time before a request is repeated for the first time; it doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
-/// The longest one.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// After so many requests for one thing a person is asked.
 const ATTEMPTS: u32 = 8;
 
@@ -76,6 +79,13 @@ pub trait Participants {
     fn attempts(&self) -> u32 {
         ATTEMPTS
     }
+
+    /// [`Participants::ask`] with the details that only this crate's caller needs.
+    #[doc(hidden)]
+    fn attempt(&self, attempt: Attempt<'_>) -> impl Future<Output = Reply> {
+        let asked = self.ask(attempt.key, attempt.step, attempt.next);
+        async { Reply::Plain(asked.await) }
+    }
 }
 
 /// The result of an attempt to run a saga.
@@ -96,7 +106,18 @@ fn place(name: &str) -> String {
 }
 
 fn read(value: &[u8]) -> Result<StoredSaga, Error> {
-    serde_json::from_slice(value).map_err(|error| Error::NoSaga(error.to_string()))
+    let mut kept: StoredSaga = serde_json::from_slice(value)
+        .map_err(|error| Error::NoSaga(secrets::public_text(&error.to_string())))?;
+    // Earlier releases stored passwords in the reason.
+    kept.stuck = kept.stuck.as_deref().map(secrets::public_text);
+    Ok(kept)
+}
+
+/// Waits for the lock of a saga.
+async fn lock(session: &Session, name: &str) -> Result<Hold, Error> {
+    let warning =
+        format!("waiting for the lock of saga {name}, which another worker may be running");
+    warn_if_long(session.lock(place(name)), &warning).await
 }
 
 /// Stores a new saga, which any caller of [`carry_out`] may then run. Returns `false` if the name is taken.
@@ -105,6 +126,15 @@ fn read(value: &[u8]) -> Result<StoredSaga, Error> {
 ///
 /// If no leader can be reached, or the name or the steps are too long.
 pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<bool, Error> {
+    create(store, name, steps, encoded).await
+}
+
+async fn create(
+    store: &Client,
+    name: &str,
+    steps: Vec<String>,
+    encode: fn(&StoredSaga) -> Vec<u8>,
+) -> Result<bool, Error> {
     let most = quorate_claims::NAME_BYTES_MAX - PREFIX.len();
     if name.len() > most {
         return Err(
@@ -116,15 +146,14 @@ pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<boo
         steps,
         stuck: None,
     };
-    let value = encoded(&kept);
-    if value.len() > BYTES_MAX {
+    if encoded(&kept).len() > BYTES_MAX {
         return Err(ClientError::Invalid(format!(
             "the steps of a saga have at most {BYTES_MAX} bytes"
         ))
         .into());
     }
     let absent = quorate_kv::Expected::Absent;
-    let begun = store.compare_and_swap(place(name), absent, value);
+    let begun = store.compare_and_swap(place(name), absent, encode(&kept));
     Ok(begun.await?.revision.is_some())
 }
 
@@ -171,11 +200,11 @@ pub async fn run(
     participants: &impl Participants,
 ) -> Result<Option<RunResult>, Error> {
     // Before it can be seen, or another client could begin with it.
-    let hold = session.lock(place(name)).await?;
-    if !begin(&hold.store(), name, steps).await? {
+    let hold = lock(session, name).await?;
+    if !create(&hold.store(), name, steps, encoded_as_started).await? {
         return Ok(None);
     }
-    let stands = carried_out(&hold, name, participants).await?;
+    let stands = execute(&hold, name, participants, true, Slot::default()).await?;
     hold.release().await?;
     Ok(Some(stands))
 }
@@ -191,9 +220,9 @@ pub async fn retry(
     undo: bool,
     participants: &impl Participants,
 ) -> Result<RunResult, Error> {
-    let hold = session.lock(place(name)).await?;
+    let hold = lock(session, name).await?;
     unblock(&hold, name, undo).await?;
-    let stands = carried_out(&hold, name, participants).await?;
+    let stands = execute(&hold, name, participants, false, Slot::default()).await?;
     hold.release().await?;
     Ok(stands)
 }
@@ -204,7 +233,7 @@ pub async fn retry(
 ///
 /// If the session is lost.
 pub async fn resubmit(session: &Session, name: &str, undo: bool) -> Result<(), Error> {
-    let hold = session.lock(place(name)).await?;
+    let hold = lock(session, name).await?;
     unblock(&hold, name, undo).await?;
     hold.release().await
 }
@@ -244,66 +273,25 @@ pub async fn carry_out(
     name: &str,
     participants: &impl Participants,
 ) -> Result<RunResult, Error> {
+    carry_out_in(Slot::default(), session, name, participants).await
+}
+
+async fn carry_out_in(
+    mut slot: Slot,
+    session: &Session,
+    name: &str,
+    participants: &impl Participants,
+) -> Result<RunResult, Error> {
+    slot.acquire().await;
     let Some(hold) = session
         .hold(LockRequest::exclusive(place(name)).within(Duration::ZERO))
         .await?
     else {
         return Ok(RunResult::Taken);
     };
-    let stands = carried_out(&hold, name, participants).await?;
+    let stands = execute(&hold, name, participants, false, slot).await?;
     hold.release().await?;
     Ok(stands)
-}
-
-async fn carried_out(
-    hold: &Hold,
-    name: &str,
-    participants: &impl Participants,
-) -> Result<RunResult, Error> {
-    let store = hold.store();
-    let Some(mut kept) = get(&store, name).await? else {
-        return Ok(RunResult::Unknown);
-    };
-    let mut attempts = 0;
-    loop {
-        if let Some(why) = kept.stuck {
-            return Ok(RunResult::Stuck(why));
-        }
-        let next = match kept.progress.next() {
-            Ok(next) => next,
-            Err(end) => return Ok(RunResult::Ended(end)),
-        };
-        let (Next::Do(number) | Next::Undo(number)) = next;
-        let step = kept.steps.get(number as usize).map_or("", String::as_str);
-        let key = format!("{name}/{number}");
-        let made = tokio::select! {
-            biased;
-            () = hold.lost() => return Err(Error::SessionOver),
-            made = participants.ask(&key, step, next) => made,
-        };
-        match (made, next) {
-            (StepResult::Done, _) => kept.progress.succeeded(next),
-            (StepResult::Refused(why), Next::Do(step)) => {
-                tracing::warn!("saga {name}: step {step} was refused, all are undone: {why}");
-                kept.progress.refused(step);
-            }
-            (StepResult::Refused(why) | StepResult::Later(why), _) => {
-                attempts += 1;
-                if attempts < participants.attempts() {
-                    let pause = FIRST_PAUSE * 2_u32.saturating_pow(attempts - 1);
-                    sleep(pause.min(LONGEST_PAUSE)).await;
-                    continue;
-                }
-                let what = match next {
-                    Next::Do(step) => format!("step {step} cannot be done"),
-                    Next::Undo(step) => format!("step {step} cannot be undone"),
-                };
-                kept.stuck = Some(format!("{what}: {why}"));
-            }
-        }
-        attempts = 0;
-        store.put(place(name), encoded(&kept)).await?;
-    }
 }
 
 fn encoded(kept: &StoredSaga) -> Vec<u8> {

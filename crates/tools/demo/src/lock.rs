@@ -36,7 +36,7 @@ pub(super) async fn acts(story: &Story, members: &mut Members) -> Result<Outcome
     story.line(format_args!(
         "Anna runs a script under `quorate lock deploy --ttl {TTL_SECONDS}`, with token {token}; it is about to write version 7"
     ))?;
-    anna.signal(Signal::STOP)
+    anna.pause(&script)
         .map_err(Failure::local("pausing the holder"))?;
     story.line(
         "SIGSTOP pauses Anna, as a long garbage collection would; Berta waits for the lock",
@@ -51,7 +51,7 @@ pub(super) async fn acts(story: &Story, members: &mut Members) -> Result<Outcome
         berta.token()
     ))?;
 
-    anna.resume(&script)
+    anna.resume()
         .map_err(Failure::local("resuming the holder"))?;
     story.line("SIGCONT resumes Anna's script, which has noticed nothing and writes version 7")?;
     let (status, said) = (anna.line().await?, anna.line().await?);
@@ -68,9 +68,11 @@ pub(super) async fn acts(story: &Story, members: &mut Members) -> Result<Outcome
     Ok(Outcome::Holds)
 }
 
-/// `quorate lock` and its script, in a process group that is killed when this is dropped.
+/// `quorate lock` and its script, which are killed when this is dropped.
 struct Holder {
     process: Child,
+    /// The script's process group, once it is paused.
+    script: Option<Pid>,
     lines: mpsc::Receiver<String>,
 }
 
@@ -93,6 +95,8 @@ impl Holder {
             // The user's settings, such as certificates, are for another cluster.
             .env_clear()
             .env("QUORATE_ENDPOINTS", members.endpoints().join(","))
+            // The pause stands for that of a whole machine, where a watchdog cannot act either.
+            .env("QUORATE_WATCHDOG", "off")
             .stdin(Stdio::piped())
             .stdout(writer)
             .process_group(0)
@@ -102,7 +106,11 @@ impl Holder {
             let mut lines = BufReader::new(output).lines().map_while(Result::ok);
             lines.try_for_each(|line| sender.blocking_send(line))
         });
-        Ok(Holder { process, lines })
+        Ok(Holder {
+            process,
+            script: None,
+            lines,
+        })
     }
 
     async fn line(&mut self) -> Result<String, Failure> {
@@ -113,14 +121,20 @@ impl Holder {
         line.ok_or_else(|| Failure::Cluster("the holder's script does not answer".to_owned()))
     }
 
-    fn signal(&self, signal: Signal) -> io::Result<()> {
-        Ok(kill_process_group(Pid::from_child(&self.process), signal)?)
+    fn pause(&mut self, script_pid: &str) -> io::Result<()> {
+        self.script = script_pid.parse().ok().and_then(Pid::from_raw);
+        kill_process(Pid::from_child(&self.process), Signal::STOP)?;
+        self.signal_script(Signal::STOP)
+    }
+
+    fn signal_script(&self, signal: Signal) -> io::Result<()> {
+        let group = self.script.ok_or(io::ErrorKind::InvalidData)?;
+        Ok(kill_process_group(group, signal)?)
     }
 
     /// Resumes only the script. This is the worst case: it writes before `quorate lock` can stop it.
-    fn resume(&mut self, script_pid: &str) -> io::Result<()> {
-        let pid = script_pid.parse().ok().and_then(Pid::from_raw);
-        kill_process(pid.ok_or(io::ErrorKind::InvalidData)?, Signal::CONT)?;
+    fn resume(&mut self) -> io::Result<()> {
+        self.signal_script(Signal::CONT)?;
         let input = self
             .process
             .stdin
@@ -133,7 +147,8 @@ impl Holder {
 impl Drop for Holder {
     fn drop(&mut self) {
         // An error means that the processes have ended already.
-        let _ = self.signal(Signal::KILL);
+        let _ = self.signal_script(Signal::KILL);
+        let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }

@@ -1,34 +1,19 @@
 //! Calls to the participants of a saga file: programs and HTTP services.
 
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http::{Request, StatusCode, header};
 use quorate_http_client::HttpClient;
 use quorate_kv::Tls;
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::{Value, json};
-use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
+use tokio::sync::{Mutex, RwLock};
 
+use super::execution::{Attempt, Reply};
+use super::secrets::public_url;
 use super::steps::{Allowed, Call, Origin, Step};
-use super::{Next, Participants, StepResult};
-
-/// The environment variable with a step's idempotency key.
-const STEP: &str = "QUORATE_SAGA_STEP";
-/// The environment variable with a step's input, as JSON.
-const INPUT: &str = "QUORATE_SAGA_INPUT";
-
-/// The exit status for a temporary failure: `EX_TEMPFAIL` of sysexits.h.
-const LATER: i32 = 75;
+use super::{Next, Participants, StepResult, request, step_program};
 
 /// The time after which replaced certificates are in use.
 const TLS_RELOAD: Duration = Duration::from_secs(10);
-
-/// The part of an error response that is kept for the operator.
-const REASON_BYTES_MAX: usize = 200;
 
 /// The caller of programs and HTTP services. Clones share their connections.
 #[derive(Clone)]
@@ -40,6 +25,8 @@ pub struct Caller {
     tls: Option<Tls>,
     /// With the time at which it was made.
     https: Arc<Mutex<Option<(Instant, HttpClient)>>>,
+    /// Each running program holds a read lock.
+    programs: Arc<RwLock<()>>,
 }
 
 impl Caller {
@@ -55,7 +42,20 @@ impl Caller {
             timeout,
             tls,
             https: Arc::default(),
+            programs: Arc::default(),
         }
+    }
+
+    /// Waits until the programs of this caller and its clones have ended. A program is stopped when its saga is
+    /// cancelled, which takes some time: call this before closing the session.
+    pub async fn programs_ended(&self) {
+        drop(self.programs.write().await);
+    }
+
+    /// A caller whose [`Caller::programs_ended`] does not wait for the programs of earlier clones.
+    pub(super) fn with_own_programs(self) -> Self {
+        let programs = Arc::default();
+        Caller { programs, ..self }
     }
 
     /// A client with the current certificates; `None` without a CA.
@@ -87,108 +87,73 @@ impl Caller {
         };
         [step.act, step.undo].iter().find_map(|call| match call {
             Call::Program(words) if !self.allowed.allows(call) => Some(format!(
-                "its programs, such as {words:?}, need --run-programs"
+                "its programs, such as {:?}, need --run-programs",
+                words.first()?
             )),
             Call::Url(url) if self.tls.is_none() && Origin::of(url)?.is_https() => {
-                Some(format!("{url} needs --participant-ca"))
+                Some(format!("{} needs --participant-ca", public_url(url)))
             }
             _ => None,
         })
     }
 
-    /// An error is a failure that may be temporary.
-    async fn post(&self, url: &str, body: Value) -> Result<StepResult, String> {
-        let request = Request::post(url)
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Bytes::from(body.to_string()))
-            .map_err(|error| error.to_string())?;
-        let client = match request.uri().scheme_str() {
-            Some("https") => &self.https().await.ok_or("--participant-ca is missing")?,
-            _ => &self.http,
+    async fn post(&self, url: &str, step: &Step, key: &str, next: Next) -> Reply {
+        let failed = |why: &str| later(&format!("{}: {why}", public_url(url)));
+        let request = match request::build(url, key, next, &step.input) {
+            Ok(request) => request,
+            Err(error) => return failed(&error.to_string()),
         };
-        let answer = client
-            .send_truncating(request, REASON_BYTES_MAX)
-            .await
-            .map_err(|error| error.to_string())?;
-        let text = String::from_utf8_lossy(&answer.body);
-        let why = format!("{} {}", answer.status, text.replace(char::is_control, " "));
-        match answer.status {
-            status if status.is_success() => Ok(StepResult::Done),
-            StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {
-                Ok(StepResult::Refused(format!("{url}: {}", why.trim())))
-            }
-            _ => Err(why.trim().to_owned()),
-        }
+        let client = match request.uri().scheme_str() {
+            Some("https") => self.https().await,
+            _ => Some(self.http.clone()),
+        };
+        let Some(client) = client else {
+            return failed("--participant-ca is missing");
+        };
+        let response = client.send_truncating(request, request::BODY_BYTES_MAX);
+        request::interpret(url, response.await, step.accepted)
     }
+}
+
+fn later(why: &str) -> Reply {
+    Reply::Plain(StepResult::Later(why.to_owned()))
 }
 
 impl Participants for Caller {
     async fn ask(&self, key: &str, step: &str, next: Next) -> StepResult {
-        let Ok(step) = serde_json::from_str::<Step>(step) else {
-            return StepResult::Later("the step names neither a program nor a URL".to_owned());
+        let attempt = Attempt {
+            key,
+            step,
+            next,
+            lock: None,
         };
-        let (action, call) = match next {
-            Next::Do(_) => ("do", step.act),
-            Next::Undo(_) => ("undo", step.undo),
-        };
-        match call {
-            _ if !self.allowed.allows(&call) => {
-                StepResult::Later("this worker may not call that participant".to_owned())
-            }
-            Call::Program(words) => execute(&words, key, &step.input).await,
-            Call::Url(url) => {
-                let body = json!({ "key": key, "action": action, "input": step.input });
-                let made = self.post(&url, body).await;
-                made.unwrap_or_else(|why| StepResult::Later(format!("{url}: {why}")))
-            }
+        match self.attempt(attempt).await {
+            Reply::Plain(result) => result,
+            Reply::Conflict(why) => StepResult::Refused(why),
+            Reply::Unanswered(why) | Reply::Postponed { why, .. } => StepResult::Later(why),
         }
     }
 
     fn attempts(&self) -> u32 {
         self.attempts
     }
-}
 
-/// A program that is stopped when nobody waits for it any more: its client has ended, or has lost the saga to another one.
-struct Stopped(Option<Pid>);
-
-impl Drop for Stopped {
-    fn drop(&mut self) {
-        if let Some(pid) = self.0.take() {
-            // An error means that the program has ended by itself.
-            let _ = kill_process(pid, Signal::TERM);
+    async fn attempt(&self, attempt: Attempt<'_>) -> Reply {
+        let Ok(step) = serde_json::from_str::<Step>(attempt.step) else {
+            return later("the step names neither a program nor a URL");
+        };
+        let call = match attempt.next {
+            Next::Do(_) => &step.act,
+            Next::Undo(_) => &step.undo,
+        };
+        match call {
+            _ if !self.allowed.allows(call) => later("this worker may not call that participant"),
+            Call::Program(words) => {
+                let running = Arc::clone(&self.programs).read_owned().await;
+                Reply::Plain(step_program::run(words, &step, attempt, running).await)
+            }
+            Call::Url(url) => self.post(url, &step, attempt.key, attempt.next).await,
         }
-    }
-}
-
-async fn execute(words: &[String], key: &str, input: &Value) -> StepResult {
-    let Some((program, arguments)) = words.split_first() else {
-        return StepResult::Done;
-    };
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .env(STEP, key)
-        .env(INPUT, input.to_string())
-        .stdin(Stdio::null());
-    let mut child = match command.spawn() {
-        Ok(child) => child,
-        // A problem of this machine, such as a wrong directory, is no reason to undo the saga.
-        Err(error) => return StepResult::Later(format!("{program}: {error}")),
-    };
-    let mut stopped = Stopped(Some(Pid::from_child(&child)));
-    let ended = spawn_blocking(move || child.wait()).await;
-    stopped.0 = None;
-    match ended
-        .map_err(std::io::Error::other)
-        .and_then(|status| status)
-    {
-        Ok(status) if status.success() => StepResult::Done,
-        Ok(status) => match status.code() {
-            Some(LATER) | None => StepResult::Later(format!("{program}: {status}")),
-            Some(_) => StepResult::Refused(format!("{program}: {status}")),
-        },
-        Err(error) => StepResult::Later(format!("{program}: {error}")),
     }
 }
 
@@ -212,8 +177,9 @@ mod tests {
             stream
         };
         let caller = Caller::new(1, Duration::from_secs(60), None);
-        let (made, _open) = tokio::join!(caller.post(&url, Value::Null), participant);
-        assert_eq!(made, Ok(StepResult::Done));
+        let step = serde_json::json!({ "do": url, "undo": [] }).to_string();
+        let (made, _open) = tokio::join!(caller.ask("k", &step, Next::Do(0)), participant);
+        assert_eq!(made, StepResult::Done);
     }
 
     #[tokio::test]

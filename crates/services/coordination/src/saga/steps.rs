@@ -7,6 +7,17 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::secrets::{public_text, public_url};
+
+/// The environment variable with a step's input, as JSON.
+pub(super) const INPUT: &str = "QUORATE_SAGA_INPUT";
+
+/// Linux's limit on one argument or environment variable, including the final NUL (`MAX_ARG_STRLEN`).
+const ARGUMENT_BYTES_MAX: usize = 128 << 10;
+
+/// The longest input that fits into `NAME=VALUE`.
+const INPUT_BYTES_MAX: usize = ARGUMENT_BYTES_MAX - INPUT.len() - 2;
+
 /// Why a saga file or the address of a participant is invalid.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -20,6 +31,16 @@ pub enum StepsError {
     /// This text is not an [`Origin`].
     #[error("{0:?} is not like http://host:port, without a path")]
     Origin(String),
+    /// The input of the step with this number is too long for the environment of its program.
+    #[error(
+        "step {0}: an input of more than {INPUT_BYTES_MAX} bytes does not fit into {INPUT}; `stdin = true` passes it on standard input"
+    )]
+    InputTooLong(usize),
+    /// A program of the step with this number has an argument that no system can pass.
+    #[error(
+        "step {0}: an argument must be shorter than {ARGUMENT_BYTES_MAX} bytes, and cannot contain NUL"
+    )]
+    Argument(usize),
 }
 
 #[derive(Debug, Deserialize)]
@@ -36,6 +57,49 @@ pub(super) struct Step {
     pub(super) undo: Call,
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub(super) input: Value,
+    // Defaults are not stored, because workers of earlier releases skip steps with unknown fields.
+    /// Whether programs get the input on standard input instead of in the environment.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) stdin: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) accepted: Accepted,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// The meaning of the HTTP status 202.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Accepted {
+    #[default]
+    Done,
+    AskAgain,
+}
+
+impl Step {
+    fn validate(&self, number: usize) -> Result<(), StepsError> {
+        for call in [&self.act, &self.undo] {
+            match call {
+                Call::Url(url) if Origin::of(url).is_none() => {
+                    return Err(StepsError::Url(public_url(url)));
+                }
+                Call::Program(words) if !words.is_empty() => {
+                    let fits =
+                        |word: &String| word.len() < ARGUMENT_BYTES_MAX && !word.contains('\0');
+                    if !words.iter().all(fits) {
+                        return Err(StepsError::Argument(number));
+                    }
+                    if !self.stdin && self.input.to_string().len() > INPUT_BYTES_MAX {
+                        return Err(StepsError::InputTooLong(number));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -55,19 +119,29 @@ pub(super) enum Call {
 ///
 /// If the file is invalid.
 pub fn parse_steps(text: &str) -> Result<Vec<String>, StepsError> {
-    let file: File = toml::from_str(text).map_err(|error| StepsError::Syntax(error.to_string()))?;
-    for call in file.step.iter().flat_map(|step| [&step.act, &step.undo]) {
-        if let Call::Url(url) = call
-            && Origin::of(url).is_none()
-        {
-            return Err(StepsError::Url(url.clone()));
-        }
+    let file: File = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
+    for (number, step) in file.step.iter().enumerate() {
+        step.validate(number)?;
     }
     Ok(file
         .step
         .iter()
         .map(|step| json!(step).to_string())
         .collect())
+}
+
+/// The parser's own message quotes the line, which may contain a password.
+fn syntax_error(text: &str, error: &toml::de::Error) -> StepsError {
+    let message = public_text(error.message());
+    let before = error.span().and_then(|span| text.get(..span.start));
+    StepsError::Syntax(match before {
+        Some(before) => {
+            let line = before.matches('\n').count() + 1;
+            let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+            format!("line {line}, column {column}: {message}")
+        }
+        None => message,
+    })
 }
 
 /// The scheme, host and port of a participant.
@@ -112,7 +186,7 @@ impl FromStr for Origin {
             .is_ok_and(|uri: Uri| uri.path() == "/" && uri.query().is_none());
         Origin::of(text)
             .filter(|_| is_bare)
-            .ok_or_else(|| StepsError::Origin(text.to_owned()))
+            .ok_or_else(|| StepsError::Origin(public_text(text)))
     }
 }
 
@@ -162,6 +236,38 @@ mod tests {
     fn a_program_written_as_a_url_is_refused() {
         let error = parse_steps("[[step]]\ndo = './book.sh'\nundo = []").unwrap_err();
         assert!(error.to_string().contains("[\"./book.sh\"]"), "{error}");
+    }
+
+    #[test]
+    fn errors_do_not_quote_passwords() {
+        for rest in [
+            "do = 'http://shop:horse@a/' x",
+            "do = 'htp://shop:horse@a/'",
+            "do = 'http://shop:horse #1@a/'",
+            "do = 'shop:horse@a/'",
+            "do = 'ftp://a/?token=horse'",
+            "do = []\nstdin = 'http://shop:horse@a/'",
+        ] {
+            let error = parse_steps(&format!("[[step]]\nundo = []\n{rest}")).unwrap_err();
+            assert!(!error.to_string().contains("horse"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_program_that_could_never_start_is_refused() {
+        let parse = |rest: String| parse_steps(&format!("[[step]]\ndo = []\n{rest}"));
+        let input = |bytes| format!("undo = ['true']\ninput = '{}'", "a".repeat(bytes - 2));
+        assert!(parse(input(INPUT_BYTES_MAX)).is_ok());
+        let too_long = parse(input(INPUT_BYTES_MAX + 1));
+        assert!(matches!(too_long, Err(StepsError::InputTooLong(0))));
+        let nul = parse("undo = [\"a\\u0000\"]".to_owned());
+        assert!(matches!(nul, Err(StepsError::Argument(0))));
+    }
+
+    #[test]
+    fn default_options_are_not_stored() {
+        let steps = parse_steps("[[step]]\ndo = []\nundo = []\naccepted = 'done'\nstdin = false");
+        assert_eq!(steps.unwrap(), [r#"{"do":[],"undo":[]}"#]);
     }
 
     #[test]

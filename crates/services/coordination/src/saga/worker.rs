@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_kv::{Client, ClientError};
+use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 
-use super::{Caller, Pending, RunResult, carry_out};
+use super::execution::Slot;
+use super::{Caller, Pending, RunResult, carry_out_in};
 use crate::{Error, Session};
 
 /// The time for closing the session. Without an answer by then, the session is left to expire.
@@ -16,6 +19,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause before a new session is opened.
 const RECONNECT: Duration = Duration::from_millis(500);
+
+/// The limit on a worker's sagas, including those that wait to retry. Each is a claim, and a lease has at most 1024.
+const SAGAS_MAX: usize = 1000;
 
 /// Runs the sagas whose participants its [`Caller`] may call.
 pub struct Worker {
@@ -45,10 +51,11 @@ impl Worker {
     pub const CONCURRENCY_MAX: u16 = 512;
 
     /// A worker that runs up to `concurrency` sagas at a time. Another worker takes them over `ttl` after this one is lost.
+    /// Sagas that wait to retry a step are not counted.
     pub fn new(store: Client, caller: Caller, ttl: Duration, concurrency: u16) -> Self {
         Worker {
             store,
-            caller,
+            caller: caller.with_own_programs(),
             ttl,
             concurrency,
         }
@@ -70,6 +77,7 @@ impl Worker {
             error = self.sessions(&mut current, &report) => Err(error),
             stopped = stop => Ok(stopped),
         };
+        self.caller.programs_ended().await;
         if let Some(session) = current
             && timeout(CLOSE_TIMEOUT, session.close()).await.is_err()
         {
@@ -108,6 +116,8 @@ impl Worker {
                 Ended::Panic(error) => tracing::error!("the task of a saga has failed: {error}"),
             }
             warned = true;
+            // Replacing the session releases its locks.
+            self.caller.programs_ended().await;
             sleep(RECONNECT).await;
         }
     }
@@ -122,9 +132,20 @@ impl Worker {
         let mut tasks = JoinSet::new();
         let mut warned = false;
         let mut running = BTreeSet::new();
+        let slots = Arc::new(Semaphore::new(self.concurrency.into()));
+        // No permit is held while the worker waits for a new saga, since sagas that resume after a pause need it.
+        let mut slot_was_free = false;
+        let mut was_full = false;
         loop {
+            let is_full = running.len() >= SAGAS_MAX;
+            if is_full && !std::mem::replace(&mut was_full, true) {
+                tracing::warn!(
+                    "this worker has its limit of {SAGAS_MAX} unfinished sagas: others wait until one ends"
+                );
+            }
             tokio::select! {
-                next = pending.next(), if running.len() < self.concurrency.into() => {
+                _ = slots.acquire(), if !slot_was_free => slot_was_free = true,
+                next = pending.next(), if slot_was_free && !is_full => {
                     let (name, kept) = next?;
                     if !kept.steps.iter().all(|step| self.caller.allowed.includes(step)) {
                         if !std::mem::replace(&mut warned, true) {
@@ -135,7 +156,10 @@ impl Worker {
                         yield_now().await;
                     } else if running.insert(name.clone()) {
                         let (session, caller) = (session.clone(), self.caller.clone());
-                        tasks.spawn(async move { (carry_out(&session, &name, &caller).await, name) });
+                        let permit = Arc::clone(&slots).try_acquire_owned().ok();
+                        let slot = Slot { slots: Some(Arc::clone(&slots)), permit };
+                        slot_was_free = false;
+                        tasks.spawn(async move { (carry_out_in(slot, &session, &name, &caller).await, name) });
                     }
                 }
                 Some(ended) = tasks.join_next() => {

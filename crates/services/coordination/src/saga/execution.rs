@@ -1,0 +1,297 @@
+//! Runs one saga under its lock: requests, retries and the stored progress.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_saga::Saga;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+
+use super::{Next, Participants, RunResult, StepResult, StoredSaga, encoded, place, read};
+use crate::hold::Retained;
+use crate::{Error, Hold};
+
+/// The time before a request is repeated for the first time; it doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// The longest one.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// The shortest pause after a participant has asked to wait, since such requests use no attempts.
+const ASKED_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The time for which a participant can postpone one step or compensation.
+const POSTPONED_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// One request for a step or its compensation.
+pub struct Attempt<'a> {
+    pub(super) key: &'a str,
+    pub(super) step: &'a str,
+    pub(super) next: Next,
+    #[cfg_attr(not(feature = "worker"), expect(dead_code))]
+    pub(super) lock: Option<Retained>,
+}
+
+/// A [`StepResult`], or one of the responses whose meaning depends on earlier attempts.
+#[derive(Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "worker"), expect(dead_code))]
+pub enum Reply {
+    Plain(StepResult),
+    /// The request may have arrived, and the participant may still be executing it.
+    Unanswered(String),
+    /// A refusal, or the report that an earlier request is still being executed.
+    Conflict(String),
+    /// The participant asks for another request, after the given time if there is one.
+    Postponed {
+        why: String,
+        after: Option<Duration>,
+        is_running: bool,
+    },
+}
+
+/// The stored value with a field that [`StoredSaga`] cannot get, and that earlier releases ignore.
+#[derive(Serialize)]
+struct Marked<'a> {
+    #[serde(flatten)]
+    saga: &'a StoredSaga,
+    #[serde(flatten)]
+    mark: Mark,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Mark {
+    /// Whether the first step may have been requested. For later steps, the progress shows that.
+    #[serde(default)]
+    started: bool,
+}
+
+/// The stored value of a saga whose first step is about to be requested.
+pub(super) fn encoded_as_started(saga: &StoredSaga) -> Vec<u8> {
+    let mark = Mark { started: true };
+    serde_json::to_vec(&Marked { saga, mark }).unwrap_or_default()
+}
+
+/// A saga's share of a worker's concurrency. The default is not limited.
+#[derive(Default)]
+pub(super) struct Slot {
+    pub(super) slots: Option<Arc<Semaphore>>,
+    pub(super) permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Slot {
+    pub(super) async fn acquire(&mut self) {
+        if let (Some(slots), None) = (&self.slots, &self.permit) {
+            self.permit = Arc::clone(slots).acquire_owned().await.ok();
+        }
+    }
+
+    /// Lets other sagas run for `time`.
+    async fn pause(&mut self, time: Duration) {
+        self.permit = None;
+        sleep(time).await;
+        self.acquire().await;
+    }
+}
+
+/// What follows a reply.
+#[derive(Debug, PartialEq, Eq)]
+enum Decision {
+    Done,
+    Refused(String),
+    Retry(Duration),
+    Stuck(String),
+}
+
+/// The attempts at one step or compensation.
+struct Retries {
+    attempts_max: u32,
+    failed: u32,
+    postponed: u32,
+    first_postponed: Option<Instant>,
+    /// Whether a request of this worker may still be running at the participant.
+    may_be_running: bool,
+    /// Whether an earlier worker may have sent a request.
+    is_resumed: bool,
+}
+
+impl Retries {
+    fn new(attempts_max: u32, is_resumed: bool) -> Self {
+        Retries {
+            attempts_max,
+            failed: 0,
+            postponed: 0,
+            first_postponed: None,
+            may_be_running: false,
+            is_resumed,
+        }
+    }
+
+    fn decide(&mut self, reply: Reply, next: Next, now: Instant) -> Decision {
+        let can_refuse = matches!(next, Next::Do(_));
+        // Most requests of an earlier worker have ended, so a conflict that outlasts all attempts is a refusal.
+        let in_doubt =
+            self.may_be_running || (self.is_resumed && self.failed + 1 < self.attempts_max);
+        match reply {
+            Reply::Plain(StepResult::Done) => Decision::Done,
+            Reply::Plain(StepResult::Refused(why)) if can_refuse => Decision::Refused(why),
+            Reply::Conflict(why) if can_refuse && !in_doubt => Decision::Refused(why),
+            Reply::Plain(StepResult::Refused(why) | StepResult::Later(why))
+            | Reply::Conflict(why) => self.fail(why),
+            Reply::Unanswered(why) => {
+                self.may_be_running = true;
+                self.fail(why)
+            }
+            Reply::Postponed {
+                why,
+                after,
+                is_running,
+            } => {
+                self.may_be_running |= is_running;
+                self.postpone(&why, after, now)
+            }
+        }
+    }
+
+    fn fail(&mut self, why: String) -> Decision {
+        self.failed += 1;
+        match self.failed < self.attempts_max {
+            true => Decision::Retry(backoff(self.failed)),
+            false => Decision::Stuck(why),
+        }
+    }
+
+    fn postpone(&mut self, why: &str, after: Option<Duration>, now: Instant) -> Decision {
+        self.postponed += 1;
+        let pause = after.unwrap_or_else(|| backoff(self.postponed));
+        let pause = pause.max(ASKED_PAUSE_MIN);
+        let waited = now - *self.first_postponed.get_or_insert(now);
+        match waited.saturating_add(pause) <= POSTPONED_MAX {
+            true => Decision::Retry(pause),
+            false => Decision::Stuck(format!(
+                "the participant asks to wait for more than {} seconds in all: {why}",
+                POSTPONED_MAX.as_secs()
+            )),
+        }
+    }
+}
+
+fn backoff(retry: u32) -> Duration {
+    (FIRST_PAUSE * 2_u32.saturating_pow(retry - 1)).min(LONGEST_PAUSE)
+}
+
+/// Runs a saga from its stored progress. `is_new` means that the caller has stored it under this `hold`.
+pub(super) async fn execute(
+    hold: &Hold,
+    name: &str,
+    participants: &impl Participants,
+    is_new: bool,
+    mut slot: Slot,
+) -> Result<RunResult, Error> {
+    let store = hold.store();
+    let Some(item) = store.get(place(name)).await? else {
+        return Ok(RunResult::Unknown);
+    };
+    let mut kept = read(&item.value)?;
+    let mark: Mark = serde_json::from_slice(&item.value).unwrap_or_default();
+    let is_untouched = !mark.started && kept.progress == Saga::new(kept.progress.steps());
+    if is_untouched && kept.stuck.is_none() && kept.progress.next().is_ok() {
+        store.put(place(name), encoded_as_started(&kept)).await?;
+    }
+    let mut is_resumed = !is_new && !is_untouched;
+    loop {
+        if let Some(why) = kept.stuck {
+            return Ok(RunResult::Stuck(why));
+        }
+        let next = match kept.progress.next() {
+            Ok(next) => next,
+            Err(end) => return Ok(RunResult::Ended(end)),
+        };
+        let (Next::Do(number) | Next::Undo(number)) = next;
+        let step = kept.steps.get(number as usize).map_or("", String::as_str);
+        let key = format!("{name}/{number}");
+        let mut retries = Retries::new(participants.attempts(), std::mem::take(&mut is_resumed));
+        let requests = async {
+            loop {
+                let attempt = Attempt {
+                    key: &key,
+                    step,
+                    next,
+                    lock: Some(hold.retain()),
+                };
+                let reply = participants.attempt(attempt).await;
+                if let (Reply::Postponed { why, .. }, 0) = (&reply, retries.postponed) {
+                    tracing::warn!("saga {name}: step {number} waits for its participant: {why}");
+                }
+                match retries.decide(reply, next, Instant::now()) {
+                    Decision::Retry(pause) => slot.pause(pause).await,
+                    decision => return decision,
+                }
+            }
+        };
+        let decision = tokio::select! {
+            biased;
+            () = hold.lost() => return Err(Error::SessionOver),
+            decision = requests => decision,
+        };
+        match (decision, next) {
+            (Decision::Done, _) => kept.progress.succeeded(next),
+            (Decision::Refused(why), _) => {
+                tracing::warn!("saga {name}: step {number} was refused, all are undone: {why}");
+                kept.progress.refused(number);
+            }
+            (Decision::Stuck(why), Next::Do(_)) => {
+                kept.stuck = Some(format!("step {number} cannot be done: {why}"));
+            }
+            (Decision::Stuck(why), Next::Undo(_)) => {
+                kept.stuck = Some(format!("step {number} cannot be undone: {why}"));
+            }
+            (Decision::Retry(_), _) => continue,
+        }
+        store.put(place(name), encoded(&kept)).await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STEP: Next = Next::Do(0);
+
+    fn conflict(retries: &mut Retries) -> Decision {
+        retries.decide(Reply::Conflict("409".into()), STEP, Instant::now())
+    }
+
+    #[test]
+    fn a_conflict_is_a_refusal_only_if_no_request_may_be_running() {
+        let refused = Decision::Refused("409".into());
+        assert_eq!(conflict(&mut Retries::new(3, false)), refused);
+
+        let mut retries = Retries::new(3, false);
+        retries.decide(Reply::Unanswered(String::new()), STEP, Instant::now());
+        assert_eq!(conflict(&mut retries), Decision::Retry(2 * FIRST_PAUSE));
+        assert_eq!(conflict(&mut retries), Decision::Stuck("409".into()));
+
+        let mut resumed = Retries::new(2, true);
+        assert_eq!(conflict(&mut resumed), Decision::Retry(FIRST_PAUSE));
+        assert_eq!(conflict(&mut resumed), refused);
+    }
+
+    #[test]
+    fn a_participant_can_postpone_a_step_for_an_hour_without_using_attempts() {
+        let (mut retries, start) = (Retries::new(1, false), Instant::now());
+        let mut ask = |at, after| {
+            let reply = Reply::Postponed {
+                why: String::new(),
+                after: Some(Duration::from_secs(after)),
+                is_running: false,
+            };
+            match retries.decide(reply, STEP, start + Duration::from_secs(at)) {
+                Decision::Retry(pause) => Some(pause.as_secs()),
+                _ => None,
+            }
+        };
+        assert_eq!(ask(0, 0), Some(1));
+        assert_eq!(ask(1, 3599), Some(3599));
+        assert_eq!(ask(3600, 1), None);
+        assert_eq!(ask(0, u64::MAX), None);
+    }
+}

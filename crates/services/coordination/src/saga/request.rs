@@ -1,0 +1,143 @@
+//! A step as an HTTP request, and the meaning of the response.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::{HeaderValue, Request, StatusCode, Uri, header};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use quorate_http_client::{Answer, HttpError};
+use serde_json::{Value, json};
+
+use super::execution::Reply;
+use super::secrets::public_url;
+use super::steps::Accepted;
+use super::{Next, StepResult};
+
+/// The header of draft-ietf-httpapi-idempotency-key-header.
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
+/// The characters that are percent-encoded in that header's quoted string, besides those that are not ASCII.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'\\').add(b'%');
+
+/// The part of an error response that is kept for the operator.
+const REASON_CHARS_MAX: usize = 200;
+
+/// The part of a response that is read. It is longer, so that a secret is removed before the reason is cut.
+pub(super) const BODY_BYTES_MAX: usize = 4096;
+
+/// Builds the request. Credentials in the URL are sent by Basic authentication (RFC 7617).
+pub(super) fn build(
+    url: &str,
+    key: &str,
+    next: Next,
+    input: &Value,
+) -> Result<Request<Bytes>, http::Error> {
+    let action = match next {
+        Next::Do(_) => "do",
+        Next::Undo(_) => "undo",
+    };
+    let mut request = Request::post(url);
+    if let Some(credentials) = credentials(url) {
+        let mut value = HeaderValue::try_from(format!("Basic {}", basic(&credentials)))?;
+        value.set_sensitive(true);
+        request = Request::post(url.replacen(&format!("{credentials}@"), "", 1))
+            .header(header::AUTHORIZATION, value);
+    }
+    let encoded_key = utf8_percent_encode(key, ENCODED);
+    let body = json!({ "key": key, "action": action, "input": input });
+    request
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(IDEMPOTENCY_KEY, format!("\"{encoded_key}/{action}\""))
+        .body(body.to_string().into())
+}
+
+/// The `user:password` of a URL, as it is written there.
+fn credentials(url: &str) -> Option<String> {
+    let uri: Uri = url.parse().ok()?;
+    Some(uri.authority()?.as_str().rsplit_once('@')?.0.to_owned())
+}
+
+fn basic(credentials: &str) -> String {
+    let mut bytes: Vec<u8> = percent_decode_str(credentials).collect();
+    if !credentials.contains(':') {
+        bytes.push(b':');
+    }
+    STANDARD.encode(bytes)
+}
+
+/// The start of a response's body, without the secrets of the request: error pages often quote them.
+fn reason(url: &str, body: &[u8]) -> String {
+    let mut secrets = Vec::new();
+    if let Some(credentials) = credentials(url) {
+        // A user without a password is an API key.
+        let password = credentials.split(':').rfind(|part| !part.is_empty());
+        let password = password.unwrap_or_default();
+        let decoded = percent_decode_str(password).decode_utf8_lossy();
+        secrets.extend([basic(&credentials), password.to_owned(), decoded.into()]);
+    }
+    secrets.extend(url.split_once('?').map(|(_, query)| query.to_owned()));
+    let mut text = String::from_utf8_lossy(body).into_owned();
+    for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
+        text = text.replace(secret, "***");
+    }
+    let text: String = text.chars().take(REASON_CHARS_MAX).collect();
+    text.replace(char::is_control, " ")
+}
+
+pub(super) fn interpret(
+    url: &str,
+    response: Result<Answer, HttpError>,
+    accepted: Accepted,
+) -> Reply {
+    let shown = public_url(url);
+    let answer = match response {
+        Ok(answer) => answer,
+        Err(error @ HttpError::Unreachable(_)) => {
+            return Reply::Plain(StepResult::Later(format!("{shown}: {error}")));
+        }
+        Err(error) => return Reply::Unanswered(format!("{shown}: {error}")),
+    };
+    let why = format!("{shown}: {} {}", answer.status, reason(url, &answer.body));
+    let (why, after) = (why.trim_end().to_owned(), answer.retry_after);
+    // A gateway reports with these that it has no answer from the participant.
+    let is_unanswered = matches!(
+        answer.status,
+        StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT
+    );
+    match answer.status {
+        StatusCode::ACCEPTED if accepted == Accepted::AskAgain => Reply::Postponed {
+            why,
+            after,
+            is_running: true,
+        },
+        status if status.is_success() => Reply::Plain(StepResult::Done),
+        StatusCode::UNPROCESSABLE_ENTITY => Reply::Plain(StepResult::Refused(why)),
+        status if after.is_some() => Reply::Postponed {
+            why,
+            after,
+            is_running: is_unanswered || status == StatusCode::CONFLICT,
+        },
+        StatusCode::CONFLICT => Reply::Conflict(why),
+        _ if is_unanswered => Reply::Unanswered(why),
+        _ => Reply::Plain(StepResult::Later(why)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_move_to_a_header_and_any_key_fits_into_one() {
+        let url = "http://shop:p%40ss@host:81/pay?a=b";
+        let request = build(url, "é \"/1", Next::Undo(1), &Value::Null).unwrap();
+        assert_eq!(request.uri(), "http://host:81/pay?a=b");
+        let headers = request.headers();
+        assert_eq!(headers[header::AUTHORIZATION], "Basic c2hvcDpwQHNz");
+        assert_eq!(headers[IDEMPOTENCY_KEY], "\"%C3%A9%20%22/1/undo\"");
+        assert_eq!(
+            reason(url, b"p@ss, c2hvcDpwQHNz, /pay?a=b"),
+            "***, ***, /pay?***"
+        );
+    }
+}

@@ -1,0 +1,259 @@
+//! What participants receive, and what their responses and exit statuses mean.
+
+use super::{quorate, settled};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::{Router, routing};
+use http::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
+use quorate_certificates::Authority;
+use quorate_coordination::saga::{End, begin};
+use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::process::Process;
+use quorate_tests::wait::until;
+use serde_json::json;
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ServerConfig, version};
+
+type Requests = Arc<Mutex<Vec<(String, HeaderMap, Instant)>>>;
+
+/// Answers with the responses that the path lists, one for each request, and then repeats the last one. `429+2` has
+/// `Retry-After: 2`, and `never` is no response.
+async fn respond(
+    State(requests): State<Requests>,
+    Path(path): Path<String>,
+    headers: HeaderMap,
+) -> Response {
+    let earlier = requests
+        .lock()
+        .iter()
+        .filter(|(to, ..)| *to == path)
+        .count();
+    requests
+        .lock()
+        .push((path.clone(), headers, Instant::now()));
+    let response = path.split(',').take(earlier + 1).last().unwrap();
+    let status = |text: &str| text.parse::<StatusCode>().unwrap();
+    match response.split_once('+') {
+        Some((code, after)) => (
+            status(code),
+            [("retry-after", after.replace('_', " ").replace(';', ","))],
+        )
+            .into_response(),
+        None if response == "never" => std::future::pending().await,
+        None => status(response).into_response(),
+    }
+}
+
+struct Scene {
+    cluster: Cluster,
+    address: String,
+    requests: Requests,
+}
+
+impl Scene {
+    async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let requests = Requests::default();
+        let router = Router::new().route("/{path}", routing::post(respond));
+        tokio::spawn(axum::serve(listener, router.with_state(requests.clone())).into_future());
+        let cluster = Cluster::start(Setup::default());
+        cluster.leader().await;
+        Scene {
+            cluster,
+            address,
+            requests,
+        }
+    }
+
+    fn step(&self, responses: &str) -> String {
+        format!(
+            "do = 'http://{0}/{responses}'\nundo = 'http://{0}/204'\n",
+            self.address
+        )
+    }
+
+    /// Runs a saga of one step. Returns the exit status and all output.
+    fn run(&self, name: &str, step: &str, options: &str) -> (i32, String) {
+        fs::write(
+            self.cluster.dir().join("saga.toml"),
+            format!("[[step]]\n{step}"),
+        )
+        .unwrap();
+        self.command(&format!("run {name} saga.toml --ttl 60 {options}"))
+    }
+
+    fn command(&self, words: &str) -> (i32, String) {
+        let mut command = quorate(&self.cluster);
+        command
+            .args(words.split_whitespace())
+            .current_dir(self.cluster.dir());
+        let output = command.env("QUORATE_LOG", "debug,h2=off").output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), text)
+    }
+
+    fn worker(&self, options: &str) -> Process {
+        let mut command = quorate(&self.cluster);
+        command.arg("work").args(options.split(' '));
+        Process::start(&mut command, &self.cluster.dir().join("worker.log"))
+    }
+
+    async fn submit(&self, name: &str, responses: &str) {
+        let step = json!({ "do": format!("http://{}/{responses}", self.address), "undo": [] });
+        let store = self.cluster.retrying_client();
+        assert!(begin(&store, name, vec![step.to_string()]).await.unwrap());
+    }
+
+    /// Forgets the requests so far, and returns one header of each.
+    fn take(&self, header: &str) -> Vec<String> {
+        let requests = std::mem::take(&mut *self.requests.lock());
+        let values = requests
+            .iter()
+            .map(|(_, headers, _)| headers[header].to_str().unwrap().to_owned());
+        values.collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retry_after_is_obeyed_and_uses_no_attempts() {
+    let scene = Scene::start().await;
+    let (status, said) = scene.run("a", &scene.step("429+2,200"), "--attempts 1");
+    assert_eq!(status, 0, "{said}");
+    let times: Vec<Instant> = scene
+        .requests
+        .lock()
+        .iter()
+        .map(|request| request.2)
+        .collect();
+    // A slow machine can only make the pause longer.
+    assert!(times[1] - times[0] >= Duration::from_secs(2));
+
+    let far = scene.step("503+Fri;_31_Dec_9999_23:59:59_GMT");
+    let (status, said) = scene.run("b", &far, "");
+    assert!(
+        status == 3 && said.contains("more than 3600 seconds"),
+        "{said}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_step_that_may_still_be_running_is_not_undone() {
+    let scene = Scene::start().await;
+    let keys = || scene.take("idempotency-key");
+    assert_eq!(scene.run("a", &scene.step("503,409"), "").0, 1);
+    assert_eq!(keys(), ["\"a/0/do\"", "\"a/0/do\"", "\"a/0/undo\""]);
+
+    let unanswered = scene.step("never,409,200");
+    assert_eq!(scene.run("b", &unanswered, "--participant-timeout 2").0, 0);
+    assert!(keys().iter().all(|key| key == "\"b/0/do\""));
+
+    let accepted = scene.step("202,202,200");
+    assert_eq!(scene.run("c", &accepted, "").0, 0);
+    assert_eq!(keys().len(), 1);
+    let accepted = accepted + "accepted = 'ask-again'";
+    assert_eq!(scene.run("d", &accepted, "--attempts 1").0, 0);
+    assert_eq!(keys().len(), 3);
+
+    // The request without an answer was that of another worker.
+    scene.submit("e", "never,409,200").await;
+    let first = scene.worker("--ttl 60 --participant-timeout 600");
+    until("the request arrives", || !scene.requests.lock().is_empty()).await;
+    first.signal(rustix::process::Signal::TERM);
+    let _second = scene.worker("--ttl 60");
+    let saga = settled(&scene.cluster.retrying_client(), "e").await;
+    assert_eq!(saga.progress.next(), Err(End::Done));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_saga_that_waits_frees_its_slot() {
+    let scene = Scene::start().await;
+    for (name, responses) in [("asked", "429+3000"), ("failing", "500")] {
+        scene.submit(name, responses).await;
+    }
+    let _worker = scene.worker("--concurrency 1 --attempts 1000 --ttl 60");
+    until("a saga is retried", || scene.requests.lock().len() >= 3).await;
+    scene.submit("healthy", "200").await;
+    let saga = settled(&scene.cluster.retrying_client(), "healthy").await;
+    assert_eq!(saga.progress.next(), Err(End::Done));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn secrets_in_a_url_are_sent_but_never_printed() {
+    let scene = Scene::start().await;
+    let step = |scheme| {
+        format!(
+            "do = '{scheme}://shop:horse@{}/401?token=horse'\nundo = []",
+            scene.address
+        )
+    };
+    let mut outputs = vec![scene.run("a", &step("http"), "--attempts 1")];
+    assert_eq!(scene.take("authorization"), ["Basic c2hvcDpob3JzZQ=="]);
+    outputs.push(scene.run("b", &step("https"), "--attempts 1"));
+    outputs.push(scene.run("c", &step("ftp"), ""));
+    outputs.extend(["retry b", "list", "list --json"].map(|words| scene.command(words)));
+    for ((status, said), expected) in outputs.into_iter().zip([3, 3, 2, 2, 0, 0]) {
+        assert!(
+            status == expected && said.contains("/401") && !said.contains("horse"),
+            "{said}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_program_gets_large_input_and_a_missing_command_is_retried() {
+    let scene = Scene::start().await;
+    let input = "a".repeat(200_000);
+    let step =
+        format!("do = ['sh', '-c', 'cat >input; exit 1']\nundo = ['true']\ninput = '{input}'\n");
+    let (status, said) = scene.run("large", &step, "");
+    assert!(status == 2 && said.contains("stdin = true"), "{said}");
+    assert_eq!(scene.run("large", &(step + "stdin = true"), "").0, 1);
+    let received = fs::read_to_string(scene.cluster.dir().join("input")).unwrap();
+    assert!(received == format!("\"{input}\""));
+
+    for (name, command) in [("missing", "./missing"), ("not-executable", "./input")] {
+        let step = format!("do = ['sh', '-c', '{command}']\nundo = []");
+        let (status, said) = scene.run(name, &step, "--attempts 2");
+        assert!(status == 3 && said.contains("cannot be done"), "{said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_participant_may_speak_only_tls_1_2() {
+    let scene = Scene::start().await;
+    let issued = Authority::new(scene.cluster.dir(), "ca").issue("shop", &["127.0.0.1"]);
+    let cert = CertificateDer::from_pem_file(issued.cert).unwrap();
+    let config = ServerConfig::builder_with_protocol_versions(&[&version::TLS12])
+        .with_no_client_auth()
+        .with_single_cert(
+            vec![cert],
+            PrivateKeyDer::from_pem_file(issued.key).unwrap(),
+        );
+    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let step = format!(
+        "do = 'https://{}/'\nundo = []",
+        listener.local_addr().unwrap()
+    );
+    tokio::spawn(async move {
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut stream = acceptor.accept(stream).await.unwrap();
+        stream.read_u8().await.unwrap();
+        stream
+            .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+            .await
+            .unwrap();
+        let _ = stream.read_to_end(&mut Vec::new()).await;
+    });
+    let (status, said) = scene.run("a", &step, "--participant-ca ca.crt --attempts 1");
+    assert_eq!(status, 0, "{said}");
+}
