@@ -1,6 +1,7 @@
 //! Connections to the members: leader tracking, and retries until a member answers.
 
 mod attempts;
+mod discovery;
 
 use crate::{Channel, ClientError, Credentials, Failed, Tried, named_leader};
 use attempts::Attempts;
@@ -9,6 +10,7 @@ use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls};
 use rand::Rng;
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tonic::transport::{self, Endpoint};
@@ -31,14 +33,27 @@ const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
 /// The members that are known, each with the generated client `S` of a service.
-pub struct Members<S>(Mutex<Known<S>>);
+pub struct Members<S>(Arc<Mutex<Known<S>>>);
 
 struct Known<S> {
-    members: Vec<(String, S)>,
+    members: Vec<Member<S>>,
     credentials: Credentials,
     stub: Stub<S>,
     /// The member to ask next: the leader, as long as it leads.
     next: usize,
+    /// Whether a call was made. An unused client makes no connection for discovery either.
+    is_used: bool,
+    /// The cluster of the first member that discovery has asked.
+    cluster_id: Option<u64>,
+}
+
+struct Member<S> {
+    address: String,
+    stub: S,
+    /// The connection under `stub`.
+    channel: Channel,
+    /// Whether only discovery has found this member.
+    is_discovered: bool,
 }
 
 /// The constructor of a generated client.
@@ -104,6 +119,8 @@ impl<S: Clone> Members<S> {
             credentials,
             stub,
             next: 0,
+            is_used: false,
+            cluster_id: None,
         };
         for endpoint in endpoints {
             let endpoint = endpoint.into();
@@ -120,7 +137,7 @@ impl<S: Clone> Members<S> {
                 reason: "at least one is needed".to_owned(),
             });
         }
-        Ok(Members(Mutex::new(known)))
+        Ok(Members(Arc::new(Mutex::new(known))))
     }
 
     /// Appends the member at `address` to the known members, if the address is new and valid.
@@ -131,11 +148,18 @@ impl<S: Clone> Members<S> {
 
     /// Every member that is known.
     pub fn all(&self) -> Vec<(String, S)> {
-        self.0.lock().members.clone()
+        self.select(|_| true)
+    }
+
+    fn select(&self, is_wanted: fn(&Member<S>) -> bool) -> Vec<(String, S)> {
+        let known = self.0.lock();
+        let members = known.members.iter().filter(|member| is_wanted(member));
+        let members = members.map(|member| (member.address.clone(), member.stub.clone()));
+        members.collect()
     }
 
     /// Sends a request to each known member in turn, each with `attempt_timeout`. Returns their responses or
-    /// errors.
+    /// errors. Members that only [discovery](Members::discovering) has found are not asked.
     pub async fn each<T, F>(
         &self,
         attempt_timeout: Duration,
@@ -145,7 +169,7 @@ impl<S: Clone> Members<S> {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let mut answers = Vec::new();
-        for (address, stub) in self.all() {
+        for (address, stub) in self.select(|member| !member.is_discovered) {
             let answer = match timeout(attempt_timeout, ask(stub)).await {
                 Ok(Ok(response)) => Ok(response.into_inner()),
                 Ok(Err(status)) => Err(describe(&status)),
@@ -226,8 +250,9 @@ impl<S: Clone> Members<S> {
     }
 
     fn next(&self) -> (String, S) {
-        let known = self.0.lock();
-        let (address, stub) = &known.members[known.next];
+        let mut known = self.0.lock();
+        known.is_used = true;
+        let Member { address, stub, .. } = &known.members[known.next];
         (address.clone(), stub.clone())
     }
 
@@ -241,7 +266,7 @@ impl<S: Clone> Members<S> {
         match hint {
             Some(index) => known.next = index,
             // Unless somebody else has found out more meanwhile.
-            None if known.members[known.next].0 == member => {
+            None if known.members[known.next].address == member => {
                 known.next = (known.next + 1) % known.members.len();
             }
             None => {}
@@ -251,10 +276,14 @@ impl<S: Clone> Members<S> {
 }
 
 impl<S> Known<S> {
+    fn position(&self, address: &str) -> Option<usize> {
+        let mut members = self.members.iter();
+        members.position(|member| member.address == address)
+    }
+
     /// The index of the member at `address`, which is added if it is new.
     fn index(&mut self, address: &str) -> Result<usize, ClientError> {
-        let known = self.members.iter().position(|(known, _)| known == address);
-        if let Some(index) = known {
+        if let Some(index) = self.position(address) {
             return Ok(index);
         }
         let refused = |reason: String| ClientError::Endpoint {
@@ -264,21 +293,36 @@ impl<S> Known<S> {
         if self.members.len() >= MEMBERS_MAX {
             return Err(refused(format!("more than {MEMBERS_MAX} members")));
         }
-        let endpoint = endpoint(address).map_err(refused)?;
+        let transport = self.connect(address).map_err(refused)?;
+        let channel = self.channel(transport.clone());
+        let stub = match self.stub {
+            Stub::Transport(stub) => stub(transport),
+            Stub::Channel(stub) => stub(channel.clone()),
+        };
+        self.members.push(Member {
+            address: address.to_owned(),
+            stub,
+            channel,
+            is_discovered: false,
+        });
+        Ok(self.members.len() - 1)
+    }
+
+    /// A connection to `address`, which is made when it is first used.
+    fn connect(&self, address: &str) -> Result<transport::Channel, String> {
+        let endpoint = endpoint(address)?;
         let Credentials { tls, token } = &self.credentials;
         if let (None, Some(token)) = (tls, token) {
             token.warn_of_plain_text(address);
         }
-        let channel = match tls {
+        Ok(match tls {
             None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy(),
             Some(tls) => tls.connect_lazy(endpoint, None, CONNECT_TIMEOUT),
-        };
-        let stub = match self.stub {
-            Stub::Transport(stub) => stub(channel),
-            Stub::Channel(stub) => stub(Channel::new(channel, token.clone())),
-        };
-        self.members.push((address.to_owned(), stub));
-        Ok(self.members.len() - 1)
+        })
+    }
+
+    fn channel(&self, transport: transport::Channel) -> Channel {
+        Channel::new(transport, self.credentials.token.clone())
     }
 }
 

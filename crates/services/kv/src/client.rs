@@ -197,8 +197,8 @@ impl Client {
         let sessions = Sessions::new(options.concurrent_writes);
         let inner = Arc::new(Inner {
             options,
-            members,
-            watched,
+            members: members.discovering(),
+            watched: watched.discovering(),
             sessions,
         });
         Ok(Client {

@@ -369,7 +369,7 @@ impl Kv for KvService {
         };
         let founded = self.replica.node().check_founded();
         let not_founded = founded.map_or_else(|missing| missing.to_string(), |()| String::new());
-        Ok(Response::new(proto::StatusResponse {
+        Ok(self.with_details(proto::StatusResponse {
             id: status.id.0,
             term: status.term.0,
             role: role.to_owned(),

@@ -35,7 +35,11 @@ pub struct Client(Arc<Inner>);
 
 struct Inner {
     options: ClientOptions,
-    endpoints: Vec<Endpoint>,
+    /// Only grows, so an index stays valid.
+    endpoints: Mutex<Vec<Arc<Endpoint>>>,
+    /// Learns the members that are not among the endpoints.
+    directory: Members<Stub>,
+    credentials: Credentials,
     /// The endpoint of each member, as far as it is known.
     members: Mutex<BTreeMap<NodeId, usize>>,
 }
@@ -43,6 +47,13 @@ struct Inner {
 struct Endpoint {
     address: String,
     stub: Members<Stub>,
+}
+
+impl Endpoint {
+    fn new(address: String, credentials: &Credentials) -> Result<Arc<Self>, ClientError> {
+        let stub = Members::with_credentials([&address], credentials.clone(), stub)?;
+        Ok(Arc::new(Endpoint { address, stub }))
+    }
 }
 
 impl Client {
@@ -82,21 +93,15 @@ impl Client {
         options: ClientOptions,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        let mut all = Vec::new();
-        for address in endpoints {
-            let address = address.into();
-            let stub = Members::with_credentials([address.clone()], credentials.clone(), stub)?;
-            all.push(Endpoint { address, stub });
-        }
-        if all.is_empty() {
-            return Err(ClientError::Endpoint {
-                endpoint: String::new(),
-                reason: "at least one is needed".to_owned(),
-            });
-        }
+        let addresses: Vec<String> = endpoints.into_iter().map(Into::into).collect();
+        let directory = Members::with_credentials(&addresses, credentials.clone(), stub)?;
+        let endpoints = addresses.into_iter();
+        let endpoints = endpoints.map(|address| Endpoint::new(address, &credentials));
         Ok(Client(Arc::new(Inner {
             options,
-            endpoints: all,
+            endpoints: Mutex::new(endpoints.collect::<Result<_, _>>()?),
+            directory: directory.discovering(),
+            credentials,
             members: Mutex::default(),
         })))
     }
@@ -179,7 +184,8 @@ impl Client {
         };
         let mut answers = Vec::new();
         let mut tried = Vec::new();
-        for endpoint in &self.0.endpoints {
+        let endpoints = self.endpoints();
+        for endpoint in &endpoints {
             let answer = self
                 .attempt(
                     endpoint,
@@ -210,6 +216,9 @@ impl Client {
             Some((status, true)) => Ok(status),
             // Only the coordinator can say that there is none.
             Some((status, false)) if status != TransactionStatus::NotKnown => Ok(status),
+            _ if self.discover(self.deadline()).await => {
+                Box::pin(self.transaction_status(id)).await
+            }
             _ if tried.is_empty() => {
                 let coordinator = id.coordinator().0;
                 let text = format!(
@@ -277,7 +286,7 @@ impl Client {
     /// The status of every member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
         let mut statuses = Vec::new();
-        for endpoint in &self.0.endpoints {
+        for endpoint in &self.endpoints() {
             let answer = self
                 .attempt(endpoint, |mut stub| async move {
                     stub.status(proto::StatusRequest {}).await
@@ -303,11 +312,32 @@ impl Client {
     pub async fn members(&self) -> Vec<NodeId> {
         let silent = self.look_around().await;
         let mut members = self.0.members.lock().clone();
+        let endpoints = self.endpoints();
         members.retain(|_, index| {
-            let address = &self.0.endpoints[*index].address;
+            let address = &endpoints[*index].address;
             silent.iter().all(|tried| tried.endpoint != *address)
         });
         members.into_keys().collect()
+    }
+
+    fn endpoints(&self) -> Vec<Arc<Endpoint>> {
+        self.0.directory.mark_used();
+        self.0.endpoints.lock().clone()
+    }
+
+    /// Adds the members of the cluster to the endpoints, and returns whether any was new.
+    async fn discover(&self, deadline: Instant) -> bool {
+        // After a timeout, the members that were learned earlier still count.
+        let _ = tokio::time::timeout_at(deadline, self.0.directory.discover()).await;
+        let mut endpoints = self.0.endpoints.lock();
+        let before = endpoints.len();
+        for (address, _) in self.0.directory.all() {
+            let is_at = |it: &Arc<Endpoint>| it.address.rsplit("://").next() == Some(&address);
+            if !endpoints.iter().any(is_at) {
+                endpoints.extend(Endpoint::new(address, &self.0.credentials).ok());
+            }
+        }
+        endpoints.len() > before
     }
 
     fn deadline(&self) -> Instant {
@@ -356,7 +386,7 @@ impl Client {
         let mut tried;
         loop {
             tried = Vec::new();
-            for endpoint in &self.0.endpoints {
+            for endpoint in &self.endpoints() {
                 match self.attempt(endpoint, &mut ask).await {
                     Ok(answer) => return Ok(answer),
                     Err(answer) => tried.push(Tried {
@@ -365,25 +395,32 @@ impl Client {
                     }),
                 }
             }
-            if !self.rest(deadline).await {
+            if !self.discover(deadline).await && !self.rest(deadline).await {
                 return Err(ClientError::Unavailable { tried });
             }
         }
     }
 
     /// Where `member` is.
-    async fn endpoint(&self, member: NodeId, deadline: Instant) -> Result<&Endpoint, ClientError> {
+    async fn endpoint(
+        &self,
+        member: NodeId,
+        deadline: Instant,
+    ) -> Result<Arc<Endpoint>, ClientError> {
         loop {
             let known = self.0.members.lock().get(&member).copied();
             if let Some(index) = known {
-                return Ok(&self.0.endpoints[index]);
+                return Ok(self.endpoints()[index].clone());
             }
             let silent = self.look_around().await;
-            if self.0.members.lock().contains_key(&member) {
+            if self.0.members.lock().contains_key(&member) || self.discover(deadline).await {
                 continue;
             }
             if silent.is_empty() {
-                let text = format!("member {} is not among the endpoints", member.0);
+                let text = format!(
+                    "member {} is not among the endpoints, nor a reachable member of their cluster",
+                    member.0
+                );
                 return Err(ClientError::Invalid(text));
             }
             if !self.rest(deadline).await {
@@ -408,7 +445,7 @@ impl Client {
 
     fn is(&self, endpoint: &Endpoint, member: NodeId) -> bool {
         let known = self.0.members.lock().get(&member).copied();
-        known.is_some_and(|index| self.0.endpoints[index].address == endpoint.address)
+        known.is_some_and(|index| self.endpoints()[index].address == endpoint.address)
     }
 
     /// A pause before the next attempt; false if there is no time for one.

@@ -9,7 +9,7 @@ use super::members::Known;
 use super::relay::Relay;
 use super::roster::RosterUpdates;
 use super::{MembersChange, Replica, SubmitError};
-use crate::{NodeId, StateMachine, Wire};
+use crate::{GroupId, NodeId, StateMachine, Status, Wire};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -32,8 +32,18 @@ where
         let (progress, watched) = watch::channel(own.borrow().clone());
         other.0.roster.add_follower(&self.0.roster, own);
         other.0.following_replicas.lock().push(watched);
+        let (group, shared) = (self.0.relay.group(), self.0.shared.clone());
+        let status = Box::new(move || shared.status());
+        other.0.roster.statuses.lock().push((group, status));
         let (target, roster) = (other.0.shared.members(), other.0.roster.clone());
         tokio::spawn(follow(self.0.relay.clone(), target, roster, progress));
+    }
+
+    /// The group and the status of each replica on this node that [follows](Replica::follow_members_of) this one.
+    pub fn following_replicas(&self) -> Vec<(GroupId, Status)> {
+        let statuses = self.0.roster.statuses.lock();
+        let statuses = statuses.iter();
+        statuses.map(|(group, status)| (*group, status())).collect()
     }
 
     /// Waits until all following replicas have the members of `known`. It does not wait for one that still lacks a

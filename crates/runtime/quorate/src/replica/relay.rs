@@ -87,6 +87,11 @@ impl<S> Relay<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
+    /// The group of the replica.
+    pub(super) fn group(&self) -> GroupId {
+        GroupId(self.0.group.0 ^ RELAYED)
+    }
+
     /// Begins to take requests of other members for `group`.
     pub(crate) fn start(
         group: GroupId,

@@ -1,7 +1,7 @@
 //! Applies the membership in a replica's log to the node's roster, which decides who may connect.
 
 use super::members::Known;
-use crate::Node;
+use crate::{GroupId, Node, Status};
 use parking_lot::Mutex;
 use quorate_transport::Transport;
 use std::sync::Arc;
@@ -15,7 +15,11 @@ use tokio::sync::watch;
 pub(super) struct RosterUpdates {
     transport: Transport,
     state: Mutex<State>,
+    /// The group of each following replica, and a function that returns its status.
+    pub(super) statuses: Mutex<Vec<(GroupId, StatusOf)>>,
 }
+
+type StatusOf = Box<dyn Fn() -> Status + Send>;
 
 #[derive(Default)]
 struct State {
@@ -32,6 +36,7 @@ impl RosterUpdates {
         let updates = Arc::new(RosterUpdates {
             transport: node.transport().clone(),
             state: Mutex::default(),
+            statuses: Mutex::default(),
         });
         let connecting = updates.clone();
         node.on_connect(move || {

@@ -5,10 +5,10 @@ use crate::proto;
 use quorate::node::{Address, Incarnation, Joiner};
 use quorate::transport::Origin;
 use quorate::{ChangeError, MembersChange, NodeId};
-use quorate_client::elsewhere;
+use quorate_client::{StatusDetails, elsewhere};
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Response, Status};
 
 /// A change that takes longer is answered as under way: the client asks again, and can tell how far it is.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,6 +72,23 @@ impl KvService {
             founder: has_founded(id),
         });
         members.collect()
+    }
+
+    /// The response to `Status`, with the facts that travel as metadata.
+    pub(super) fn with_details(
+        &self,
+        status: proto::StatusResponse,
+    ) -> Response<proto::StatusResponse> {
+        let mut details = StatusDetails::default();
+        details.cluster_id = self.replica.node().cluster_id();
+        details.voters = self.replica.voters().into_iter().map(|id| id.0).collect();
+        for (group, status) in self.replica.following_replicas() {
+            let leader = status.leader.map_or(0, |leader| leader.0);
+            details.leaders.insert(group.0, leader);
+        }
+        let mut response = Response::new(status);
+        details.attach(response.metadata_mut());
+        response
     }
 
     /// The nodes that ask to become members.

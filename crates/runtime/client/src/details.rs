@@ -1,0 +1,37 @@
+//! Facts that a member adds to its answer to `Kv/Status`.
+//!
+//! They travel as metadata, because released programs construct the response message and so it gets no new fields.
+
+use prost::Message;
+use tonic::metadata::{BinaryMetadataValue, MetadataMap};
+
+const KEY: &str = "quorate-status-bin";
+
+/// A member's cluster, and the state of its replicas. All fields are empty for a member of an earlier release.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct StatusDetails {
+    /// The unique id of the member's cluster, once it is founded.
+    #[prost(fixed64, optional, tag = "1")]
+    pub cluster_id: Option<u64>,
+    /// The voting members of the key-value store.
+    #[prost(uint32, repeated, tag = "2")]
+    pub voters: Vec<u32>,
+    /// For the group of each further replica, the leader that this member knows, or 0.
+    #[prost(btree_map = "uint64, uint32", tag = "3")]
+    pub leaders: std::collections::BTreeMap<u64, u32>,
+}
+
+impl StatusDetails {
+    /// Adds the details to the metadata of a response.
+    pub fn attach(&self, metadata: &mut MetadataMap) {
+        metadata.insert_bin(KEY, BinaryMetadataValue::from_bytes(&self.encode_to_vec()));
+    }
+
+    /// The details in the metadata of a response.
+    pub fn of(metadata: &MetadataMap) -> Self {
+        let bytes = metadata.get_bin(KEY).and_then(|it| it.to_bytes().ok());
+        let details = bytes.and_then(|bytes| Self::decode(bytes).ok());
+        details.unwrap_or_default()
+    }
+}
