@@ -11,6 +11,7 @@
 //!
 //! **A reader resumes at any member**, from the vector clock of the messages that it has seen.
 
+use crate::feed::ahead;
 use crate::follow::{From, Message, Missed};
 use crate::proto::feed_client::FeedClient;
 use crate::wire::{clock_of, proto_of};
@@ -24,7 +25,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Streaming};
 
 pub use crate::feed::Published;
@@ -50,7 +51,8 @@ struct Inner {
     /// Where to read: whoever answers.
     readers: Members<Stub>,
     /// Where to publish: one after the other, since a request stays with its member.
-    homes: Vec<Home>,
+    homes: Mutex<Vec<Arc<Home>>>,
+    credentials: Credentials,
     /// Which of them is asked first.
     home: AtomicUsize,
     /// The vector clock of the messages read and published.
@@ -61,9 +63,20 @@ struct Inner {
 
 /// One member.
 struct Home {
+    address: String,
     member: Members<Stub>,
     /// How many messages it had published when it was last heard of.
     published: Mutex<Option<u64>>,
+}
+
+impl Home {
+    fn new(address: String, credentials: &Credentials) -> Result<Arc<Self>, ClientError> {
+        Ok(Arc::new(Home {
+            member: Members::with_credentials([&address], credentials.clone(), stub)?,
+            address,
+            published: Mutex::default(),
+        }))
+    }
 }
 
 impl Client {
@@ -103,17 +116,12 @@ impl Client {
         options: ClientOptions,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
-        let homes = endpoints.iter().map(|endpoint| {
-            Ok(Home {
-                member: Members::with_credentials([endpoint], credentials.clone(), stub)?,
-                published: Mutex::default(),
-            })
-        });
+        let readers = Members::with_credentials(endpoints, credentials.clone(), stub)?;
         Ok(Client(Arc::new(Inner {
             options,
-            homes: homes.collect::<Result<_, ClientError>>()?,
-            readers: Members::with_credentials(endpoints, credentials, stub)?,
+            homes: Mutex::default(),
+            readers: readers.discovering(),
+            credentials,
             home: AtomicUsize::new(0),
             seen: Mutex::default(),
             client: rand::random(),
@@ -144,8 +152,9 @@ impl Client {
         // Addresses in a row at which something else than a member answers.
         let mut strangers = 0;
         loop {
-            let at = self.0.home.load(Ordering::Relaxed) % self.0.homes.len();
-            let home = &self.0.homes[at];
+            let homes = self.homes(!tried.is_empty())?;
+            let at = self.0.home.load(Ordering::Relaxed) % homes.len();
+            let home = &homes[at];
             let failed = match self.publish_at(home, &mut request, deadline).await {
                 Ok(published) => return self.published(&request, &published),
                 Err(failed) => failed,
@@ -158,7 +167,7 @@ impl Client {
             strangers = if stranger { strangers + 1 } else { 0 };
             tried.retain(|old| failed.tried.iter().all(|new| new.endpoint != old.endpoint));
             tried.extend(failed.tried);
-            if strangers >= self.0.homes.len() || Instant::now() >= deadline {
+            if strangers >= homes.len() || Instant::now() >= deadline {
                 return Err(ClientError::Unavailable { tried });
             }
             // Nothing has happened. It was too long ago that this member was heard of, or it is somebody else's
@@ -169,6 +178,20 @@ impl Client {
             }
             sleep(PAUSE).await;
         }
+    }
+
+    /// The members at which to publish. With `refresh`, they follow what discovery has learned.
+    fn homes(&self, refresh: bool) -> Result<Vec<Arc<Home>>, ClientError> {
+        let mut homes = self.0.homes.lock();
+        if refresh || homes.is_empty() {
+            self.0.readers.mark_used();
+            let known = self.0.readers.all().into_iter().map(|(address, _)| {
+                let old = homes.iter().find(|home| home.address == address).cloned();
+                old.map_or_else(|| Home::new(address, &self.0.credentials), Ok)
+            });
+            *homes = known.collect::<Result<_, _>>()?;
+        }
+        Ok(homes.clone())
     }
 
     /// Publishes at one member. It is given up soon if nothing can have happened, and not before the deadline if
@@ -253,6 +276,42 @@ impl Client {
         Ok(follow)
     }
 
+    /// The messages that the feed retains, in causal order. They include the latest ones of every endpoint that answers.
+    ///
+    /// # Errors
+    ///
+    /// If no member can be reached, or the member that is read does not catch up with the others in time.
+    pub async fn retained(&self) -> Result<Vec<Message>, ClientError> {
+        let mut follow = self.follow(From::Kept).await?;
+        let mut delivered = Clock::new();
+        for status in self
+            .status()
+            .await
+            .into_iter()
+            .filter_map(|(_, it)| it.ok())
+        {
+            delivered.merge(&clock(status.delivered.unwrap_or_default())?);
+        }
+        let max_wait = self.0.options.timeout;
+        let behind = |_| {
+            unexpected(format!(
+                "the feed's messages were not read within {max_wait:?}"
+            ))
+        };
+        let read = async {
+            while !matches!(&follow.from, From::After(seen) if ahead(&delivered, seen) == 0) {
+                follow.receive().await?;
+            }
+            Ok::<(), ClientError>(())
+        };
+        timeout(max_wait, read).await.map_err(behind)??;
+        // Messages before a gap are no longer retained.
+        let after_gap = follow.ahead.into_iter().rev().map_while(Result::ok);
+        let mut messages: Vec<Message> = after_gap.collect();
+        messages.reverse();
+        Ok(messages)
+    }
+
     /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
         let attempt_timeout = self.0.options.attempt_timeout;
@@ -312,16 +371,21 @@ impl Follow {
                 }
                 return Ok(next?);
             }
-            let Some(responses) = &mut self.responses else {
-                self.connect().await?;
-                continue;
-            };
-            match responses.message().await {
-                Ok(Some(response)) => self.take(response)?,
-                // The member has stopped, or the connection to it has: on to another one.
-                Ok(None) | Err(_) => self.responses = None,
-            }
+            self.receive().await?;
         }
+    }
+
+    /// Takes one response, or connects if there is no stream.
+    async fn receive(&mut self) -> Result<(), ClientError> {
+        let Some(responses) = &mut self.responses else {
+            return self.connect().await;
+        };
+        match responses.message().await {
+            Ok(Some(response)) => self.take(response)?,
+            // The member or the connection has stopped, so the reader continues at another member.
+            Ok(None) | Err(_) => self.responses = None,
+        }
+        Ok(())
     }
 
     async fn connect(&mut self) -> Result<(), ClientError> {

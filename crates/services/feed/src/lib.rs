@@ -57,6 +57,7 @@ mod kept;
 mod members;
 mod outputs;
 mod post;
+mod salvage;
 mod service;
 mod wire;
 
@@ -71,6 +72,7 @@ pub use follow::{From, Message, MessageBatch, Missed, News};
 pub use post::{
     AUTHOR_BYTES_MAX, BODIES_MAX, BODY_BYTES_MAX, Invalid, Origin, Post, REQUEST_BYTES_MAX,
 };
+pub use salvage::salvage;
 pub use service::FeedService;
 
 /// The vector clock (a message count per member), and the machine's configuration.

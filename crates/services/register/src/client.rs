@@ -4,21 +4,26 @@
 //! the outcome of a proposal cannot be determined in time; its value may still be decided later. Propose the same value
 //! again to learn the outcome.
 
+use crate::listing::{Merged, merge};
 use crate::proto::registers_client::RegistersClient;
-use crate::{Held, Invalid, Key, MESSAGE_BYTES_MAX, Value, proto};
+use crate::{Held, Invalid, Key, MESSAGE_BYTES_MAX, RESPONSE_BYTES_MAX, Value, proto};
 use bytes::Bytes;
 use quorate_client::{Channel, Failed, Members};
 use std::sync::Arc;
-use tokio::time::Instant;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use tonic::{Response, Status};
 
 pub use quorate_client::{ClientError, ClientOptions, Credentials, KeyPair, Tls, Token, Tried};
+
+/// The pause before a page of a listing is requested again.
+const PAUSE: Duration = Duration::from_millis(100);
 
 type Stub = RegistersClient<Channel>;
 
 fn stub(channel: Channel) -> Stub {
     RegistersClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_decoding_message_size(RESPONSE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
@@ -75,7 +80,7 @@ impl Client {
         options: ClientOptions,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        let members = Members::with_credentials(endpoints, credentials, stub)?;
+        let members = Members::with_credentials(endpoints, credentials, stub)?.discovering();
         Ok(Client(Arc::new(Inner { options, members })))
     }
 
@@ -119,6 +124,44 @@ impl Client {
         Ok(read.value)
     }
 
+    /// Lists all registers that were decided before this call. The endpoints must include a majority of the members.
+    pub fn list(&self) -> Listing<'_> {
+        Listing {
+            client: self,
+            next: Some(proto::ListRequest::default()),
+        }
+    }
+
+    /// The union of the pages of a majority.
+    async fn page(&self, request: &proto::ListRequest) -> Result<Merged, ClientError> {
+        let ClientOptions {
+            timeout,
+            attempt_timeout,
+        } = self.0.options;
+        let deadline = Instant::now() + timeout;
+        loop {
+            let ask = |mut stub: Stub| async move { stub.list(request.clone()).await };
+            let (mut pages, mut tried) = (Vec::new(), Vec::new());
+            for (endpoint, answer) in self.0.members.each(attempt_timeout, ask).await {
+                let answer = match answer {
+                    Ok(page) => {
+                        pages.push(page);
+                        "listed its registers, but a majority must".to_owned()
+                    }
+                    Err(why) => format!(
+                        "did not list its registers, which needs this release or a later one: {why}"
+                    ),
+                };
+                tried.push(Tried { endpoint, answer });
+            }
+            match merge(pages) {
+                Some(merged) => return Ok(merged),
+                None if Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
+                None => return Err(ClientError::Unavailable { tried }),
+            }
+        }
+    }
+
     /// The status of every known member.
     pub async fn status(&self) -> Vec<(String, Result<proto::StatusResponse, String>)> {
         let attempt_timeout = self.0.options.attempt_timeout;
@@ -136,5 +179,36 @@ impl Client {
         members
             .call(deadline, options.attempt_timeout, attempt)
             .await
+    }
+}
+
+/// The decided registers in the order of their keys, page by page.
+pub struct Listing<'c> {
+    client: &'c Client,
+    next: Option<proto::ListRequest>,
+}
+
+impl Listing<'_> {
+    /// The next keys and values; `None` after the last page.
+    ///
+    /// # Errors
+    ///
+    /// If no majority answers in time. The call may be repeated.
+    pub async fn next(&mut self) -> Result<Option<Vec<(Bytes, Bytes)>>, ClientError> {
+        let Some(request) = &self.next else {
+            return Ok(None);
+        };
+        let Merged { registers, next } = self.client.page(request).await?;
+        let mut page = Vec::new();
+        for (key, value) in registers {
+            let value = match value {
+                Some(value) => Some(value),
+                // A member has accepted a value, and a read finds out whether it is decided.
+                None => self.client.read(&key).await?,
+            };
+            page.extend(value.map(|value| (key, value)));
+        }
+        self.next = next.map(|after| proto::ListRequest { after: Some(after) });
+        Ok(Some(page))
     }
 }

@@ -40,16 +40,19 @@
 //!
 //! There are limits on the length of keys and values; on waiting requests, in number and bytes
 //! ([`RegisterError::Busy`]); and on the registers of a member, a million ([`RegisterError::Full`]), because it keeps
-//! them all in memory: a decided value can never be forgotten. A register that was only read counts too, since a
-//! majority had to make a Paxos promise for it.
+//! them all in memory: a decided value can never be forgotten. A register that was never proposed does not count,
+//! because reading it needs no Paxos promise (`polls.rs`).
 
 pub mod client;
 mod key_value;
+mod listing;
+mod polls;
 mod registers;
 mod service;
 
 pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, Token};
 pub use key_value::{Invalid, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value};
+pub use listing::salvage;
 pub use quorate_paxos::Config;
 pub use registers::{
     Held, REGISTERS_MAX, RegisterError, Registers, StartError, Status, config, member_config,
@@ -71,5 +74,8 @@ pub mod proto {
     pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
 }
 
-/// The longest message of the service in either direction: a key, a value, and what protobuf adds.
+/// The longest request: a key, a value, and what protobuf adds.
 pub(crate) const MESSAGE_BYTES_MAX: usize = KEY_BYTES_MAX + VALUE_BYTES_MAX + 64;
+
+/// The longest response: a page of a listing.
+pub(crate) const RESPONSE_BYTES_MAX: usize = listing::PAGE_BYTES + 2 * MESSAGE_BYTES_MAX;

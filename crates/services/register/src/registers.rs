@@ -18,10 +18,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 
-use crate::{Invalid, Key, Member, Value};
+use crate::polls::{Polled, Polls};
+use crate::{Invalid, Key, Member, Value, listing, proto};
 
 /// Requests that may wait at a member.
-const WAITING_MAX: usize = 16 << 10;
+pub(crate) const WAITING_MAX: usize = 16 << 10;
 
 /// Registers that a member knows, at most. They are kept for ever, in memory.
 pub const REGISTERS_MAX: u64 = 1 << 20;
@@ -129,6 +130,7 @@ struct Inner {
     node: Node,
     handle: Handle<Member>,
     shared: Arc<Shared>,
+    polls: Arc<Polls>,
     /// The number of the next request. The machine forgets requests in a crash, so any beginning will do.
     next: AtomicU64,
 }
@@ -184,6 +186,7 @@ impl Registers {
         })?;
         Ok(Registers(Arc::new(Inner {
             node: node.clone(),
+            polls: Polls::start(node, group, handle.clone()),
             handle,
             shared,
             next: AtomicU64::new(1),
@@ -221,13 +224,19 @@ impl Registers {
     /// The value of the register `key`; `None` if it was undecided when the read began. Linearizable: once any request
     /// has returned a value, no later read returns `None`.
     ///
-    /// Waits as long as no majority can be reached, unless this member knows the value.
+    /// Waits as long as no majority can be reached, unless this member knows the value. Reading a register that
+    /// was never proposed stores nothing.
     ///
     /// # Errors
     ///
     /// See [`RegisterError`].
     pub async fn read(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, RegisterError> {
         let key = Key::new(key.as_ref())?;
+        match self.0.polls.poll(&key).await? {
+            Polled::Decided(value) => return Ok(Some(value.into())),
+            Polled::Undecided => return Ok(None),
+            Polled::Inconclusive => {}
+        }
         let bytes = key.len();
         let command = |request| Command::Read {
             request,
@@ -235,6 +244,13 @@ impl Registers {
         };
         let held = self.submit(command, bytes).await?;
         Ok(held.map(Bytes::from))
+    }
+
+    /// One page of this member's registers; `None` during a membership change, and once the member has stopped.
+    pub(crate) async fn list(&self, after: Option<Key>) -> Option<proto::ListResponse> {
+        let NodeId(id) = self.id();
+        let page = move |member: &Member| listing::page(member, id, after);
+        self.0.handle.look(page).await.ok().flatten()
     }
 
     /// A request ends without an answer when the members change, and is made again: what was decided stays decided.
@@ -270,7 +286,7 @@ impl Registers {
         Status {
             id: self.0.node.id(),
             known: self.0.shared.known.load(Ordering::Relaxed),
-            waiting: self.0.shared.waiting.len(),
+            waiting: self.0.shared.waiting.len() + self.0.polls.waiting(),
         }
     }
 

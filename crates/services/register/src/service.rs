@@ -1,7 +1,7 @@
 //! The gRPC service over [`Registers`].
 
 use crate::proto::registers_server::{Registers as Service, RegistersServer};
-use crate::{Held, MESSAGE_BYTES_MAX, RegisterError, Registers, proto};
+use crate::{Held, Key, MESSAGE_BYTES_MAX, RESPONSE_BYTES_MAX, RegisterError, Registers, proto};
 use quorate_client::elsewhere;
 use tonic::{Request, Response, Status};
 
@@ -25,7 +25,7 @@ impl RegisterService {
     pub fn into_server(self) -> RegistersServer<Self> {
         RegistersServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(RESPONSE_BYTES_MAX)
     }
 }
 
@@ -66,6 +66,18 @@ impl Service for RegisterService {
         let proto::ReadRequest { key } = request.into_inner();
         let value = self.registers.read(key).await.map_err(refusal)?;
         Ok(Response::new(proto::ReadResponse { value }))
+    }
+
+    async fn list(
+        &self,
+        request: Request<proto::ListRequest>,
+    ) -> Result<Response<proto::ListResponse>, Status> {
+        self.check_founded()?;
+        let after = request.into_inner().after.map(|key| Key::new(&key));
+        let after = after.transpose().map_err(|why| refusal(why.into()))?;
+        let page = self.registers.list(after).await;
+        let away = || elsewhere("this member has stopped, or the members are changing", "");
+        page.map(Response::new).ok_or_else(away)
     }
 
     async fn status(

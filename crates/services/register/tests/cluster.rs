@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use quorate::storage::{Disk, Options, RecordLog};
 use quorate::{GroupId, Member, Node, NodeId, NodeOptions, serve_clients};
 use quorate_register::proto::registers_client::RegistersClient;
 use quorate_register::proto::{ProposeRequest, ReadRequest};
@@ -201,4 +202,25 @@ async fn a_register_is_not_asked_before_the_cluster_is_founded() {
         assert!(tried[0].answer.starts_with(why), "{tried:?}");
     }
     assert_eq!(first.registers.status().waiting, 0);
+}
+
+#[tokio::test]
+async fn reads_of_unknown_registers_store_nothing() {
+    let cluster = cluster(3).await;
+    for member in &cluster {
+        member.node.founded().await.unwrap();
+        while !member.node.members_below(2).is_empty() {
+            tokio::task::yield_now().await;
+        }
+    }
+    for (number, member) in (0..60).zip(cluster.iter().cycle()) {
+        let read = member.registers.read(format!("unknown {number}")).await;
+        assert_eq!(read, Ok(None));
+    }
+    for member in cluster {
+        member.node.shutdown().await.unwrap();
+        let log = RecordLog::open(member._data.path(), Options::default(), Disk::real()).unwrap();
+        let records = log.replay(GroupId(7), &mut |_| Ok(())).unwrap();
+        assert_eq!(records, 0);
+    }
 }

@@ -1,0 +1,30 @@
+//! The retained messages in the log of a stopped member, for backups.
+
+use bytes::Bytes;
+use quorate::storage::{ReadError, RecordLog};
+use quorate::{GroupId, Machine, Wire};
+
+use crate::kept::Kept;
+use crate::{Member, Options};
+
+/// The authors and bodies of the messages that a stopped member retains in `group` of its `log`, in its delivery order.
+///
+/// # Errors
+///
+/// If the records cannot be read.
+pub fn salvage(
+    log: &RecordLog,
+    group: GroupId,
+    options: &Options,
+) -> Result<Vec<(String, Bytes)>, ReadError> {
+    let mut durable = <Member as Machine>::Durable::default();
+    log.replay(group, &mut |bytes| {
+        Member::apply(&mut durable, &Wire::decode(bytes)?);
+        Ok(())
+    })?;
+    let kept = Kept::recovered(&durable.part, options.kept_messages, options.kept_bytes);
+    let deliveries = kept.after(0, usize::MAX, usize::MAX);
+    let posts = deliveries.iter().flat_map(|one| &one.batch.payloads);
+    let messages = posts.map(|post| (post.author().to_owned(), post.body()));
+    Ok(messages.collect())
+}
