@@ -41,6 +41,7 @@ mod error;
 mod event;
 mod health;
 mod monitoring;
+mod progress;
 mod recording;
 mod run;
 mod server;

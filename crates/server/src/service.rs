@@ -2,15 +2,18 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::response::IntoResponse;
 use quorate::{Replica, StateMachine};
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
 
 use crate::Metrics;
+use crate::progress::Progress;
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub(crate) type Probe = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
@@ -44,18 +47,25 @@ impl Service {
         }
     }
 
-    /// A service that is ready while `replica` knows a leader, and that stops with it.
+    /// A service that is ready while `replica` knows a leader and applies its log, and that stops with it.
     pub(crate) fn of_replica<S>(name: &str, replica: &Replica<S>) -> Self
     where
         S: StateMachine<Command: quorate::Wire, Query: quorate::Wire>,
     {
         let (probed, watched) = (replica.clone(), replica.clone());
+        let progress = Arc::new(Progress::new());
+        let followed = progress.clone();
         Service::new(name)
             .ready_when(move || match probed.status().leader {
-                Some(_) => Ok(()),
+                Some(_) => progress.check(Instant::now()),
                 None => Err(probed.why_no_leader().to_string()),
             })
-            .stops_with(async move { watched.stopped().await })
+            .stops_with(async move {
+                tokio::select! {
+                    () = watched.stopped() => {}
+                    never = followed.follow(&watched) => match never {},
+                }
+            })
     }
 
     /// Serves a gRPC service that tonic has generated on the client port, and reports its health.
