@@ -1,8 +1,10 @@
 //! Errors of a store. None is caused by a client.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+const REMEDY: &str = "move the directory away to begin with an empty store";
 
 /// A fault of the store or of the disk under it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -42,6 +44,21 @@ impl StoreError {
         }
     }
 
+    /// Adds the store's directory and the remedy to a report of damage that lacks them.
+    pub(crate) fn located(self, dir: &Path) -> StoreError {
+        let dir = dir.display().to_string();
+        let problem = match self {
+            StoreError::Damaged { problem } if !problem.contains(REMEDY) => problem,
+            StoreError::Io { source } if source.kind() == io::ErrorKind::UnexpectedEof => {
+                "a file is cut off".to_owned()
+            }
+            other => return other,
+        };
+        StoreError::damaged(format!(
+            "{problem}, in {dir}; restore its files, or {REMEDY}"
+        ))
+    }
+
     /// Whether the disk has no room left.
     pub fn is_full(&self) -> bool {
         use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
@@ -69,7 +86,19 @@ impl From<fjall::Error> for StoreError {
                 source.into()
             }
             fjall::Error::Poisoned => StoreError::Stopped,
-            other => StoreError::damaged(other.to_string()),
+            fjall::Error::Storage(fjall::LsmError::ChecksumMismatch { .. }) => {
+                StoreError::damaged("a checksum does not match in a file under keyspaces/")
+            }
+            fjall::Error::Storage(_) => {
+                StoreError::damaged("a file under keyspaces/ is missing or cannot be decoded")
+            }
+            fjall::Error::JournalRecovery(_) => {
+                StoreError::damaged("a journal (*.jnl) cannot be decoded")
+            }
+            fjall::Error::InvalidVersion(_) => {
+                StoreError::damaged("the file version has unknown contents")
+            }
+            _ => StoreError::damaged("a file is missing or cannot be decoded"),
         }
     }
 }

@@ -64,13 +64,14 @@ impl EmbeddedStore {
     pub fn open(dir: &Path) -> Result<EmbeddedStore, StoreError> {
         Ok(EmbeddedStore {
             dir: dir.to_owned(),
-            tree: RwLock::new(Some(Tree::open(dir)?)),
+            tree: RwLock::new(Some(Tree::open(dir).map_err(|error| error.located(dir))?)),
             trouble: Mutex::default(),
         })
     }
 
     fn read<T>(&self, ask: impl FnOnce(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
-        ask(self.tree.read().as_ref().ok_or(StoreError::Stopped)?)
+        let answer = ask(self.tree.read().as_ref().ok_or(StoreError::Stopped)?);
+        answer.map_err(|error| error.located(&self.dir))
     }
 
     fn write<T>(&self, act: impl FnOnce(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {

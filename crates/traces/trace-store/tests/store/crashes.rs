@@ -189,6 +189,8 @@ fn a_store_with_a_damaged_entry_is_refused_until_it_is_restored() {
     for _ in 0..2 {
         let refused = EmbeddedStore::open(temp.path()).unwrap_err().to_string();
         assert!(refused.contains("the trace store is damaged"), "{refused}");
+        assert!(refused.contains("move the directory away"), "{refused}");
+        assert!(!refused.contains("Fjall"), "{refused}");
     }
     std::fs::write(&journal, &saved).unwrap();
     let store = EmbeddedStore::open(temp.path()).unwrap();
