@@ -1,5 +1,6 @@
 //! The commands, one file each.
 
+pub(crate) mod backup;
 pub(crate) mod barrier;
 pub(crate) mod broadcast;
 mod client;
@@ -38,6 +39,8 @@ pub(crate) enum Command {
     Collector(collector::CollectorArgs),
     /// Run a local cluster, show the status of a cluster, or transfer leadership.
     Cluster(cluster::ClusterArgs),
+    /// Save the data of all replicated services in one file, and restore it.
+    Backup(backup::BackupArgs),
     /// Talk to a replicated key-value store.
     Kv(kv::KvArgs),
     /// Hold a lock while a program runs.
@@ -89,6 +92,7 @@ impl Command {
             Command::Member(member) => member.run(),
             Command::Collector(collector) => collector.run(),
             Command::Cluster(cluster) => cluster.run(),
+            Command::Backup(backup) => backup.run(),
             Command::Kv(kv) => kv.run(),
             Command::Lock(lock) => lock.run(),
             Command::Elect(elect) => elect.run(),

@@ -178,7 +178,7 @@ async fn each_acknowledged_effect_is_there_once_while_members_change() {
     // A dead member is replaced.
     cluster.kill(4);
     assert_eq!(cluster.join_member(&[2, 3]), 5);
-    done(&cluster, &["member", "replace", "4", "5"]).await;
+    done(&cluster, &["member", "replace", "4", "5", "--force"]).await;
     load.more(30).await;
     load.stop.store(true, Ordering::Relaxed);
     let (marks, (acknowledged, unknown)) =
@@ -287,7 +287,7 @@ async fn a_dead_coordinator_that_is_replaced_blocks_nothing() {
     })
     .await;
     assert_eq!(cluster.join_member(&[1, 2]), 4);
-    done(&cluster, &["member", "replace", "3", "4"]).await;
+    done(&cluster, &["member", "replace", "3", "4", "--force"]).await;
     nothing_is_open(&cluster, 3).await;
     for member in [1, 2] {
         let read = client.get(NodeId(member), mark.clone()).await.unwrap();

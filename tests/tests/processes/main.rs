@@ -4,6 +4,7 @@
 // What helpers of tests unwrap fails the test, as it should; what they print is shown if it fails.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod backups;
 mod clients;
 mod collector;
 mod collector_crashes;
@@ -16,6 +17,7 @@ mod configuration;
 mod conform;
 mod coordination;
 mod crashes;
+mod discovery;
 mod disks;
 mod endurance;
 mod feed;

@@ -116,7 +116,7 @@ async fn an_operators_mistakes_are_refused() {
     assert_eq!(cluster.join_member(&[2]), 4);
     done(&cluster, "add 4").await;
     done(&cluster, "add 4").await;
-    done(&cluster, "remove 3").await;
+    done(&cluster, "remove 3 --force").await;
     done(&cluster, "remove 3").await;
     assert_eq!(members(&cluster, 4, 3).await, [1, 2, 4]);
 

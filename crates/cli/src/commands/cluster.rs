@@ -22,6 +22,7 @@ pub(crate) struct ClusterArgs {
 
 const HELP: &str = "\
 The exit status of `status` is 0 only if a majority of the members answers and follows one leader that takes writes, and 3 otherwise.
+It is also 3 if they make no progress, or if one of the addresses belongs to another cluster.
 
 Examples:
   quorate cluster local
@@ -50,15 +51,23 @@ impl ClusterArgs {
     /// Makes the request.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let ClusterArgs { request, client } = self;
+        let max_wait = client.timeout.min(STATUS_TIMEOUT.max(client.timeout / 5));
         let survey = || {
-            let max_wait = client.timeout.min(STATUS_TIMEOUT.max(client.timeout / 5));
             let (cluster, runtime) = (client.cluster()?, runtime()?);
             let survey = runtime.block_on(Survey::take(&cluster, max_wait))?;
             Ok::<_, Failure>((survey, cluster, runtime))
         };
         match request {
             Request::Local(local) => local.run(),
-            Request::Status => status(&client, &survey()?.0),
+            Request::Status => {
+                let (mut survey, cluster, runtime) = survey()?;
+                runtime.block_on(survey.check_readiness(&cluster, max_wait));
+                status(&client, &survey)
+            }
+            // The request would carry 0 as "any member".
+            Request::HandOver { to: Some(0) } => {
+                Err(Failure::Cluster("there is no member 0".to_owned()))
+            }
             Request::HandOver { to } => {
                 let (survey, cluster, runtime) = survey()?;
                 runtime.block_on(hand_over(&client, cluster.credentials(), &survey, to))

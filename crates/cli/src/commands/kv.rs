@@ -61,7 +61,7 @@ Examples:
 
 const SNAPSHOT_HELP: &str = "\
 A file has all keys and values as they were at one revision, except keys with a time to live or a lease. One that is damaged or cut off is
-refused.
+refused. It has no registers and no feed: `quorate backup` saves those too.
 
 `save --config` is for the worst case: a majority of the members has lost its disks, and with them the cluster. It reads what one
 stopped member has. Writes that were answered are missing if they were on the lost disks alone.
@@ -241,7 +241,11 @@ impl KvArgs {
             let printer = Printer {
                 json: self.client.json,
             };
-            let made = match self.request.make(&client, printer).await {
+            let made = match self
+                .request
+                .make(&members, &client, self.client.timeout, printer)
+                .await
+            {
                 Err(Failure::Client(error)) if is_not_held(&error) => {
                     eprintln!("quorate: {error}");
                     Ok(Outcome::Refuted)
@@ -254,7 +258,13 @@ impl KvArgs {
 }
 
 impl Request {
-    async fn make(self, client: &Client, printer: Printer) -> Result<Outcome, Failure> {
+    async fn make(
+        self,
+        cluster: &quorate_admin::Cluster,
+        client: &Client,
+        timeout: Duration,
+        printer: Printer,
+    ) -> Result<Outcome, Failure> {
         match self {
             Request::Get { key, raw, readers } => match readers.of(client).get(key).await? {
                 None => printer.missing(),
@@ -322,7 +332,7 @@ impl Request {
                     events.iter().try_for_each(|event| printer.event(event))?;
                 }
             }
-            Request::Snapshot(snapshot) => snapshot.run(client, printer).await,
+            Request::Snapshot(snapshot) => snapshot.run(cluster, client, timeout, printer).await,
             Request::Status => printer.statuses(&client.status().await),
         }
     }

@@ -39,8 +39,8 @@ directory; then start the member as ever. Interrupted, it can be run again: unti
 part.
 
 The key-value store, the registers and the feed are restored whole. Transactions are not: what this member had
-stored for them was nowhere else, and it takes no part in them until it is removed and added again, unless the
-cluster has never used them.
+stored for them was nowhere else, and it takes no part in them until it is removed and added again. If no
+other member has taken part in a transaction, it continues with an empty store instead.
 
 Example:
   quorate member restore --config node2.toml && quorate node --config node2.toml";
@@ -57,6 +57,9 @@ impl Member {
         let options = member.node_options().clone();
         let runtime = Runtime::on_all_cores()?;
         runtime.block_on(restore(member)).map_err(failure)?;
+        eprintln!(
+            "quorate: not restored: this member's store for transactions. No other member has its keys, so any that it had are lost"
+        );
         let restored = writeln!(
             io::stdout(),
             "member {} of cluster {} is restored: start it with quorate node --config {}",

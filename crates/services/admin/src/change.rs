@@ -27,6 +27,8 @@ pub struct MembershipChange {
 pub enum Progress {
     /// This member is removed without a hand-over, so data that only it had is lost.
     Unreachable(u32),
+    /// The change is forced, and loses the data that is described.
+    Discarding(String),
     /// The change has begun, and continues even if the caller stops waiting. These members vote until it ends.
     UnderWay(Vec<u32>),
 }
@@ -41,9 +43,12 @@ pub enum ChangeError {
     /// The cluster has no working majority; see [`Survey::verdict`].
     #[error("{0}")]
     Unavailable(String),
-    /// Members that would be removed have data that no other member has. Each item describes one kind of data.
+    /// Members that would be removed have data that no other member has, or may have. Each item describes one kind of data.
     #[error("{}", .0.join("; "))]
     WouldLoseData(Vec<String>),
+    /// The change removes all members.
+    #[error("no member would be left")]
+    NobodyLeft,
     /// No node has asked to join under this id.
     #[error(
         "no node has asked to become member {0}. Start it with quorate node --join and a configuration that lists a \
@@ -87,21 +92,68 @@ impl MembershipChange {
         report: impl Fn(Progress),
     ) -> Result<Vec<u32>, ChangeError> {
         let (survey, add) = self.find_joiners(cluster, timeout).await?;
-        let leaving = Leaving::new(&self.remove, &survey, cluster, &report)?;
-        let lost = leaving.hand_over().await;
-        if !lost.is_empty() && !self.force {
-            return Err(ChangeError::WouldLoseData(lost));
-        }
         let options = ClientOptions {
             timeout,
             ..ClientOptions::default()
         };
         let endpoints = survey.addresses().chain(cluster.endpoints.iter().cloned());
         let client = Client::with_credentials(endpoints, options, cluster.credentials())?;
+        self.validate(&survey, &client).await?;
+        let leaving = Leaving::new(&self.remove, &survey, cluster).await?;
+        self.hand_over(&leaving, &report).await?;
         tokio::select! {
             voters = self.ask_leader(&client, add, &report) => voters,
             never = leaving.remind() => match never {},
         }
+    }
+
+    /// Finds mistakes before the hand-over, during which the members that leave refuse requests.
+    async fn validate(&self, survey: &Survey, client: &Client) -> Result<(), ChangeError> {
+        let (present, absent): (Vec<u32>, _) = self.remove.iter().partition(|id| survey.has(**id));
+        if present.is_empty() {
+            return Ok(());
+        }
+        if self.add.is_empty() && present.len() == survey.total() {
+            return Err(ChangeError::NobodyLeft);
+        }
+        if !absent.is_empty() {
+            // Only the leader can tell a former member, whose removal changes nothing, from an unknown one.
+            let request = ChangeMembersRequest {
+                remove: absent,
+                ..ChangeMembersRequest::default()
+            };
+            client.change_members(&request).await?;
+        }
+        Ok(())
+    }
+
+    /// Saves what can be saved. Other data is a reason to refuse the change, or is reported if the change is forced.
+    async fn hand_over(
+        &self,
+        leaving: &Leaving,
+        report: &impl Fn(Progress),
+    ) -> Result<(), ChangeError> {
+        if !self.force {
+            let mut lost = leaving.keys().await;
+            lost.extend(leaving.silent.iter().map(|id| {
+                format!(
+                    "member {id} does not answer, and may have keys for transactions and messages of the feed that \
+                     are nowhere else. Start it, so that it can hand them over"
+                )
+            }));
+            if !lost.is_empty() {
+                return Err(ChangeError::WouldLoseData(lost));
+            }
+        }
+        let lost = leaving.hand_over().await;
+        if !lost.is_empty() && !self.force {
+            return Err(ChangeError::WouldLoseData(lost));
+        }
+        let silent = leaving.silent.iter().copied().map(Progress::Unreachable);
+        silent
+            .chain(lost.into_iter().map(Progress::Discarding))
+            .for_each(report);
+        Ok(())
     }
 
     async fn ask_leader(

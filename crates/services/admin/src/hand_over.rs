@@ -5,10 +5,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use quorate::NodeId;
-use quorate_kv::ClientError;
+use quorate_client::{Channel, ClientError, Failed, Members};
+use quorate_feed::proto::{HandOverRequest, feed_client::FeedClient};
+use quorate_transactions::proto::{StatusRequest, transactions_client::TransactionsClient};
 use tokio::time::{Instant, sleep};
+use tonic::Code;
 
-use crate::{Cluster, Progress, Survey};
+use crate::{Cluster, STATUS_TIMEOUT, Survey, printable};
 
 /// How long members may take to hand over.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,49 +22,78 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How often they are reminded while the change is under way. They publish and coordinate nothing for ten seconds each time.
 const REMIND: Duration = Duration::from_secs(3);
 
-/// Members that are to be removed, those of them that answer.
+/// The members that are to be removed. Data that cannot be examined counts as data that would be lost.
 pub(crate) struct Leaving {
-    feeds: Vec<(u32, quorate_feed::Client)>,
+    running: Vec<Running>,
+    /// The members that do not answer.
+    pub(crate) silent: Vec<u32>,
     stores: quorate_transactions::Client,
 }
 
+struct Running {
+    id: u32,
+    feed: Members<FeedClient<Channel>>,
+    has_store: bool,
+}
+
+/// Whether the member does not run the service, or has lost its part of it. It then has no data to lose.
+fn is_absent(failed: &Failed) -> bool {
+    matches!(
+        failed.code,
+        Some(Code::Unimplemented | Code::FailedPrecondition)
+    )
+}
+
 impl Leaving {
-    /// Those of `ids` that answer.
-    pub(crate) fn new(
+    /// Finds out which of `ids` answer, and which of those have a store for transactions.
+    pub(crate) async fn new(
         ids: &BTreeSet<u32>,
         survey: &Survey,
         members: &Cluster,
-        report: &impl Fn(Progress),
     ) -> Result<Self, ClientError> {
-        let mut feeds = Vec::new();
-        for id in ids.iter().filter(|id| survey.has(**id)) {
-            let Some(address) = survey.address(*id).filter(|_| survey.answers(*id)) else {
-                report(Progress::Unreachable(*id));
+        let (mut running, mut silent) = (Vec::new(), Vec::new());
+        for &id in ids.iter().filter(|id| survey.has(**id)) {
+            let Some(address) = survey.address(id).filter(|_| survey.answers(id)) else {
+                // A new member that has no vote yet has not stored anything of its own.
+                if survey.voters().is_none_or(|voters| voters.contains(&id)) {
+                    silent.push(id);
+                }
                 continue;
             };
-            let options = quorate_feed::ClientOptions::default();
-            let feed =
-                quorate_feed::Client::with_credentials([address], options, members.credentials())?;
-            feeds.push((*id, feed));
+            let credentials = || members.credentials();
+            let store =
+                Members::with_credentials([&address], credentials(), TransactionsClient::new)?;
+            let status = store.call(
+                Instant::now() + HAND_OVER_TIMEOUT,
+                STATUS_TIMEOUT,
+                |mut stub| async move { stub.status(StatusRequest {}).await },
+            );
+            running.push(Running {
+                id,
+                has_store: !status.await.is_err_and(|failed| is_absent(&failed)),
+                feed: Members::with_credentials([&address], credentials(), FeedClient::new)?,
+            });
         }
         let stores = quorate_transactions::Client::with_credentials(
             survey.addresses().chain(members.endpoints.iter().cloned()),
             quorate_transactions::ClientOptions::default(),
             members.credentials(),
         )?;
-        Ok(Leaving { feeds, stores })
+        Ok(Leaving {
+            running,
+            silent,
+            stores,
+        })
     }
 
-    /// Has the members hand over what only they have; returns what would be lost all the same.
+    /// Has the members hand over what only they have, and returns descriptions of the data that would still be lost.
     pub(crate) async fn hand_over(&self) -> Vec<String> {
-        let keys = self.keys().await;
-        if !keys.is_empty() {
-            return keys;
-        }
         let deadline = Instant::now() + HAND_OVER_TIMEOUT;
         loop {
-            let missing = self.ask().await;
+            let mut missing = self.ask().await;
             if missing.is_empty() || Instant::now() >= deadline {
+                // A transaction that was open may have written keys.
+                missing.extend(self.keys().await);
                 return missing;
             }
             sleep(PAUSE).await;
@@ -76,12 +108,19 @@ impl Leaving {
         }
     }
 
-    /// The keys of their stores, which no other member has.
-    async fn keys(&self) -> Vec<String> {
+    /// Describes the keys in the stores of the running members, which no other member has.
+    pub(crate) async fn keys(&self) -> Vec<String> {
         let mut needed = Vec::new();
-        for (id, _) in &self.feeds {
-            // A member that has lost its store has no keys.
-            let items = self.stores.list(NodeId(*id)).await.unwrap_or_default();
+        for Running { id, .. } in self.running.iter().filter(|member| member.has_store) {
+            let items = match self.stores.list(NodeId(*id)).await {
+                Ok(items) => items,
+                Err(error) => {
+                    needed.push(format!(
+                        "the store for transactions on member {id} may have keys, and cannot be read: {error}"
+                    ));
+                    continue;
+                }
+            };
             if let Some((key, value)) = items.first() {
                 let (key, value) = (printable(key), printable(value));
                 needed.push(format!(
@@ -94,25 +133,44 @@ impl Leaving {
         needed
     }
 
-    /// Asks the members to hand over; what is missing.
+    /// Asks the members to hand over, and describes the data that they still have alone.
     async fn ask(&self) -> Vec<String> {
         let mut missing = Vec::new();
-        for (id, feed) in &self.feeds {
-            let answers = feed.hand_over().await.into_iter();
-            let alone: u64 = answers.filter_map(|(_, answer)| answer.ok()).sum();
-            if alone > 0 {
-                missing.push(format!(
+        for Running {
+            id,
+            feed,
+            has_store,
+        } in &self.running
+        {
+            let asked = feed.call(
+                Instant::now() + STATUS_TIMEOUT,
+                STATUS_TIMEOUT,
+                |mut stub| async move { stub.hand_over(HandOverRequest {}).await },
+            );
+            match asked.await.map(|answer| answer.alone) {
+                Ok(0) => {}
+                Ok(alone) => missing.push(format!(
                     "{alone} messages of the feed are on member {id} alone"
-                ));
+                )),
+                Err(failed) if is_absent(&failed) => {}
+                Err(failed) => missing.push(format!(
+                    "messages of the feed may be on member {id} alone: {}",
+                    ClientError::from(failed)
+                )),
             }
-            // Nothing is open on a member that takes no part in transactions.
-            let open = self.stores.hand_over(NodeId(*id)).await.unwrap_or_default();
+            let open = match has_store {
+                true => self.stores.hand_over(NodeId(*id)).await,
+                false => Ok(0),
+            };
             let waiting = self.waiting_for(*id).await;
-            if open > 0 || waiting > 0 {
-                missing.push(format!(
-                    "{} transactions of member {id} are not finished at all participants",
-                    open.max(waiting)
-                ));
+            match open.map(|open| open.max(waiting)) {
+                Ok(0) => {}
+                Ok(open) => missing.push(format!(
+                    "{open} transactions of member {id} are not finished at all participants"
+                )),
+                Err(error) => {
+                    missing.push(format!("transactions of member {id} may be open: {error}"))
+                }
             }
         }
         missing
@@ -126,13 +184,5 @@ impl Leaving {
         let in_doubt = others.flat_map(|status| status.in_doubt);
         let ids = in_doubt.filter_map(|one| one.id);
         ids.filter(|one| one.coordinator == id).count() as u64
-    }
-}
-
-/// Clients choose keys and values, so control characters are escaped before they reach a terminal.
-fn printable(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) if !text.contains(char::is_control) => text.to_owned(),
-        _ => bytes.escape_ascii().to_string(),
     }
 }

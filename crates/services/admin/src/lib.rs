@@ -1,10 +1,11 @@
-//! Administration of a cluster as a client: what `quorate cluster status` and `quorate member` do.
+//! Administration of a cluster as a client: what `quorate cluster status`, `quorate member` and `quorate backup` do.
 //!
 //! [`Survey`] asks all members for their status. [`MembershipChange`] adds and removes members, and first has those that
-//! leave hand over the data that only they have.
+//! leave hand over the data that only they have. [`backup`] saves and restores the data of all replicated services.
 
 #![warn(missing_docs)]
 
+pub mod backup;
 mod change;
 mod hand_over;
 mod survey;
@@ -39,5 +40,13 @@ impl Cluster {
     /// The TLS and the token for a client of this cluster.
     pub fn credentials(&self) -> Credentials {
         Credentials::new(self.tls.clone(), self.token.clone())
+    }
+}
+
+/// Clients choose keys and values, so control characters are escaped before they reach a terminal.
+fn printable(bytes: &[u8]) -> String {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !text.contains(char::is_control) => text.to_owned(),
+        _ => bytes.escape_ascii().to_string(),
     }
 }

@@ -1,12 +1,16 @@
 //! The status of all members, and the health of the cluster derived from it.
 
+mod faults;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate::majority;
-use quorate_kv::proto::{Applicant, StatusResponse};
-use quorate_kv::{Client, ClientError, ClientOptions};
+use quorate_client::{ClientError, Members, StatusDetails};
+use quorate_kv::proto::kv_client::KvClient;
+use quorate_kv::proto::{Applicant, StatusRequest, StatusResponse};
 use tokio::task::JoinSet;
+use tonic::Response;
 
 use crate::Cluster;
 
@@ -19,6 +23,9 @@ pub const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Survey {
     /// One entry for each address that was asked, ordered by id.
     pub members: Vec<MemberStatus>,
+    cluster_id: Option<u64>,
+    /// See [`Survey::check_readiness`].
+    unready: BTreeSet<u32>,
 }
 
 /// A member, or an address at which there is none.
@@ -31,6 +38,7 @@ pub struct MemberStatus {
     pub id: Option<u32>,
     /// The member's answer, or the reason why there is none.
     pub answer: Result<StatusResponse, String>,
+    details: StatusDetails,
 }
 
 impl Survey {
@@ -64,25 +72,30 @@ impl Survey {
         members: &Cluster,
         max_wait: Duration,
     ) -> Result<(), ClientError> {
-        let options = ClientOptions {
-            attempt_timeout: max_wait,
-            ..ClientOptions::default()
-        };
         let mut asked = JoinSet::new();
         for address in addresses {
-            let client = Client::with_credentials([address], options, members.credentials())?;
-            asked.spawn(async move { client.status().await });
+            let member =
+                Members::with_credentials([address], members.credentials(), KvClient::new)?;
+            let ask = |mut stub: KvClient<_>| async move {
+                let response = stub.status(StatusRequest {}).await?;
+                let details = StatusDetails::of(response.metadata());
+                Ok(Response::new((response.into_inner(), details)))
+            };
+            asked.spawn(async move { member.each(max_wait, ask).await });
         }
-        let answers = asked.join_all().await;
-        let seen = answers
-            .into_iter()
-            .flatten()
-            .map(|(address, answer)| MemberStatus {
+        for (address, answer) in asked.join_all().await.into_iter().flatten() {
+            let (answer, details) = match answer {
+                Ok((status, details)) => (Ok(status), details),
+                Err(why) => (Err(why), StatusDetails::default()),
+            };
+            self.members.push(MemberStatus {
                 address,
                 id: answer.as_ref().ok().map(|status| status.id),
                 answer,
+                details,
             });
-        self.members.extend(seen);
+        }
+        self.exclude_strangers();
         Ok(())
     }
 
@@ -187,10 +200,25 @@ impl Survey {
     pub fn leader(&self) -> Option<u32> {
         let leaders = self.statuses().filter(|status| status.role == "leader");
         let leader = leaders.max_by_key(|status| status.term)?;
-        let follows =
-            |status: &&StatusResponse| status.leader == leader.id && status.term == leader.term;
-        let followers = self.statuses().filter(follows).count();
-        (followers >= self.needed()).then_some(leader.id)
+        (self.followers(leader.id).len() >= self.needed_by(leader.id)).then_some(leader.id)
+    }
+
+    /// The voters that follow `leader` in its term. A member that answers at two addresses counts once.
+    fn followers(&self, leader: u32) -> BTreeSet<u32> {
+        let own = self.statuses().filter(|status| status.id == leader);
+        let term = own.map(|status| status.term).max();
+        let voters = self.voters_of(leader);
+        let following = self
+            .statuses()
+            .filter(|it| it.leader == leader && Some(it.term) == term);
+        let ids = following.map(|status| status.id);
+        ids.filter(|id| voters.map_or(self.counts(*id), |voters| voters.contains(id)))
+            .collect()
+    }
+
+    /// Whether `id` is a member, and not a node that has left or is yet to join.
+    fn counts(&self, id: u32) -> bool {
+        self.latest().is_none() || self.has(id)
     }
 
     /// Why the leader takes no writes that need space.
@@ -202,7 +230,9 @@ impl Survey {
 
     /// The members that answer and do not follow the leader, as the continuation of a sentence.
     fn astray(&self, leader: u32) -> String {
-        let ids = self.statuses().filter(|status| status.leader != leader);
+        let ids = self
+            .statuses()
+            .filter(|status| status.leader != leader && self.counts(status.id));
         let ids: BTreeSet<u32> = ids.map(|status| status.id).collect();
         let parts = ids
             .iter()
@@ -248,10 +278,14 @@ impl Survey {
         silent.collect()
     }
 
-    /// Whether a majority follows one leader; if not, what is missing.
+    /// Whether a majority follows one leader that takes writes, and no member is misconfigured; if not, the reason.
     pub fn verdict(&self) -> Result<String, String> {
         if let Some(missing) = self.not_founded() {
             return Err(missing);
+        }
+        let fault = || self.leader().and_then(|leader| self.fault(leader));
+        if let Some(fault) = self.stranger().or_else(fault) {
+            return Err(fault);
         }
         let (answering, total) = (self.answering(), self.total());
         match (self.too_few("leader"), self.leader()) {
@@ -288,6 +322,7 @@ mod tests {
         let answer = |&(id, term, leader)| MemberStatus {
             address: format!("{id}:1"),
             id: Some(id),
+            details: StatusDetails::default(),
             answer: Ok(StatusResponse {
                 id,
                 term,
@@ -299,6 +334,7 @@ mod tests {
         };
         Survey {
             members: answers.iter().map(answer).collect(),
+            ..Survey::default()
         }
     }
 
@@ -352,6 +388,50 @@ mod tests {
             let verdict = survey.verdict().unwrap();
             assert_eq!(verdict, "works: member 3 leads, 3 of 3 members answer");
         }
+    }
+
+    #[test]
+    fn a_majority_that_follows_one_leader_is_not_enough() {
+        type Break = fn(&mut Survey);
+        let faults: [(Break, &str); 5] = [
+            (
+                |it| it.members[0].details.voters = vec![1, 2, 4],
+                "member 4 has left the cluster",
+            ),
+            (|it| it.unready = [1].into(), "member 1 makes no progress"),
+            (
+                |it| it.unready = [2, 3].into(),
+                "member 2 makes no progress",
+            ),
+            (
+                |it| it.members[2].details.leaders = [(100, 0)].into(),
+                "group 100 has no leader with a majority: it runs on 1 of 3",
+            ),
+            (
+                |it| it.members[2].details.cluster_id = Some(8),
+                "3:1 belongs to another cluster",
+            ),
+        ];
+        for (fault, expected) in faults {
+            let mut survey = survey(&[(1, 2, 1), (2, 2, 1), (3, 2, 1)]);
+            for seen in &mut survey.members {
+                (seen.details.cluster_id, seen.details.voters) = (Some(7), vec![1, 2, 3]);
+                seen.details
+                    .leaders
+                    .extend((seen.id < Some(3)).then_some((101, 2)));
+            }
+            survey.unready = [3].into();
+            assert!(survey.verdict().is_ok());
+            fault(&mut survey);
+            survey.exclude_strangers();
+            let verdict = survey.verdict().unwrap_err();
+            assert!(verdict.contains(expected), "{verdict}");
+        }
+    }
+
+    #[test]
+    fn a_member_at_two_addresses_counts_once() {
+        assert_eq!(survey(&[(1, 2, 1), (1, 2, 1), (2, 3, 0)]).leader(), None);
     }
 
     #[test]

@@ -3,13 +3,12 @@
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
+use quorate_admin::backup::Restored;
 use quorate_kv::backup::Summary;
 use quorate_kv::client::{Event, Swapped, Written};
 use quorate_kv::{Decided, Done, Item, proto::StatusResponse};
 use quorate_tool_support::{Failure, Outcome, insert, print, text, write};
 use serde_json::{Map, Value, json};
-
-use super::snapshot::Changes;
 
 /// Prints on standard output.
 #[derive(Clone, Copy)]
@@ -183,13 +182,9 @@ impl Printer {
         Ok(Outcome::Holds)
     }
 
-    pub(super) fn restored(
-        self,
-        file: &Path,
-        summary: Summary,
-        changes: Changes,
-    ) -> Result<Outcome, Failure> {
-        let Changes { written, deleted } = changes;
+    pub(super) fn restored(self, file: &Path, restored: &Restored) -> Result<Outcome, Failure> {
+        let (summary, written, deleted) =
+            (restored.contents.store, restored.written, restored.deleted);
         let line = if self.json {
             let mut object = json_of_file(file, summary);
             object.insert("written".to_owned(), written.into());
@@ -204,16 +199,6 @@ impl Printer {
         };
         print(&line)?;
         Ok(Outcome::Holds)
-    }
-
-    /// A restore is refused because of what the store holds for `key`.
-    pub(super) fn not_empty(self, key: &[u8]) -> Result<Outcome, Failure> {
-        eprintln!(
-            "quorate: nothing is restored: the store differs from the file at the key {}; restore into a new \
-             cluster, or delete and overwrite what this one has with --replace",
-            text(key)
-        );
-        Ok(Outcome::Refuted)
     }
 
     pub(super) fn event(self, event: &Event) -> Result<(), Failure> {

@@ -46,8 +46,9 @@ pub(crate) struct RemoveArgs {
 }
 
 const REMOVE_HELP: &str = "\
-The member may be down. If it runs, it hands over what only it has, and ends by itself. Keys that it stores for transactions have to be
-moved first, by transactions. To let it join again, start it with --join.
+A member that is down needs --force, because it may have keys for transactions. If it runs, it hands over what only it has, and
+ends by itself. Keys that it stores for transactions have to be moved first, by transactions. To let it join again,
+start it with --join.
 
 Example:
   quorate member remove 4";
@@ -72,6 +73,7 @@ pub(crate) struct ReplaceArgs {
 
 const REPLACE_HELP: &str = "\
 The new member gets its vote in the moment in which the old one loses it. Start the new one first, with --join.
+An old member that is down needs --force, because it may have keys for transactions.
 
 To go on with the same number after a disk was lost, see quorate member restore.
 
@@ -128,6 +130,7 @@ fn report(progress: Progress) {
             "quorate: the change is under way, and goes on if this command is stopped; until it ends {} decide",
             list(&voters)
         ),
+        Progress::Discarding(data) => eprintln!("quorate: discarded because of --force: {data}"),
         _ => {}
     }
 }

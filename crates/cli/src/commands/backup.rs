@@ -1,0 +1,241 @@
+//! `quorate backup`: saves all replicated services in one file, and restores them.
+
+use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use indicatif::{ProgressBar, ProgressStyle};
+use quorate_admin::Cluster;
+use quorate_admin::backup::{
+    self, BackupError, Contents, Groups, Restore, Restored, Scope, Source,
+};
+use quorate_kv::{Client, ClientOptions};
+use quorate_server::{Config, FEED, KV, REGISTERS};
+use quorate_tool_support::{Failure, Outcome, print, runtime};
+use serde_json::json;
+
+use super::client::{ClientArgs, Needs, explained};
+
+/// Options of `quorate backup`.
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    request: Request,
+
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+const HELP: &str = "\
+A file has the key-value store, the registers and the messages that the feed retains. It lacks the stores for transactions,
+locks, keys with a time to live or a lease, and state machines that a program has added.
+
+`restore` writes into a running cluster, usually a new one; stop its clients first. An interrupted restore continues when it is
+run again. If the cluster has other data than the file, nothing is written and the exit status is 1. Files of
+`quorate kv snapshot save` are accepted too.
+
+Examples:
+  quorate backup save monday
+  quorate backup save rescued --config node3.toml
+  quorate backup status monday
+  quorate backup restore monday";
+
+#[derive(Debug, Subcommand)]
+enum Request {
+    /// Save the key-value store, the registers and the feed in a file.
+    Save {
+        /// The backup file; an existing one is replaced once the new one is complete.
+        file: PathBuf,
+        /// Read the data directory of the stopped member that has this configuration, without any cluster.
+        #[arg(long, value_name = "CONFIG")]
+        config: Option<PathBuf>,
+    },
+    /// Write the data of a file into a running cluster.
+    Restore {
+        /// The file.
+        file: PathBuf,
+        /// Delete or overwrite keys that differ from the file. Registers and a feed that differ stay, and are named.
+        #[arg(long)]
+        replace: bool,
+    },
+    /// Check the integrity of a file, and print a summary.
+    Status {
+        /// The file.
+        file: PathBuf,
+    },
+}
+
+impl BackupArgs {
+    /// Makes the request.
+    pub(crate) fn run(self) -> Result<Outcome, Failure> {
+        let cluster = self.client.cluster()?;
+        runtime()?.block_on(async {
+            let made = self.make(&cluster).await;
+            explained(made, &cluster, Needs::Leader).await
+        })
+    }
+
+    async fn make(&self, cluster: &Cluster) -> Result<Outcome, Failure> {
+        let timeout = self.client.timeout;
+        let options = ClientOptions {
+            timeout,
+            ..ClientOptions::default()
+        };
+        let endpoints = cluster.endpoints.clone();
+        let store = &Client::with_credentials(endpoints, options, cluster.credentials())?;
+        match &self.request {
+            Request::Save { file, config } => {
+                let running = Source::Cluster {
+                    cluster,
+                    store,
+                    timeout,
+                };
+                let contents = save(running, config.as_deref(), Scope::All, file).await?;
+                self.print("saved", file, &contents, None)
+            }
+            Request::Restore { file, replace } => {
+                match restore(
+                    Restore::new(cluster, store, timeout).replace(*replace),
+                    file,
+                )
+                .await?
+                {
+                    Some(done) => self.print("restored", file, &done.contents, Some(&done)),
+                    None => Ok(Outcome::Refuted),
+                }
+            }
+            Request::Status { file } => self.print("intact", file, &inspect(file)?, None),
+        }
+    }
+
+    fn print(
+        &self,
+        state: &str,
+        file: &Path,
+        contents: &Contents,
+        restored: Option<&Restored>,
+    ) -> Result<Outcome, Failure> {
+        let (keys, revision) = (contents.store.keys, contents.store.revision);
+        let (file, registers, messages) = (file.display(), contents.registers, contents.messages);
+        let mut line = format!(
+            "{file}: {state}; keys: {keys}, at revision {revision}; registers: {registers}; messages: {messages}"
+        );
+        let mut object = json!({
+            "file": file.to_string(),
+            "revision": revision,
+            "keys": keys,
+            "registers": registers,
+            "messages": messages,
+            "left_out": contents.scope.left_out(),
+        });
+        if let Some(done) = restored {
+            line += &format!(
+                "; keys written: {}, deleted: {}",
+                done.written, done.deleted
+            );
+            object["written"] = done.written.into();
+            object["deleted"] = done.deleted.into();
+            object["skipped"] = done.skipped.iter().map(ToString::to_string).collect();
+        }
+        print(&match self.client.json {
+            true => object.to_string(),
+            false => line,
+        })?;
+        Ok(Outcome::Holds)
+    }
+}
+
+/// Saves the stopped member that has the configuration `config`, or else the `running` cluster.
+pub(super) async fn save(
+    running: Source<'_>,
+    config: Option<&Path>,
+    scope: Scope,
+    file: &Path,
+) -> Result<Contents, Failure> {
+    let member = config.map(Config::read).transpose()?;
+    let source = member.as_ref().map_or(running, |member| {
+        Source::Directory(
+            &member.node_options().data,
+            Groups::new(KV, REGISTERS, FEED),
+        )
+    });
+    let bar = progress("saved");
+    let saved = backup::save(&source, scope, file, &|done, all| show(&bar, done, all)).await;
+    bar.finish_and_clear();
+    let contents = saved.map_err(failure)?;
+    name_left_out(scope);
+    if member.is_some() {
+        eprintln!("quorate: writes that reached only other members are not in the file either");
+    }
+    Ok(contents)
+}
+
+/// Restores a file. Returns `None`, after printing the reason, if the cluster has other data.
+pub(super) async fn restore(
+    restore: Restore<'_>,
+    file: &Path,
+) -> Result<Option<Restored>, Failure> {
+    let bar = progress("restored");
+    let restored = restore
+        .apply(file, &|done, all| show(&bar, done, all))
+        .await;
+    bar.finish_and_clear();
+    if let Err(error @ BackupError::Differs(_)) = &restored {
+        eprintln!(
+            "quorate: {error}; restore into a new cluster, or delete and overwrite the keys of this one with --replace"
+        );
+        return Ok(None);
+    }
+    let restored = restored.map_err(failure)?;
+    name_left_out(restored.contents.scope);
+    for conflict in &restored.skipped {
+        eprintln!("quorate: not restored: {conflict}");
+    }
+    Ok(Some(restored))
+}
+
+/// Verifies a file.
+pub(super) fn inspect(file: &Path) -> Result<Contents, Failure> {
+    let contents = backup::inspect(file).map_err(failure)?;
+    name_left_out(contents.scope);
+    Ok(contents)
+}
+
+fn name_left_out(scope: Scope) {
+    eprintln!("quorate: not in the file: {}", scope.left_out().join("; "));
+    if scope != Scope::All {
+        eprintln!("quorate: to save registers and the feed too, use quorate backup save");
+    }
+}
+
+/// A progress bar, which is hidden unless standard error is a terminal.
+fn progress(what: &'static str) -> ProgressBar {
+    if !io::stderr().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template("{msg} {pos} of {len} keys, {elapsed}");
+    let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
+    ProgressBar::new(0).with_style(style).with_message(what)
+}
+
+fn show(bar: &ProgressBar, done: u64, all: u64) {
+    bar.set_length(all);
+    bar.set_position(done);
+}
+
+fn failure(error: BackupError) -> Failure {
+    match error {
+        BackupError::Io {
+            action,
+            path,
+            source,
+        } => Failure::local(format!("{action} {}", path.display()))(source),
+        BackupError::Client(error) => error.into(),
+        BackupError::IsDirectory(_) | BackupError::WouldNarrow(_) => {
+            Failure::usage(error.to_string())
+        }
+        BackupError::Invalid { .. } | BackupError::Salvage(_) => Failure::fault(error.to_string()),
+        error => Failure::Cluster(error.to_string()),
+    }
+}

@@ -1,0 +1,173 @@
+//! Backups of all replicated services: the key-value store, the registers and the feed's retained messages.
+//!
+//! [`save`] writes a file from a running cluster or from a stopped member's directory, [`inspect`] verifies one, and
+//! [`Restore`] writes one into a running cluster. They also handle the files of [`quorate_kv::backup`], which have only
+//! the key-value store.
+//!
+//! Each service is saved in a consistent state, one after the other. No order is defined between services.
+
+mod file;
+mod keys;
+mod restore;
+mod save;
+
+pub use file::inspect;
+pub use restore::{Restore, Restored};
+pub use save::{Groups, Source, save};
+
+use std::io;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use quorate::SalvageError;
+use quorate_kv::ClientError;
+use quorate_kv::backup::{SnapshotError, Summary};
+
+use crate::printable;
+
+/// The services that a backup file covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scope {
+    /// All replicated services.
+    All,
+    /// Only the key-value store, in the format of [`quorate_kv::backup`].
+    KeyValueStore,
+}
+
+impl Scope {
+    /// Descriptions of the data that a file of this scope lacks.
+    pub fn left_out(self) -> &'static [&'static str] {
+        const LEFT_OUT: [&str; 5] = [
+            "registers",
+            "the feed",
+            "the stores for transactions",
+            "locks and keys with a time to live or a lease",
+            "state machines that a program has added",
+        ];
+        match self {
+            Scope::All => &LEFT_OUT[2..],
+            Scope::KeyValueStore => &LEFT_OUT,
+        }
+    }
+}
+
+/// A summary of a backup file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Contents {
+    /// The services that the file covers.
+    pub scope: Scope,
+    /// The part of the file that has the key-value store.
+    pub store: Summary,
+    /// The number of registers.
+    pub registers: u64,
+    /// The number of the feed's messages.
+    pub messages: u64,
+    /// An upper bound on the fencing tokens that the cluster had issued; 0 if the file does not record it.
+    pub token: u64,
+}
+
+/// Receives the number of keys that are done and their total, while the key-value store is saved or restored.
+pub type Report<'r> = &'r (dyn Fn(u64, u64) + Sync);
+
+/// Data of a cluster that differs from a backup file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Conflict {
+    /// This key has another value, or is not in the file.
+    #[error("the store differs from the file at the key {}", printable(.0))]
+    Key(Bytes),
+    /// This register is decided with another value.
+    #[error("the register {} has another value than in the file, and cannot be changed", printable(.0))]
+    Register(Bytes),
+    /// The feed has messages that are not those of the file.
+    #[error("the feed has other messages than the file, and they cannot be deleted")]
+    Feed,
+}
+
+/// Why a backup was not saved, read or restored.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// An operation on a file failed.
+    #[error("{action} {}: {source}", path.display())]
+    Io {
+        /// The operation, such as "reading".
+        action: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The file is not an intact backup that this release can read.
+    #[error("{}: {source}", path.display())]
+    Invalid {
+        /// The file.
+        path: PathBuf,
+        /// The defect.
+        source: SnapshotError,
+    },
+    /// The path to save to is a directory.
+    #[error("{} is a directory: name a file", .0.display())]
+    IsDirectory(PathBuf),
+    /// A backup of the key-value store alone would replace this backup of all services.
+    #[error("{} is a backup of all services, whose registers and feed would be lost: name another file", .0.display())]
+    WouldNarrow(PathBuf),
+    /// The stopped member's directory cannot be read.
+    #[error(transparent)]
+    Salvage(#[from] SalvageError),
+    /// A request failed before anything was changed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The cluster has no working majority; see [`Survey::verdict`](crate::Survey::verdict).
+    #[error("{0}")]
+    Unavailable(String),
+    /// The member did not send a complete snapshot.
+    #[error("the member's snapshot is incomplete, save again: {0}")]
+    Transfer(SnapshotError),
+    /// The cluster has other data than the file. Nothing was written.
+    #[error("nothing is restored: {0}")]
+    Differs(Conflict),
+    /// Another client has written during the restore.
+    #[error(
+        "the restore is not complete, because another client has written meanwhile: {0}; stop the clients, and \
+         restore with --replace"
+    )]
+    WrittenMeanwhile(Conflict),
+    /// A write failed. Repeating the restore continues it.
+    #[error("the restore is not complete, run it again to go on: {0}")]
+    Incomplete(ClientError),
+}
+
+impl BackupError {
+    fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
+        move |source| BackupError::Io {
+            action,
+            path: path.into(),
+            source,
+        }
+    }
+}
+
+/// Connects to all members that answer, not only to the endpoints.
+async fn connect(
+    cluster: &crate::Cluster,
+    timeout: std::time::Duration,
+) -> Result<(quorate_register::Client, quorate_feed::Client), BackupError> {
+    let survey = crate::Survey::take(cluster, timeout.min(crate::STATUS_TIMEOUT)).await?;
+    if let Some(why) = survey.not_founded().or(survey.too_few("majority")) {
+        return Err(BackupError::Unavailable(why));
+    }
+    let answering = survey.members.iter().filter(|seen| seen.answer.is_ok());
+    let addresses = answering.map(|seen| &seen.address);
+    let options = quorate_client::ClientOptions {
+        timeout,
+        ..Default::default()
+    };
+    let credentials = || cluster.credentials();
+    Ok((
+        quorate_register::Client::with_credentials(addresses.clone(), options, credentials())?,
+        quorate_feed::Client::with_credentials(addresses, options, credentials())?,
+    ))
+}

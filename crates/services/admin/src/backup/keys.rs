@@ -1,0 +1,204 @@
+//! Restoring the key-value store: the file and the store are compared key by key, and the differences are written.
+
+use std::collections::VecDeque;
+use std::path::Path;
+
+use bytes::Bytes;
+use quorate_kv::client::key_after;
+use quorate_kv::{Client, Expected, Item};
+use tokio::task::JoinSet;
+
+use super::file::{StoreReader, open, unreadable};
+use super::restore::REQUESTS_AHEAD;
+use super::{BackupError, Conflict};
+
+/// Fails if a restore would have to overwrite or delete a key.
+pub(super) async fn check(client: &Client, path: &Path) -> Result<(), BackupError> {
+    let mut merge = Merge::new(client, path)?;
+    while let Some(step) = merge.next().await? {
+        if let Step::Overwrite(Item { key, .. }) | Step::Delete(key) = step {
+            return Err(BackupError::Differs(Conflict::Key(key)));
+        }
+    }
+    Ok(())
+}
+
+/// Makes the store match the file, and returns the numbers of keys that were written and deleted.
+pub(super) async fn restore(
+    client: &Client,
+    path: &Path,
+    replace: bool,
+    report: impl Fn(u64),
+) -> Result<(u64, u64), BackupError> {
+    let mut merge = Merge::new(client, path)?;
+    let mut writes = JoinSet::new();
+    let (mut written, mut deleted) = (0, 0);
+    while let Some(step) = merge.next().await? {
+        report(merge.read);
+        match step {
+            Step::Keep => continue,
+            Step::Create(_) | Step::Overwrite(_) => written += 1,
+            Step::Delete(_) => deleted += 1,
+        }
+        writes.spawn(carry_out(client.clone(), step, replace));
+        if writes.len() >= REQUESTS_AHEAD
+            && let Some(write) = writes.join_next().await
+        {
+            finished(write)?;
+        }
+    }
+    while let Some(write) = writes.join_next().await {
+        finished(write)?;
+    }
+    Ok((written, deleted))
+}
+
+/// No write is aborted, so a task fails only by a panic.
+fn finished<T>(write: Result<T, tokio::task::JoinError>) -> T {
+    write.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+async fn carry_out(client: Client, step: Step, replace: bool) -> Result<(), BackupError> {
+    let written_meanwhile = |key| Err(BackupError::WrittenMeanwhile(Conflict::Key(key)));
+    let incomplete = BackupError::Incomplete;
+    match step {
+        Step::Keep => Ok(()),
+        Step::Delete(key) | Step::Overwrite(Item { key, .. }) if !replace => written_meanwhile(key),
+        Step::Delete(key) => client.delete(key).await.map(drop).map_err(incomplete),
+        Step::Create(Item { key, value, .. }) if !replace => {
+            // A value that another client has written meanwhile is not overwritten.
+            let swap = client.compare_and_swap(key.clone(), Expected::Absent, value.clone());
+            match swap.await.map_err(incomplete)?.current {
+                Some(current) if current.value != value => written_meanwhile(key),
+                _ => Ok(()),
+            }
+        }
+        Step::Create(Item { key, value, .. }) | Step::Overwrite(Item { key, value, .. }) => {
+            client.put(key, value).await.map(drop).map_err(incomplete)
+        }
+    }
+}
+
+/// The action that makes one key of the store match the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Step {
+    Keep,
+    Create(Item),
+    Overwrite(Item),
+    Delete(Bytes),
+}
+
+impl Step {
+    /// Takes the item with the lesser key from `saved` or `stored`, or both if their keys are equal.
+    fn next(saved: &mut Option<Item>, stored: &mut Option<Item>) -> Option<Step> {
+        match (saved.take(), stored.take()) {
+            (None, None) => None,
+            (Some(new), Some(old)) if new.key == old.key => Some(match new.value == old.value {
+                true => Step::Keep,
+                false => Step::Overwrite(new),
+            }),
+            (Some(new), old) if old.as_ref().is_none_or(|old| new.key < old.key) => {
+                *stored = old;
+                Some(Step::Create(new))
+            }
+            (new, old) => {
+                *saved = new;
+                old.map(|old| Step::Delete(old.key))
+            }
+        }
+    }
+}
+
+/// The file and the store side by side, in the order of their keys.
+struct Merge<'c> {
+    client: &'c Client,
+    path: &'c Path,
+    file: StoreReader,
+    /// Items read from the file.
+    read: u64,
+    saved: Option<Item>,
+    stored: Option<Item>,
+    page: VecDeque<Item>,
+    /// Where the store's next page begins, if there is one.
+    start: Option<Bytes>,
+}
+
+impl<'c> Merge<'c> {
+    fn new(client: &'c Client, path: &'c Path) -> Result<Self, BackupError> {
+        Ok(Merge {
+            client,
+            path,
+            file: open(path)?.into_store().map_err(unreadable(path))?,
+            read: 0,
+            saved: None,
+            stored: None,
+            page: VecDeque::new(),
+            start: Some(Bytes::new()),
+        })
+    }
+
+    async fn next(&mut self) -> Result<Option<Step>, BackupError> {
+        if self.saved.is_none() {
+            self.saved = self.file.next_item().map_err(unreadable(self.path))?;
+            self.read += u64::from(self.saved.is_some());
+        }
+        if self.stored.is_none() {
+            // What is written meanwhile comes before the next page.
+            if self.page.is_empty()
+                && let Some(start) = self.start.take()
+            {
+                let page = self.client.page(start, Bytes::new(), 0).await?;
+                let last = page.items.last().filter(|_| page.more);
+                self.start = last.map(|last| key_after(&last.key));
+                self.page = page.items.into();
+            }
+            self.stored = self.page.pop_front();
+        }
+        Ok(Step::next(&mut self.saved, &mut self.stored))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn item(text: &str) -> Item {
+        let (key, value) = text.split_once('=').unwrap();
+        Item {
+            key: Bytes::copy_from_slice(key.as_bytes()),
+            value: Bytes::copy_from_slice(value.as_bytes()),
+            revision: 1,
+        }
+    }
+
+    fn steps(saved: &str, stored: &str) -> Vec<Step> {
+        let mut file = saved.split_whitespace().map(item);
+        let mut store = stored.split_whitespace().map(item);
+        let (mut saved, mut stored) = (None, None);
+        std::iter::from_fn(|| {
+            saved = saved.take().or_else(|| file.next());
+            stored = stored.take().or_else(|| store.next());
+            Step::next(&mut saved, &mut stored)
+        })
+        .collect()
+    }
+
+    #[test]
+    fn a_store_becomes_what_the_file_has() {
+        let create = |text| Step::Create(item(text));
+        assert_eq!(steps("a=1 b=2", ""), [create("a=1"), create("b=2")]);
+        assert_eq!(
+            steps("b=2 c=3 e=5", "a=1 c=3 d=4 e=0 f=6"),
+            [
+                Step::Delete("a".into()),
+                create("b=2"),
+                Step::Keep,
+                Step::Delete("d".into()),
+                Step::Overwrite(item("e=5")),
+                Step::Delete("f".into()),
+            ]
+        );
+        assert_eq!(steps("a=1 b=2", "a=1"), [Step::Keep, create("b=2")]);
+        assert_eq!(steps("", ""), []);
+    }
+}

@@ -1,0 +1,227 @@
+//! Restoring a backup into a running cluster.
+//!
+//! A restore skips data that is already there, so it can be interrupted and repeated.
+
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt, stream};
+use quorate_feed::{BODY_BYTES_MAX, Message, REQUEST_BYTES_MAX};
+use quorate_register::Held;
+
+use super::file::{self, Entry, unreadable};
+use super::{BackupError, Conflict, Contents, Report, Scope, connect, inspect, keys};
+use crate::Cluster;
+
+/// The number of requests that are in flight at the same time; they share syncs.
+pub(super) const REQUESTS_AHEAD: usize = 128;
+
+/// A restore of one file.
+pub struct Restore<'r> {
+    cluster: &'r Cluster,
+    store: &'r quorate_kv::Client,
+    timeout: Duration,
+    replace: bool,
+}
+
+/// The result of a restore.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The summary of the file.
+    pub contents: Contents,
+    /// The number of keys that were written.
+    pub written: u64,
+    /// The number of keys that were deleted because they are not in the file.
+    pub deleted: u64,
+    /// Data of the file that [`Restore::replace`] could not restore.
+    pub skipped: Vec<Conflict>,
+}
+
+impl<'r> Restore<'r> {
+    /// A restore into `cluster`. `store` writes the keys, and `timeout` limits each request to the other services.
+    pub fn new(cluster: &'r Cluster, store: &'r quorate_kv::Client, timeout: Duration) -> Self {
+        Restore {
+            cluster,
+            store,
+            timeout,
+            replace: false,
+        }
+    }
+
+    /// Whether a cluster with other data is accepted. Keys that differ from the file are then deleted or overwritten.
+    /// Registers and a feed that differ cannot be changed, and are [skipped](Restored::skipped). Off by default.
+    #[must_use]
+    pub fn replace(self, replace: bool) -> Self {
+        Restore { replace, ..self }
+    }
+
+    /// Restores the file `path`, of either [`Scope`]. Afterwards, revisions and fencing tokens are above those of the
+    /// saved cluster.
+    ///
+    /// # Errors
+    ///
+    /// See [`BackupError`]. Nothing is written if the file is not intact, or the cluster has other data.
+    pub async fn apply(&self, path: &Path, report: Report<'_>) -> Result<Restored, BackupError> {
+        let contents = inspect(path)?;
+        let others = match contents.scope {
+            Scope::All => Some(connect(self.cluster, self.timeout).await?),
+            Scope::KeyValueStore => None,
+        };
+        let mut skipped = Vec::new();
+        let mut unpublished = Vec::new();
+        if let Some((registers, feed)) = &others {
+            let (messages, retained) = (messages(path)?, feed.retained().await?);
+            match published(&messages, &retained) {
+                Some(count) => unpublished.extend(messages.into_iter().skip(count)),
+                None if self.replace => skipped.push(Conflict::Feed),
+                None => return Err(BackupError::Differs(Conflict::Feed)),
+            }
+            if !self.replace {
+                check_registers(registers, path).await?;
+            }
+        }
+        if !self.replace {
+            keys::check(self.store, path).await?;
+        }
+
+        let report = |done| report(done, contents.store.keys);
+        let (written, deleted) = keys::restore(self.store, path, self.replace, report).await?;
+        if let Some((registers, feed)) = &others {
+            let differing = propose(registers, path).await?;
+            if let Some(first) = differing.first().filter(|_| !self.replace) {
+                return Err(BackupError::WrittenMeanwhile(first.clone()));
+            }
+            skipped.extend(differing);
+            publish(feed, &unpublished).await?;
+        }
+        Ok(Restored {
+            contents,
+            written,
+            deleted,
+            skipped,
+        })
+    }
+}
+
+fn entries(path: &Path) -> Result<impl Iterator<Item = Result<Entry, BackupError>>, BackupError> {
+    let mut reader = file::open(path)?;
+    let next = move || reader.next_entry().map_err(unreadable(path)).transpose();
+    Ok(std::iter::from_fn(next))
+}
+
+fn registers(
+    path: &Path,
+) -> Result<impl Stream<Item = Result<(Bytes, Bytes), BackupError>>, BackupError> {
+    let registers = entries(path)?.filter_map(|entry| match entry {
+        Ok(Entry::Register(key, value)) => Some(Ok((key, value))),
+        Ok(_) => None,
+        Err(error) => Some(Err(error)),
+    });
+    Ok(stream::iter(registers))
+}
+
+/// The messages fit into memory, because the feed retains only a few MiB.
+fn messages(path: &Path) -> Result<Vec<(String, Bytes)>, BackupError> {
+    let mut messages = Vec::new();
+    for entry in entries(path)? {
+        if let Entry::Message(author, body) = entry? {
+            messages.push((author, body));
+        }
+    }
+    Ok(messages)
+}
+
+async fn check_registers(
+    client: &quorate_register::Client,
+    path: &Path,
+) -> Result<(), BackupError> {
+    let check = |(key, value): (Bytes, Bytes)| async move {
+        match client.read(&key).await? {
+            Some(held) if held != value => Err(BackupError::Differs(Conflict::Register(key))),
+            _ => Ok(()),
+        }
+    };
+    let registers = registers(path)?;
+    registers
+        .try_for_each_concurrent(REQUESTS_AHEAD, check)
+        .await
+}
+
+/// Proposes all registers of the file, and returns those that are decided differently.
+async fn propose(
+    client: &quorate_register::Client,
+    path: &Path,
+) -> Result<Vec<Conflict>, BackupError> {
+    let propose = |(key, value): (Bytes, Bytes)| async move {
+        let held = client.propose(&key, value).await;
+        let held = held.map_err(BackupError::Incomplete)?;
+        Ok((held != Held::Proposed).then_some(Conflict::Register(key)))
+    };
+    let proposals = registers(path)?.map_ok(propose);
+    let conflicts = proposals.try_buffered(REQUESTS_AHEAD);
+    let conflicts = conflicts.try_filter_map(|conflict| std::future::ready(Ok(conflict)));
+    conflicts.try_collect().await
+}
+
+/// The number of `saved` messages that a feed with these `retained` ones already has; `None` if it has other messages.
+fn published(saved: &[(String, Bytes)], retained: &[Message]) -> Option<usize> {
+    let are_at = |start: usize| {
+        let mut pairs = saved.iter().skip(start).zip(retained);
+        pairs.all(|((author, body), message)| *author == message.author && *body == message.body)
+    };
+    let Some(first) = retained.first().filter(|_| !saved.is_empty()) else {
+        return Some(0);
+    };
+    // The feed may have discarded the oldest messages of an earlier restore. It has not if it is the saved feed itself.
+    let discarded = usize::try_from(first.position.saturating_sub(1)).ok()?;
+    let mut starts = [discarded, 0].into_iter();
+    let start = starts.find(|start| *start < saved.len() && are_at(*start))?;
+    Some(saved.len().min(start + retained.len()))
+}
+
+/// One client publishes all messages, so each causally follows the one before it.
+async fn publish(
+    client: &quorate_feed::Client,
+    messages: &[(String, Bytes)],
+) -> Result<(), BackupError> {
+    let runs = messages.chunk_by(|one, next| one.0 == next.0);
+    for batch in runs.flat_map(|run| run.chunks(REQUEST_BYTES_MAX / BODY_BYTES_MAX)) {
+        let bodies = batch.iter().map(|(_, body)| body.clone());
+        let published = client.publish(&batch[0].0, bodies).await;
+        published.map_err(BackupError::Incomplete)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_of_the_feed_continues_only_after_its_own_messages() {
+        let saved = ["a", "b", "c"].map(|body| (String::new(), Bytes::from(body)));
+        for (first, bodies, expected) in [
+            (1, "", Some(0)),
+            (1, "a b", Some(2)),
+            (2, "b", Some(2)),
+            (1, "a b c d", Some(3)),
+            (70, "a b c", Some(3)),
+            (1, "a x", None),
+            (70, "x", None),
+        ] {
+            let message = |(position, body): (u64, &'static str)| Message {
+                sender: quorate::NodeId(1),
+                sequence: position,
+                position,
+                clock: quorate_feed::Clock::new(),
+                author: String::new(),
+                body: body.into(),
+            };
+            let retained = (first..).zip(bodies.split_whitespace()).map(message);
+            let retained: Vec<_> = retained.collect();
+            assert_eq!(published(&saved, &retained), expected, "{bodies}");
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Saving a backup. A file appears under its name only when it is complete and durable.
+
+use std::fs::{self, OpenOptions};
+use std::io::{BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate::storage::{Disk, Options, RecordLog};
+use quorate::{GroupId, Index, Replica, SalvageError};
+use quorate_kv::backup::{SnapshotError, SnapshotWriter, Summary, write_map};
+use quorate_kv::client::Snapshot;
+use quorate_kv::{Client, Map};
+
+use super::file::{self, BUFFER_BYTES, Entry, Writer};
+use super::{BackupError, Contents, Report, Scope, connect};
+use crate::Cluster;
+
+/// The groups in which a member runs its services.
+#[derive(Clone, Copy, Debug)]
+pub struct Groups {
+    store: GroupId,
+    registers: GroupId,
+    feed: GroupId,
+}
+
+impl Groups {
+    /// The groups of the key-value store, the registers and the feed.
+    pub fn new(store: GroupId, registers: GroupId, feed: GroupId) -> Self {
+        Groups {
+            store,
+            registers,
+            feed,
+        }
+    }
+}
+
+/// The origin of a backup.
+#[non_exhaustive]
+pub enum Source<'s> {
+    /// A running cluster with a majority.
+    Cluster {
+        /// The members.
+        cluster: &'s Cluster,
+        /// The client that reads the key-value store.
+        store: &'s Client,
+        /// The limit for each request to the other services.
+        timeout: Duration,
+    },
+    /// The data directory of a stopped member. The backup lacks writes that only other members had, and may contain
+    /// writes that were never acknowledged.
+    Directory(&'s Path, Groups),
+}
+
+/// Saves the services of `scope` in the file `path`, which is replaced if it exists.
+///
+/// # Errors
+///
+/// See [`BackupError`]. An existing file is unchanged after an error.
+pub async fn save(
+    source: &Source<'_>,
+    scope: Scope,
+    path: &Path,
+    report: Report<'_>,
+) -> Result<Contents, BackupError> {
+    if path.is_dir() {
+        return Err(BackupError::IsDirectory(path.to_owned()));
+    }
+    let has_all = || path.is_file() && file::open(path).is_ok_and(|old| old.scope == Scope::All);
+    if scope != Scope::All && has_all() {
+        return Err(BackupError::WouldNarrow(path.to_owned()));
+    }
+    let part = Part::of(path);
+    let unwritten = || BackupError::io("writing", &part.0);
+    let mut options = OpenOptions::new();
+    // Other users of this machine must not read the cluster's data.
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let out = options.open(&part.0).map_err(unwritten())?;
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let (mut registers, mut messages) = (0, 0);
+    let (store, token) = if scope == Scope::All {
+        let mut writer = Writer::new(&mut out).map_err(unwritten())?;
+        let write = |entry: Entry| {
+            registers += u64::from(matches!(entry, Entry::Register(..)));
+            messages += u64::from(matches!(entry, Entry::Message(..)));
+            writer.write(&entry).map_err(unwritten())
+        };
+        source.entries(write).await?;
+        let (store, token) = source.store().await?;
+        writer.write(&Entry::Token(token)).map_err(unwritten())?;
+        writer.finish().map_err(unwritten())?;
+        (store, token)
+    } else {
+        (source.store().await?.0, 0)
+    };
+    let store = store.write(&mut out, &part.0, report).await?;
+    let synced = out.flush().and_then(|()| out.get_ref().sync_all());
+    synced.map_err(unwritten())?;
+    quorate_process::disk::rename(&part.0, path).map_err(BackupError::io("renaming", &part.0))?;
+    Ok(Contents {
+        scope,
+        store,
+        registers,
+        messages,
+        token,
+    })
+}
+
+/// A file that is not complete yet. It is removed on drop, unless it was renamed.
+struct Part(PathBuf);
+
+impl Part {
+    /// Each process has its own name, because two may save at the same time.
+    fn of(path: &Path) -> Self {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!(".{}.part", std::process::id()));
+        Part(name.into())
+    }
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        // The error that ended the backup matters more than this one.
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+impl Source<'_> {
+    /// Passes all registers, and then the feed's messages, to `write`.
+    async fn entries(
+        &self,
+        mut write: impl FnMut(Entry) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        match *self {
+            Source::Cluster {
+                cluster, timeout, ..
+            } => {
+                let (registers, feed) = connect(cluster, timeout).await?;
+                let mut pages = registers.list();
+                while let Some(page) = pages.next().await? {
+                    for (key, value) in page {
+                        write(Entry::Register(key, value))?;
+                    }
+                }
+                let mut messages = feed.retained().await?.into_iter();
+                messages.try_for_each(|one| write(Entry::Message(one.author, one.body)))
+            }
+            Source::Directory(data, groups) => {
+                salvage_entries(data, groups)?.try_for_each(&mut write)
+            }
+        }
+    }
+
+    /// The key-value store at one revision, and an upper bound on its fencing tokens.
+    async fn store(&self) -> Result<(Store, u64), BackupError> {
+        match *self {
+            Source::Cluster { store, .. } => {
+                let snapshot = store.snapshot().await?;
+                let token = snapshot.revision;
+                Ok((Store::Streamed(Box::new(snapshot)), token))
+            }
+            Source::Directory(data, groups) => {
+                let (map, Index(revision)) = Replica::salvage(data, groups.store, Map::new())?;
+                Ok((Store::Salvaged(Box::new(map), revision), revision))
+            }
+        }
+    }
+}
+
+/// The key-value store at one revision.
+enum Store {
+    Streamed(Box<Snapshot>),
+    Salvaged(Box<Map>, u64),
+}
+
+impl Store {
+    /// Writes all items to `out`, which is the file `part`.
+    async fn write(
+        self,
+        out: impl Write,
+        part: &Path,
+        report: Report<'_>,
+    ) -> Result<Summary, BackupError> {
+        let failed = |error| match error {
+            SnapshotError::Io(source) => BackupError::io("writing", part)(source),
+            error => BackupError::Transfer(error),
+        };
+        let written = match self {
+            Store::Streamed(mut snapshot) => {
+                let writer = SnapshotWriter::new(out, snapshot.revision, snapshot.keys);
+                let mut writer = writer.map_err(BackupError::io("writing", part))?;
+                while let Some(items) = snapshot.next().await? {
+                    writer.write(&items).map_err(failed)?;
+                    report(writer.found(), snapshot.keys);
+                }
+                writer.finish()
+            }
+            Store::Salvaged(map, revision) => write_map(&map, revision, out),
+        };
+        Ok(written.map_err(failed)?.1)
+    }
+}
+
+fn salvage_entries(
+    data: &Path,
+    groups: Groups,
+) -> Result<impl Iterator<Item = Entry>, SalvageError> {
+    // Opening a log would create the directory.
+    if !data.is_dir() {
+        return Err(SalvageError::Nothing {
+            data: data.to_owned(),
+            group: groups.store,
+        });
+    }
+    let log = RecordLog::open(data, Options::default(), Disk::real())?;
+    let registers = quorate_register::salvage(&log, groups.registers)?.into_iter();
+    let messages = quorate_feed::salvage(&log, groups.feed, &Default::default())?.into_iter();
+    let registers = registers.map(|(key, value)| Entry::Register(key, value));
+    Ok(registers.chain(messages.map(|(author, body)| Entry::Message(author, body))))
+}

@@ -1,0 +1,165 @@
+//! Faults of a cluster in which a majority answers and follows one leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_client::Members;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::Code;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
+
+use super::{MemberStatus, Survey};
+use crate::Cluster;
+
+/// The pause before a member that is not ready is asked again.
+const PAUSE: Duration = Duration::from_millis(50);
+
+impl Survey {
+    /// Sets aside the answers of members of another cluster. The cluster is the one to which most endpoints belong.
+    pub(super) fn exclude_strangers(&mut self) {
+        let ids = || self.members.iter().filter_map(|it| it.details.cluster_id);
+        let commonest = ids().max_by_key(|id| ids().filter(|other| other == id).count());
+        self.cluster_id = self.cluster_id.or(commonest);
+        for seen in &mut self.members {
+            if seen.answer.is_ok()
+                && let Some((own, theirs)) = self.cluster_id.zip(seen.details.cluster_id)
+                && own != theirs
+            {
+                seen.answer = Err(format!(
+                    "belongs to another cluster ({theirs:016x}, not {own:016x}): check its address and its data directory"
+                ));
+            }
+        }
+    }
+
+    /// Asks the leader and its followers whether they are ready, as `/readyz` does. A member is not if it makes no
+    /// progress, or one of its services is not. [`Survey::verdict`] then requires a ready leader and a ready majority.
+    pub async fn check_readiness(&mut self, cluster: &Cluster, max_wait: Duration) {
+        let Some(leader) = self.leader() else { return };
+        let deadline = Instant::now() + max_wait;
+        let mut asked = JoinSet::new();
+        for seen in &self.members {
+            if let Some(status) = seen.answer.as_ref().ok().filter(|it| it.leader == leader) {
+                let (id, address, cluster) = (status.id, seen.address.clone(), cluster.clone());
+                asked.spawn(
+                    async move { is_unready(address, cluster, deadline).await.then_some(id) },
+                );
+            }
+        }
+        self.unready = asked.join_all().await.into_iter().flatten().collect();
+    }
+
+    /// The first reason why the cluster does not work although a majority follows `leader`.
+    pub(super) fn fault(&self, leader: u32) -> Option<String> {
+        self.absent_voter(leader)
+            .or_else(|| self.without_progress(leader))
+            .or_else(|| self.leaderless_group())
+    }
+
+    /// Describes the first address at which a member of another cluster answers.
+    pub(super) fn stranger(&self) -> Option<String> {
+        let is_stranger = |seen: &&MemberStatus| {
+            seen.details.cluster_id.is_some() && seen.details.cluster_id != self.cluster_id
+        };
+        let address = &self.members.iter().find(is_stranger)?.address;
+        Some(format!(
+            "the member at {address} belongs to another cluster"
+        ))
+    }
+
+    /// The voting members of the key-value store, as the leader knows them; `None` if it does not report them.
+    pub(crate) fn voters(&self) -> Option<&[u32]> {
+        self.voters_of(self.leader()?)
+    }
+
+    pub(super) fn voters_of(&self, member: u32) -> Option<&[u32]> {
+        let voters = &self.answered(member)?.details.voters;
+        (!voters.is_empty()).then_some(voters)
+    }
+
+    /// The size of a majority of the voters of `leader`.
+    pub(super) fn needed_by(&self, leader: u32) -> usize {
+        let voters = self.voters_of(leader);
+        voters.map_or(self.needed(), |voters| quorate::majority(voters.len()))
+    }
+
+    fn answered(&self, id: u32) -> Option<&MemberStatus> {
+        let mut members = self.members.iter();
+        members.find(|seen| seen.id == Some(id) && seen.answer.is_ok())
+    }
+
+    /// A voter that is no member can never connect. Another replica on the same nodes has removed it.
+    fn absent_voter(&self, leader: u32) -> Option<String> {
+        let members = &self.answered(leader)?.answer.as_ref().ok()?.members;
+        let mut voters = self.voters()?.iter();
+        let absent = voters.find(|id| members.iter().all(|member| member.id != **id))?;
+        Some(format!(
+            "member {absent} has left the cluster, but is still a voter of the key-value store: the replicas of a node \
+             must change their members together (Replica::follow_members_of)"
+        ))
+    }
+
+    fn without_progress(&self, leader: u32) -> Option<String> {
+        let unready = *self.unready.get(&leader).or(self.unready.first())?;
+        let ready = self.followers(leader).difference(&self.unready).count();
+        (unready == leader || ready < self.needed_by(leader)).then(|| {
+            format!(
+                "member {leader} leads, but member {unready} makes no progress or has a service that is not ready: see \
+                 its /readyz"
+            )
+        })
+    }
+
+    /// A replica that a program has added needs a majority of its own.
+    fn leaderless_group(&self) -> Option<String> {
+        let mut followers = BTreeMap::<u64, BTreeMap<u32, BTreeSet<u32>>>::new();
+        let mut unknown = BTreeSet::new();
+        for seen in &self.members {
+            let Some(status) = seen.answer.as_ref().ok().filter(|it| self.counts(it.id)) else {
+                continue;
+            };
+            // A member of an earlier release reports no details, and may run any group.
+            if seen.details.voters.is_empty() {
+                unknown.insert(status.id);
+            }
+            for (group, leader) in &seen.details.leaders {
+                let group = followers.entry(*group).or_default();
+                group.entry(*leader).or_default().insert(status.id);
+            }
+        }
+        followers.into_iter().find_map(|(group, by_leader)| {
+            let running: usize = by_leader.values().map(BTreeSet::len).sum();
+            let has_majority = |(leader, ids): (&u32, &BTreeSet<u32>)| {
+                *leader > 0 && ids.len() + unknown.len() >= self.needed()
+            };
+            (!by_leader.iter().any(has_majority)).then(|| {
+                format!(
+                    "the replica of group {group} has no leader with a majority: it runs on {running} of {} members",
+                    self.total()
+                )
+            })
+        })
+    }
+}
+
+/// Whether the member reports until `deadline` that it is not serving. Its health lags slightly behind an election.
+async fn is_unready(address: String, cluster: Cluster, deadline: Instant) -> bool {
+    let member = Members::with_credentials([address], cluster.credentials(), HealthClient::new);
+    let Some((_, mut health)) = member.ok().and_then(|member| member.all().pop()) else {
+        return false;
+    };
+    let is_serving = async {
+        loop {
+            match health.check(HealthCheckRequest::default()).await {
+                Ok(answer) if answer.get_ref().status() == ServingStatus::Serving => return,
+                // Members of earlier releases, and programs with a server of their own, have no health service.
+                Err(status) if status.code() != Code::Unavailable => return,
+                _ => sleep(PAUSE).await,
+            }
+        }
+    };
+    timeout_at(deadline, is_serving).await.is_err()
+}

@@ -1,0 +1,127 @@
+//! One backup of all services, and commands that name what they leave out or would discard.
+
+use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::wait::{DEADLINE, eventually};
+use rustix::process::Signal;
+use serde_json::Value;
+
+/// Runs `quorate` in the directory `dir` against `cluster`. Returns the exit status, standard output and standard error.
+pub(super) fn run(cluster: &Cluster, dir: &Cluster, line: &str) -> (i32, String, String) {
+    let mut command = Cluster::quorate();
+    command.env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
+    let output = command
+        .current_dir(dir.dir())
+        .args(line.split(' '))
+        .output();
+    let output = output.unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    let code = output.status.code().unwrap();
+    (code, text(output.stdout), text(output.stderr))
+}
+
+/// Like [`run`], for a command that must succeed.
+fn done(cluster: &Cluster, dir: &Cluster, line: &str) -> (String, String) {
+    let (code, out, errors) = run(cluster, dir, &format!("{line} --timeout 60"));
+    assert_eq!(code, 0, "{line}: {errors}");
+    (out, errors)
+}
+
+async fn messages(cluster: &Cluster) -> Vec<String> {
+    let feed = quorate_feed::Client::new(cluster.endpoints(), Default::default()).unwrap();
+    let retained = feed.retained().await.unwrap().into_iter();
+    let texts = retained.map(|one| format!("{}: {}", one.author, one.body.escape_ascii()));
+    texts.collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_services_are_restored_from_a_cluster_and_from_a_survivor() {
+    let mut old = Cluster::start(Setup::default());
+    done(&old, &old, "kv put key value");
+    let at_survivor = format!("--endpoints {}", old.client_address(3));
+    done(&old, &old, &format!("paxos propose job anna {at_survivor}"));
+    // These fill more than one page of a listing.
+    let large = "x".repeat(60 << 10);
+    let options = quorate_register::ClientOptions {
+        timeout: DEADLINE,
+        ..Default::default()
+    };
+    let registers = quorate_register::Client::new([old.client_address(3)], options).unwrap();
+    for number in 0..20 {
+        registers.propose(number.to_string(), &large).await.unwrap();
+    }
+    for message in ["anna question", "berta answer"] {
+        done(
+            &old,
+            &old,
+            &format!("feed send --as {message} {at_survivor}"),
+        );
+    }
+    old.caught_up(3, old.applied().await).await;
+    old.kill(1);
+    let (saved, errors) = done(&old, &old, "backup save running --json");
+    assert!(errors.contains("the stores for transactions"), "{errors}");
+    let saved: Value = serde_json::from_str(&saved).unwrap();
+    let counts = ["keys", "registers", "messages"].map(|name| &saved[name]);
+    assert_eq!(counts, [1, 21, 2]);
+
+    old.kill(2);
+    old.signal(3, Signal::TERM);
+    old.ended(3).await;
+    let config = format!("--config {}", old.config(3).display());
+    done(&old, &old, &format!("backup save survivor {config}"));
+    let (_, errors) = done(&old, &old, &format!("kv snapshot save keys {config}"));
+    assert!(
+        errors.contains("not in the file: registers; the feed"),
+        "{errors}"
+    );
+    let (code, _, errors) = run(&old, &old, &format!("kv snapshot save survivor {config}"));
+    assert!(code == 2 && errors.contains("would be lost"), "{errors}");
+
+    for file in ["running", "survivor"] {
+        let new = Cluster::start(Setup::default());
+        new.leader().await;
+        // The second restore finds everything there.
+        for written in [1, 0] {
+            let (out, errors) = done(&new, &old, &format!("backup restore {file} --json"));
+            assert!(errors.contains("the stores for transactions"), "{errors}");
+            assert_eq!(
+                serde_json::from_str::<Value>(&out).unwrap()["written"],
+                written
+            );
+        }
+        let item = new.retrying_client().get("key").await.unwrap().unwrap();
+        assert_eq!(item.value, "value");
+        assert_eq!(run(&new, &old, "paxos propose job berta").0, 1);
+        assert_eq!(done(&new, &old, "paxos read 9 --raw").0, large);
+        assert_eq!(messages(&new).await, ["anna: question", "berta: answer"]);
+    }
+
+    let other = Cluster::start(Setup::default());
+    done(&other, &old, "paxos propose job berta");
+    let (code, _, errors) = run(&other, &old, "backup restore running");
+    assert!(code == 1 && errors.contains("the register job"), "{errors}");
+    assert_eq!(other.retrying_client().get("key").await.unwrap(), None);
+    let (_, errors) = done(&other, &old, "backup restore running --replace");
+    assert!(
+        errors.contains("not restored: the register job"),
+        "{errors}"
+    );
+    let (_, errors) = done(&other, &old, "backup restore keys");
+    assert!(errors.contains("not in the file: registers"), "{errors}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopped_member_is_removed_only_by_force() {
+    let mut cluster = Cluster::start(Setup::default());
+    cluster.leader().await;
+    done(&cluster, &cluster, "txn deposit 3/alice 100");
+    cluster.kill(3);
+    let (code, _, errors) = run(&cluster, &cluster, "member remove 3");
+    let is_explained = errors.contains("may have keys") && errors.contains("--force");
+    assert!(code == 3 && is_explained, "{errors}");
+    let errors = eventually("the member is removed", || async {
+        let (code, _, errors) = run(&cluster, &cluster, "member remove 3 --force");
+        (code == 0).then_some(errors)
+    });
+    assert!(errors.await.contains("are lost"));
+}
