@@ -16,6 +16,7 @@
 //! - [`nemesis`]: a cluster with kills, pauses, partitions and clock jumps; [`process`]: a client as a process.
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`disks`]: full and slow disks.
+//! - [`throttle`]: links with a limited rate.
 //! - [`manual`]: the code blocks and links of the manual.
 //! - [`wait`]: nothing sleeps and hopes; what is expected is waited for, with a deadline.
 
@@ -34,4 +35,5 @@ pub mod nemesis;
 pub mod process;
 pub mod registers;
 pub mod spans;
+pub mod throttle;
 pub mod wait;

@@ -39,6 +39,7 @@ mod sagas;
 mod sdks;
 mod security;
 mod signals;
+mod slow_links;
 mod snapshots;
 mod transactions;
 mod upgrade;

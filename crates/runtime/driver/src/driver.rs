@@ -4,6 +4,7 @@ use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Progress};
 use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, Waiting};
 use crate::event_log::Recorder;
 use crate::handle::DriverConfig;
+use crate::slow_links::Armings;
 use crate::suspension::Suspension;
 use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
@@ -89,6 +90,7 @@ struct Collected<M: DrivenMachine> {
     tick: Duration,
     random: StdRng,
     timers: Timers<M::Timer, Instant>,
+    armings: Armings<M::Timer>,
     recorder: Option<Recorder>,
     records: Vec<Bytes>,
     record_bytes: u64,
@@ -113,6 +115,7 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
         let drawn = draw(&mut self.random, &ticks);
         let due = (drawn > 0).then(|| self.now + self.tick * drawn);
         self.timers.arm(timer, due);
+        self.armings.arm(timer, self.now, self.tick * drawn);
     }
 
     fn disarm(&mut self, timer: M::Timer) {
@@ -182,6 +185,7 @@ where
             tick: config.tick,
             random,
             timers: Timers::default(),
+            armings: Armings::new(),
             recorder,
             records: Vec::new(),
             record_bytes: 0,
@@ -311,6 +315,7 @@ where
                     let timer = choose(&self.host.machine);
                     if let Some(timer) = timer.filter(|timer| self.turn.timers.is_armed(*timer)) {
                         self.turn.timers.arm(timer, Some(self.turn.now));
+                        self.turn.armings.forget(timer);
                     }
                 }
             }
@@ -319,7 +324,12 @@ where
 
         let mut turn = Turn::new(self.turn.now, &self.turn.timers);
         while let Some(event) = turn.next(&mut self.host, &mut self.turn.timers) {
-            self.step(event);
+            match event {
+                Event::Timeout(timer) if let Some(due) = self.restart(timer) => {
+                    self.turn.timers.arm(timer, Some(due));
+                }
+                event => self.step(event),
+            }
             let is_due = |timer| timer <= self.turn.now;
             if self.turn.now.elapsed() > LONG_TURN
                 && !self.turn.timers.earliest().is_some_and(is_due)
@@ -332,6 +342,18 @@ where
         for peer in self.delays.notices(self.turn.now, &self.host) {
             self.network.notify_delay(peer);
         }
+    }
+
+    /// The new deadline of a timer that is due, if it waits for a slow link.
+    fn restart(&self, timer: M::Timer) -> Option<Instant> {
+        let slow = || self.network.slow_links();
+        let waits_for = |mut delayed: Vec<NodeId>| {
+            delayed.extend(self.network.delayed(self.delays.valid()));
+            let machine = &self.host.machine;
+            machine.waits_for(&self.machine_config, timer, &delayed)
+        };
+        let (now, own) = (self.turn.now, self.host.id());
+        self.turn.armings.restart(timer, now, own, slow, waits_for)
     }
 
     /// The oldest `records` in flight have become durable: releases what was waiting for them.
@@ -431,6 +453,10 @@ where
         if let Some(recorder) = &mut self.turn.recorder {
             recorder.event(&event);
         }
+        self.turn.armings.sender = match &event {
+            Event::Receive { from, .. } => Some(*from),
+            Event::Command(_) | Event::Timeout(_) => None,
+        };
         let (fx, turn) = (&mut self.fx, &mut self.turn);
         self.host.step(&self.machine_config, event, fx, turn);
         if self.turn.record_bytes >= BATCH_BYTES {

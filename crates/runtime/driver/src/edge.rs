@@ -145,6 +145,11 @@ pub trait Network: Clone + Send + 'static {
     fn delayed(&self, _valid: Duration) -> Vec<NodeId> {
         Vec::new()
     }
+
+    /// The peers to or from which a long message is on its way over a slow link. None by default.
+    fn slow_links(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
 }
 
 impl Network for Transport {
@@ -173,6 +178,9 @@ impl Network for Transport {
     }
     fn delayed(&self, valid: Duration) -> Vec<NodeId> {
         Transport::delayed(self, valid)
+    }
+    fn slow_links(&self) -> Vec<NodeId> {
+        Transport::slow_links(self)
     }
 }
 

@@ -67,6 +67,7 @@ mod handle;
 mod names;
 mod recorded;
 mod replay;
+mod slow_links;
 mod suspension;
 
 #[cfg(test)]

@@ -586,7 +586,7 @@ pub async fn serve_clients_by(
     tls: Option<Tls>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
-    let router = quorate_transport::server()
+    let router = quorate_transport::server_for_clients()
         .max_concurrent_streams(Some(STREAMS_MAX))
         .add_routes(services);
     let incoming = quorate_transport::incoming(listener);
