@@ -233,14 +233,14 @@ async fn transactions_and_counters_refuse_an_earlier_holder() {
     };
     cluster.leader().await;
     expect(
-        "txn deposit 1/anna 100 --lock bank --token 1000",
+        "txn deposit 1/anna 100 --lock bank --token 9000000000000000",
         0,
         "committed",
     );
     // A read waits until the transaction has released its keys.
     expect("txn get 1/anna", 0, "100");
     expect(
-        "txn deposit 1/anna 100 --lock bank --token 1000",
+        "txn deposit 1/anna 100 --lock bank --token 9000000000000000",
         0,
         "committed",
     );
@@ -248,14 +248,14 @@ async fn transactions_and_counters_refuse_an_earlier_holder() {
     cluster.kill(1);
     cluster.start_member(1);
     expect("txn get 1/anna --timeout 60", 0, "200");
-    let outdated = "of lock bank is outdated: the highest is 1000";
+    let outdated = "of lock bank is outdated: the highest is 9000000000000000";
     expect(
         "txn transfer --from 1/anna --to 2/berta 1 --lock bank --token 999",
         1,
         outdated,
     );
     expect("txn get 2/berta", 1, "");
-    // The tokens of this new cluster are far below 1000.
+    // The tokens of this cluster start at the microseconds since 1970, which is far lower.
     expect("lock bank -- quorate txn deposit 1/anna 1", 1, outdated);
     expect(
         "lock bank --permits 2 -- quorate txn deposit 1/anna 1",

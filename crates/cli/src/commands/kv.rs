@@ -10,6 +10,7 @@ mod transaction;
 use std::time::Duration;
 
 use bytes::Bytes;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use quorate_kv::client::{is_not_held, key_after};
 use quorate_kv::{Client, ClientOptions, Expected, Guard, VALUE_BYTES_MAX, WriteOptions};
@@ -55,6 +56,7 @@ Examples:
   quorate kv cas greeting --value hello goodbye
   quorate kv txn --if-absent lock --then 'put lock anna' --else 'get lock'
   quorate kv range --prefix user/ --json --revision
+  quorate kv delete --prefix user/
   quorate kv watch
   quorate kv watch --prefix user/ --since 140 --json
   quorate kv snapshot save backup";
@@ -100,10 +102,14 @@ enum Request {
         #[arg(long, value_name = "SECONDS", value_parser = quorate_tool_support::parse_seconds)]
         ttl: Option<Duration>,
     },
-    /// Remove a key.
+    /// Remove a key, or all keys with a prefix.
     Delete {
         /// The key.
-        key: String,
+        #[arg(required_unless_present = "prefix")]
+        key: Option<String>,
+        /// Remove all keys with this prefix atomically. It must not be empty.
+        #[arg(long, conflicts_with = "key", value_parser = NonEmptyStringValueParser::new())]
+        prefix: Option<String>,
     },
     /// Set a key if it is in the expected state (compare-and-swap).
     #[command(group = ArgGroup::new("expected").required(true))]
@@ -279,10 +285,10 @@ impl Request {
                 let written = client.put(key, value_of(value, VALUE_BYTES_MAX)?).await?;
                 printer.put(written)
             }
-            Request::Delete { key } => {
-                let written = client.delete(key).await?;
-                printer.deleted(written)
-            }
+            Request::Delete { key, prefix } => match prefix {
+                Some(prefix) => printer.deleted_prefix(client.delete_prefix(prefix).await?),
+                None => printer.deleted(client.delete(key.unwrap_or_default()).await?),
+            },
             Request::Cas {
                 key,
                 absent: _, // what is left when the others are not there

@@ -1,8 +1,12 @@
 //! Barriers, whose rounds open for all parties or break for all.
+//!
+//! A party that was killed keeps its place until its lease expires, and may have been restarted as another party. So a
+//! round that is full opens only after the waiting parties have confirmed that they are alive. Parties that arrive with
+//! the command of release 0.2 do not confirm.
 
 use crate::{Answer, CLAIMS_MAX, Claims, LeaseId, Notice};
 use bytes::Bytes;
-use rpds::RedBlackTreeMapSync as Map;
+use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
 /// How a round has ended for all of its parties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -20,7 +24,7 @@ pub enum Place {
     Waiting {
         /// The round: the index of the entry with which the first party came.
         round: u64,
-        /// The number of parties that have not come.
+        /// The number of parties that have not come; 0 while the round waits for confirmations.
         missing: u32,
     },
     /// The round has ended, with the same outcome for all parties.
@@ -45,6 +49,8 @@ pub(crate) struct Round {
     pub(crate) parties: u32,
     /// Those who have not gone on, and whether they have left.
     pub(crate) present: Map<LeaseId, bool>,
+    /// The parties that must confirm once the round is full.
+    pub(crate) unconfirmed: Set<LeaseId>,
     pub(crate) entered: Option<Outcome>,
     pub(crate) left: Option<Outcome>,
 }
@@ -55,6 +61,12 @@ impl Round {
         if half.is_none() {
             *half = Some(outcome);
             notices.push(Notice::Changed(name.clone()));
+        }
+    }
+
+    fn open_if_complete(&mut self, name: &Bytes, notices: &mut Vec<Notice>) {
+        if self.missing() == 0 && self.unconfirmed.is_empty() {
+            Round::end(&mut self.entered, Outcome::Open, name, notices);
         }
     }
 
@@ -73,6 +85,7 @@ impl Claims {
         lease: LeaseId,
         name: &Bytes,
         (parties, after): (u32, u64),
+        confirms: bool,
         notices: &mut Vec<Notice>,
     ) -> Answer {
         let Some(present) = self.leases.get(&lease) else {
@@ -96,6 +109,7 @@ impl Claims {
         let mut barrier = self.barriers.get(name).cloned().unwrap_or_default();
         let gathering = barrier.rounds.last();
         let gathering = gathering.filter(|(_, round)| round.entered.is_none());
+        let gathering = gathering.filter(|(_, round)| round.missing() > 0);
         let (id, mut round) = match gathering {
             Some((_, round)) if round.parties != parties => {
                 let parties = round.parties;
@@ -107,14 +121,20 @@ impl Claims {
                 Round {
                     parties,
                     present: Map::default(),
+                    unconfirmed: Set::default(),
                     entered: None,
                     left: None,
                 },
             ),
         };
         round.present.insert_mut(lease, false);
-        if round.missing() == 0 {
-            Round::end(&mut round.entered, Outcome::Open, name, notices);
+        if round.missing() > 0 && confirms {
+            round.unconfirmed.insert_mut(lease);
+        }
+        round.open_if_complete(name, notices);
+        if round.missing() == 0 && round.entered.is_none() {
+            // The waiting parties are asked to confirm.
+            notices.push(Notice::Changed(name.clone()));
         }
         barrier.rounds.insert_mut(id, round);
         self.barriers.insert_mut(name.clone(), barrier);
@@ -122,6 +142,35 @@ impl Claims {
             lease.places.insert_mut(name.clone(), id);
         }
         Answer::Place(self.place(lease, name, false))
+    }
+
+    /// A confirmation counts only after the last arrival.
+    pub(crate) fn confirm(
+        &mut self,
+        lease: LeaseId,
+        name: &Bytes,
+        id: u64,
+        notices: &mut Vec<Notice>,
+    ) -> Answer {
+        if !self.has(lease) {
+            return Answer::NoLease;
+        }
+        if let Some(round) = self.round(lease, name, id)
+            && round.missing() == 0
+        {
+            round.unconfirmed.remove_mut(&lease);
+            round.open_if_complete(name, notices);
+        }
+        Answer::Place(self.place(lease, name, false))
+    }
+
+    /// Whether a round of this barrier is full, and waits for the [confirmation](crate::Extension::Confirm) of `lease`.
+    pub fn awaits_confirmation(&self, lease: LeaseId, name: &Bytes) -> bool {
+        let id = self.leases.get(&lease).and_then(|it| it.places.get(name));
+        let round = id.and_then(|id| self.barriers.get(name)?.rounds.get(id));
+        round.is_some_and(|round| {
+            round.entered.is_none() && round.missing() == 0 && round.unconfirmed.contains(&lease)
+        })
     }
 
     /// A round that has ended, of a lease with too many places. Its client is done with it, or would have come there again.
@@ -173,7 +222,7 @@ impl Claims {
     }
 
     /// The round, if the party has its place there.
-    fn round(&mut self, lease: LeaseId, name: &Bytes, id: u64) -> Option<&mut Round> {
+    pub(crate) fn round(&mut self, lease: LeaseId, name: &Bytes, id: u64) -> Option<&mut Round> {
         let places = &self.leases.get(&lease)?.places;
         if places.get(name) != Some(&id) {
             return None;
@@ -212,6 +261,7 @@ impl Claims {
         };
         if let Some(round) = barrier.rounds.get_mut(&id) {
             round.present.remove_mut(&lease);
+            round.unconfirmed.remove_mut(&lease);
             if round.entered == Some(Outcome::Open) && round.missing() == 0 {
                 Round::end(&mut round.left, Outcome::Open, name, notices);
             }

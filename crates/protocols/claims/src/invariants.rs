@@ -56,7 +56,10 @@ impl Claims {
                 if !round.present.keys().all(known) {
                     return Err(format!("a party of round {id} of {name:?} has no lease"));
                 }
-                if round.entered.is_none() && round.present.size() >= round.parties as usize {
+                if round.entered.is_none()
+                    && round.unconfirmed.is_empty()
+                    && round.present.size() >= round.parties as usize
+                {
                     return Err(format!(
                         "all parties have arrived in round {id} of {name:?}, but it has not opened"
                     ));

@@ -10,6 +10,8 @@ pub const TTL_MIN_MS: u64 = 1000;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Lease {
     pub(crate) ttl_ms: u64,
+    /// The time on the log's clock at which it expires, if a checkpoint has recorded that.
+    pub(crate) deadline_ms: Option<u64>,
     /// By the number of each claim: its name, and the entry that asked for it.
     pub(crate) claims: Map<u64, (Bytes, u64)>,
     pub(crate) numbers: Numbers,
@@ -47,6 +49,7 @@ impl Lease {
     pub(crate) fn new(ttl_ms: u64) -> Self {
         Lease {
             ttl_ms,
+            deadline_ms: None,
             claims: Map::default(),
             numbers: Numbers::default(),
             places: Map::default(),
@@ -71,6 +74,7 @@ impl Claims {
             return;
         };
         self.leases.remove_mut(&id);
+        self.renewed.remove_mut(&id);
         for (name, asked) in lease.claims.values() {
             self.withdraw(name, *asked);
         }

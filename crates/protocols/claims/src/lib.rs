@@ -1,7 +1,8 @@
 //! Leases, and what is held by them: locks, permits, leaderships, places at a barrier, keys.
 //!
 //! [`Claims`] is replicated state: it changes by the commands of a log, each with its index, and is the same on every
-//! member. Time is not in it. The leader tracks the deadlines ([`LeaseTracker`]) and appends expiries to the log.
+//! member. It reads no clock. The leader tracks the deadlines ([`LeaseTracker`]) and appends expiries to the log. The
+//! caller may add an offset to all indexes ([`Numbering`]), so that no two clusters issue the same numbers.
 //!
 //! - A **lease** ends when its client closes it, or when the leader has received no keep-alive for its time to live.
 //!   All that was held by it ends in the same entry.
@@ -16,9 +17,11 @@
 mod barrier;
 mod compat;
 pub mod counter;
+mod extension;
 mod fence;
 mod invariants;
 mod lease;
+mod numbering;
 mod parts;
 mod queue;
 mod tracker;
@@ -26,8 +29,10 @@ mod tracker;
 pub use barrier::{Outcome, Place};
 #[allow(deprecated)]
 pub use compat::{Keeper, Standing};
+pub use extension::{Extension, ExtensionPart};
 pub use fence::{Fence, Outdated, Protected};
 pub use lease::TTL_MIN_MS;
+pub use numbering::{NUMBER_MAX, Numbering, RESTORE_GAP, first_token};
 pub use parts::Part;
 pub use queue::{ALONE, ClaimStatus, Holder, TOGETHER};
 pub use tracker::LeaseTracker;
@@ -36,7 +41,7 @@ use barrier::Barrier;
 use bytes::Bytes;
 use lease::Lease;
 use queue::Queue;
-use rpds::RedBlackTreeMapSync as Map;
+use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of a name, in bytes.
@@ -178,6 +183,10 @@ pub struct Claims {
     /// The leases of keys.
     owners: Map<Bytes, LeaseId>,
     leader_epoch: u64,
+    /// The time of the last [`Extension::Checkpoint`].
+    clock_ms: u64,
+    /// The leases with an [`Extension::Renew`] in this leader epoch.
+    renewed: Set<LeaseId>,
 }
 
 impl Claims {
@@ -196,6 +205,7 @@ impl Claims {
             }
             Command::Reign => {
                 self.leader_epoch = index;
+                self.renewed = Set::default();
                 Answer::Done
             }
             Command::Expire { lease, reign } => {
@@ -230,6 +240,7 @@ impl Claims {
                 *lease,
                 name,
                 (*parties, *after),
+                false,
                 &mut applied.notices,
             ),
             Command::Leave { lease, name, round } => {

@@ -131,6 +131,7 @@ impl Claims {
                 let round = Round {
                     parties,
                     present: present.into_iter().collect(),
+                    unconfirmed: Default::default(),
                     entered,
                     left,
                 };

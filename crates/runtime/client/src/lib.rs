@@ -5,6 +5,7 @@
 //! [`Members::call`] goes to the member that it names. Whether a failed attempt may have had an effect is
 //! kept apart from everything else: [`Failed::unknown`].
 
+pub mod cluster_id;
 mod compat;
 mod credentials;
 mod details;

@@ -11,6 +11,9 @@ use quorate_kv::proto::await_response::Kind;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
+/// A party with a time limit waits at least this long for the confirmations of a round that is full.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(2);
+
 /// The answer at a barrier, the same for all parties of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passed {
@@ -75,17 +78,19 @@ impl Barrier {
 
     /// Enters the barrier and waits until all parties have. If `within` elapses first, the round breaks for all.
     ///
+    /// After the last arrival the waiting parties confirm that they are alive, so a party that was killed while it
+    /// waited does not count. The confirmations may take two seconds beyond `within`.
+    ///
     /// # Errors
     ///
     /// If the session ends, or others expect another number of parties.
     pub async fn enter(&mut self, within: Option<Duration>) -> Result<Passed, Error> {
-        let came = Command::Arrive {
-            lease: self.session.lease(),
-            name: self.name.clone(),
-            parties: self.parties,
-            after: self.round(),
-        };
-        self.pass(came, within, false).await
+        let deadline = within.map(|time| Instant::now() + time);
+        let (store, lease) = (self.session.plain_store(), self.session.lease());
+        let after = self.round();
+        let attend = || store.attend(lease, self.name.clone(), self.parties, after);
+        let place = self.session.retry(attend).await?;
+        self.pass(place, deadline, false).await
     }
 
     /// Leaves the last round entered, and waits until all parties have finished their work and left. The round is
@@ -100,23 +105,23 @@ impl Barrier {
             name: self.name.clone(),
             round: self.round(),
         };
-        self.pass(left, None, true).await
+        let place = self.session.insist(left).await?;
+        self.pass(place, None, true).await
     }
 
     async fn pass(
         &self,
-        command: Command,
-        within: Option<Duration>,
+        mut place: Answer,
+        mut deadline: Option<Instant>,
         leaving: bool,
     ) -> Result<Passed, Error> {
-        let deadline = within.map(|time| Instant::now() + time);
-        let mut place = self.session.insist(command).await?;
+        let mut must_confirm = !leaving;
         let mut present = Present {
             barrier: self,
             round: 0,
         };
         loop {
-            let round = match place {
+            let (round, missing) = match place {
                 Answer::Place(Place::Ended { round, outcome }) => {
                     present.round = 0;
                     self.session.pass(&self.name, round);
@@ -128,12 +133,20 @@ impl Barrier {
                 Answer::Place(Place::PartiesMismatch { parties }) => {
                     return Err(Error::PartiesMismatch { parties });
                 }
-                Answer::Place(Place::Waiting { round, .. }) => round,
+                Answer::Place(Place::Waiting { round, missing }) => (round, missing),
                 _ => return Ok(Passed::Broken),
             };
             // Once all have come, nobody can give up.
             present.round = if leaving { 0 } else { round };
-            let ended = self.wait(leaving);
+            if must_confirm && missing == 0 {
+                must_confirm = false;
+                deadline = deadline.map(|at| at.max(Instant::now() + CONFIRMATION_WAIT));
+                let (store, lease) = (self.session.plain_store(), self.session.lease());
+                let confirm = || store.confirm(lease, self.name.clone(), round);
+                place = self.session.retry(confirm).await?;
+                continue;
+            }
+            let ended = self.wait(leaving, must_confirm);
             let ended = match deadline {
                 None => Ok(ended.await),
                 Some(deadline) => timeout_at(deadline, ended).await,
@@ -149,7 +162,8 @@ impl Barrier {
         }
     }
 
-    async fn wait(&self, leaving: bool) -> Result<Place, Error> {
+    /// Waits until the round has ended or, with `until_full`, until no party is missing.
+    async fn wait(&self, leaving: bool, until_full: bool) -> Result<Place, Error> {
         let mut outage = Outage::default();
         loop {
             let party = Party {
@@ -164,7 +178,9 @@ impl Barrier {
             };
             match answer {
                 Ok(Kind::Place(place)) => match Place::from(place) {
-                    Place::Waiting { .. } => outage.answered(),
+                    Place::Waiting { missing, .. } if missing > 0 || !until_full => {
+                        outage.answered()
+                    }
                     // The lease has expired. The round may have opened for the others, so "broken" would be a wrong answer.
                     Place::None => return Err(self.session.expired()),
                     place => return Ok(place),

@@ -1,6 +1,7 @@
 //! Sessions: leases that a client renews with keep-alives.
 
 use crate::clock::now;
+use crate::waiting::Outage;
 use crate::{Error, Hold, LockRequest};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -49,11 +50,7 @@ impl Session {
     pub async fn open(store: &Client, ttl: Duration) -> Result<Self, Error> {
         let ttl = ttl.clamp(Duration::from_secs(1), TTL_MAX);
         let mut sent = now();
-        let ttl_ms = ttl.as_millis() as u64;
-        let lease = match store.claim(Command::Open { ttl_ms }).await? {
-            Answer::Opened(lease) => lease,
-            _ => return Err(Error::TooMany),
-        };
+        let (lease, store) = store.open_lease(ttl).await?.ok_or(Error::TooMany)?;
         // Finding a leader may have taken long.
         if now() > sent + ttl / SIGNS {
             sent = now();
@@ -69,7 +66,7 @@ impl Session {
             rounds: Mutex::default(),
             until,
         });
-        tokio::spawn(give_signs(store.clone(), lease, ttl, inner.until.clone()));
+        tokio::spawn(give_signs(store, lease, ttl, inner.until.clone()));
         Ok(Session { inner })
     }
 
@@ -167,8 +164,17 @@ impl Session {
 
     /// Makes a change until it is answered or the session has ended: each may be made again.
     pub(crate) async fn insist(&self, command: Command) -> Result<Answer, Error> {
+        self.retry(|| self.inner.store.claim(command.clone())).await
+    }
+
+    /// Repeats an idempotent request until it is answered or the session has ended.
+    pub(crate) async fn retry<F>(&self, request: impl Fn() -> F) -> Result<Answer, Error>
+    where
+        F: Future<Output = Result<Answer, ClientError>>,
+    {
+        let mut outage = Outage::default();
         loop {
-            let changed = self.inner.store.claim(command.clone());
+            let changed = request();
             let answer = tokio::select! {
                 answer = changed => answer,
                 () = self.over() => return Err(Error::SessionOver),
@@ -177,7 +183,10 @@ impl Session {
                 Ok(Answer::NoLease) => return Err(self.expired()),
                 Ok(Answer::TooMany) => return Err(Error::TooMany),
                 Ok(answer) => return Ok(answer),
-                Err(error) if passes(&error) => sleep(AGAIN).await,
+                Err(error) if passes(&error) => {
+                    outage.failed(&error);
+                    sleep(AGAIN).await;
+                }
                 Err(error) => return Err(error.into()),
             }
         }
@@ -239,7 +248,9 @@ async fn give_signs(store: Client, lease: LeaseId, ttl: Duration, until: watch::
                 until.send_modify(|until| *until = extended(*until, now(), sent + trusted(ttl)));
             }
             Ok(Ok(false)) => {
-                tracing::warn!("the session has ended: its lease was not renewed in time");
+                tracing::warn!(
+                    "the session has ended: its lease was not renewed in time, or the cluster was rebuilt"
+                );
                 until.send_replace(Duration::ZERO);
                 return;
             }

@@ -10,6 +10,8 @@
 //! time. If the member does not recover in time, the result is [`ClientError::Unknown`].
 //!
 //! **A reader resumes at any member**, from the vector clock of the messages that it has seen.
+//!
+//! **A client stays with its cluster.** That clock means nothing in a rebuilt cluster, which refuses the client.
 
 use crate::feed::ahead;
 use crate::follow::{From, Message, Missed};
@@ -20,7 +22,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
 use quorate_broadcast::Clock;
-use quorate_client::{Channel, Failed, Members};
+use quorate_client::{Channel, Failed, Members, cluster_id};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -57,6 +59,8 @@ struct Inner {
     home: AtomicUsize,
     /// The vector clock of the messages read and published.
     seen: Mutex<Clock>,
+    /// The id of the cluster that `seen` belongs to.
+    cluster: cluster_id::Pinned,
     client: u64,
     next: AtomicU64,
 }
@@ -124,6 +128,7 @@ impl Client {
             credentials,
             home: AtomicUsize::new(0),
             seen: Mutex::default(),
+            cluster: cluster_id::Pinned::default(),
             client: rand::random(),
             next: AtomicU64::new(0),
         })))
@@ -159,7 +164,8 @@ impl Client {
                 Ok(published) => return self.published(&request, &published),
                 Err(failed) => failed,
             };
-            let too_old = failed.code == Some(Code::FailedPrecondition);
+            let too_old = failed.code == Some(Code::FailedPrecondition)
+                && cluster_id::refusal(&failed).is_none();
             let stranger = failed.code == Some(Code::Unimplemented);
             if failed.unknown || (failed.code.is_some() && !too_old && !stranger) {
                 return Err(failed.of_write());
@@ -223,8 +229,8 @@ impl Client {
         };
         let request = &*request;
         let attempt = |mut stub: Stub| {
-            let request = request.clone();
-            async move { stub.publish(request).await }
+            let request = self.0.cluster.request(request.clone());
+            async move { self.0.cluster.learn(stub.publish(request).await) }
         };
         let published = match home.member.call(soon, attempt_timeout, attempt).await {
             Err(failed) if failed.unknown && failed.code.is_none() => {
@@ -400,10 +406,10 @@ impl Follow {
             timeout,
             attempt_timeout,
         } = self.client.0.options;
-        let readers = &self.client.0.readers;
+        let (readers, cluster) = (&self.client.0.readers, &self.client.0.cluster);
         let responses = readers.call(Instant::now() + timeout, attempt_timeout, |mut stub| {
-            let request = request.clone();
-            async move { stub.follow(request).await }
+            let request = cluster.request(request.clone());
+            async move { cluster.learn(stub.follow(request).await) }
         });
         self.responses = Some(responses.await?);
         Ok(())

@@ -8,7 +8,7 @@ use crate::wire::{clock_of, proto_of};
 use crate::{MESSAGE_BYTES_MAX, proto};
 use quorate::NodeId;
 use quorate_broadcast::Clock;
-use quorate_client::elsewhere;
+use quorate_client::{cluster_id, elsewhere};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -64,6 +64,8 @@ impl Service for FeedService {
         request: Request<proto::PublishRequest>,
     ) -> Result<Response<proto::PublishResponse>, Status> {
         self.check_founded()?;
+        let cluster = self.feed.node().cluster_id();
+        cluster_id::check(&request, cluster)?;
         let proto::PublishRequest {
             client,
             number,
@@ -81,11 +83,12 @@ impl Service for FeedService {
         room.map_err(|full| Status::resource_exhausted(full.to_string()))?;
         let published = self.feed.publish_once(request, &author, &bodies).await;
         let published = published.map_err(refusal)?;
-        Ok(Response::new(proto::PublishResponse {
+        let response = proto::PublishResponse {
             member: published.member.0,
             first: published.first,
             published: self.feed.published(),
-        }))
+        };
+        Ok(cluster_id::response(response, cluster))
     }
 
     async fn follow(
@@ -94,6 +97,8 @@ impl Service for FeedService {
     ) -> Result<Response<Self::FollowStream>, Status> {
         use proto::follow_request::From as Asked;
         self.check_founded()?;
+        let cluster = self.feed.node().cluster_id();
+        cluster_id::check(&request, cluster)?;
         let from = match request.into_inner().from {
             Some(Asked::Now(_)) => From::Now,
             Some(Asked::Kept(_)) => From::Kept,
@@ -106,7 +111,10 @@ impl Service for FeedService {
         };
         let (sender, responses) = mpsc::channel(RESPONSES_AHEAD);
         tokio::spawn(tell(self.feed.follow(from), sender));
-        Ok(Response::new(ReceiverStream::new(responses)))
+        Ok(cluster_id::response(
+            ReceiverStream::new(responses),
+            cluster,
+        ))
     }
 
     async fn hand_over(

@@ -9,6 +9,7 @@
 //! `quorate-client` connects to the members and retries; `sessions.rs` has the pool of sessions, and `pipeline.rs` the
 //! stream that concurrent requests share.
 
+mod extensions;
 mod leases;
 mod pipeline;
 mod sessions;
@@ -17,11 +18,11 @@ use crate::item::Item;
 use crate::state::{Command, Expected, WriteOptions};
 use crate::transaction::{Decided, Transaction};
 use crate::wire::{self, Invalid};
-use crate::{ANY_MEMBER, proto};
+use crate::{ANY_MEMBER, NOT_HELD, TOKEN, proto};
 use bytes::Bytes;
 use pipeline::Stub;
-use quorate_client::{Failed, Members, describe};
-use sessions::Sessions;
+use quorate_client::{Failed, Members, cluster_id, describe};
+use sessions::{InUse, Sessions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -29,6 +30,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+pub use extensions::{Deleted, is_not_upgraded};
 pub use leases::is_not_held;
 pub use quorate_client::{ClientError, Credentials, KeyPair, Tls, Token, Tried};
 
@@ -144,6 +146,8 @@ pub struct Client {
     any_member: bool,
     /// Of all writes.
     write_options: WriteOptions,
+    /// The id of the cluster that issued this clone's lease. No other cluster accepts its writes, waits and watches.
+    cluster: Option<u64>,
 }
 
 struct Inner {
@@ -205,6 +209,7 @@ impl Client {
             inner,
             any_member: false,
             write_options: WriteOptions::default(),
+            cluster: None,
         })
     }
 
@@ -212,9 +217,8 @@ impl Client {
     /// linearizable: the member asks the leader only for the read index, and answers from its own state.
     pub fn reading_anywhere(&self) -> Client {
         Client {
-            inner: self.inner.clone(),
             any_member: true,
-            write_options: self.write_options.clone(),
+            ..self.clone()
         }
     }
 
@@ -418,6 +422,7 @@ impl Client {
         let mut watch = Watch {
             client: self.clone(),
             request,
+            cluster: self.cluster,
             changes: None,
             told: 0,
             skip: 0,
@@ -435,14 +440,19 @@ impl Client {
         let attempt_timeout = self.inner.options.attempt_timeout;
         let open = |mut stub: Stub| {
             let request = read_request(proto::SnapshotRequest {}, self.any_member);
-            async move { stub.snapshot(request).await }
+            async move {
+                let opened = stub.snapshot(request).await?;
+                let token = opened.metadata().get(TOKEN);
+                let token = token.and_then(|token| token.to_str().ok()?.parse::<u64>().ok());
+                Ok(opened.map(|parts| (parts, token)))
+            }
         };
         let opened = self
             .readers()
             .call(self.deadline(), attempt_timeout, open)
             .await;
-        let mut parts = match opened {
-            Ok(parts) => parts,
+        let (mut parts, token) = match opened {
+            Ok(opened) => opened,
             Err(failed) => {
                 // An address of something else fails here as well, and with a better explanation.
                 if failed.code == Some(Code::Unimplemented) && self.get(Bytes::new()).await.is_ok()
@@ -457,6 +467,7 @@ impl Client {
         let head = head.ok_or_else(|| ClientError::Ended(STOPPED.to_owned()))?;
         Ok(Snapshot {
             revision: head.revision,
+            token: token.unwrap_or(head.revision),
             keys: head.keys,
             parts,
         })
@@ -516,64 +527,98 @@ impl Client {
         Ok(answer.await?)
     }
 
-    /// Writes through a session of the pool, with one sequence for all attempts.
     async fn write(&self, command: Command) -> Result<proto::WriteResponse, ClientError> {
-        let deadline = self.deadline();
+        Ok(self.write_issued(command).await?.0)
+    }
+
+    /// Writes, and returns the id of the cluster with the response.
+    async fn write_issued(
+        &self,
+        command: Command,
+    ) -> Result<(proto::WriteResponse, Option<u64>), ClientError> {
         let is_claim = matches!(command, Command::Claim(_));
         let command = match is_claim || self.write_options == WriteOptions::default() {
             true => command,
             false => Command::On(self.write_options.clone(), Box::new(command)),
         };
         let command = proto::Command::from(command.checked()?);
-        let attempt_timeout = self
-            .inner
-            .options
-            .attempt_timeout_for(prost::Message::encoded_len(&command));
+        let attempt = |stub: Stub, session, sequence, cluster| {
+            let command = Some(command.clone());
+            stub.write(
+                proto::WriteRequest {
+                    session,
+                    sequence,
+                    command,
+                },
+                cluster,
+            )
+        };
+        let bytes = prost::Message::encoded_len(&command);
+        self.in_session(bytes, attempt).await
+    }
+
+    /// Makes attempts to send `bytes`, with a session of the pool, one sequence number and the session's cluster id. Returns that id with
+    /// the response.
+    async fn in_session<T, F>(
+        &self,
+        bytes: usize,
+        mut attempt: impl FnMut(Stub, u64, u64, Option<u64>) -> F,
+    ) -> Result<(T, Option<u64>), ClientError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let deadline = self.deadline();
+        let attempt_timeout = self.inner.options.attempt_timeout_for(bytes);
         let turn = timeout_at(deadline, self.inner.sessions.turn()).await;
         let Ok(_turn) = turn else {
             return Err(ClientError::Unavailable { tried: Vec::new() });
         };
         loop {
-            let mut session = match self.inner.sessions.idle() {
-                Some(session) => session,
-                None => self
-                    .inner
-                    .sessions
-                    .adopt(self.open_session(deadline).await?),
-            };
-            let request = proto::WriteRequest {
-                session: session.id(),
-                sequence: session.next(),
-                command: Some(command.clone()),
-            };
-            let attempt = |stub: Stub| stub.write(&request);
+            let mut session = self.session(deadline).await?;
+            let (id, sequence) = (session.id(), session.next());
+            let cluster = self.cluster.or(session.cluster());
+            let attempt = |stub| attempt(stub, id, sequence, cluster);
             let sent = self.inner.members.call(deadline, attempt_timeout, attempt);
-            match sent.await {
-                Ok(written) => return Ok(written),
+            let failed = match sent.await {
+                Ok(written) => return Ok((written, cluster)),
                 Err(failed) if leases::is_fenced(&failed) => return Err(failed.into()),
+                Err(failed) => failed,
+            };
+            let refusal = cluster_id::refusal(&failed);
+            if refusal.is_none() && failed.code != Some(Code::NotFound) {
+                return Err(failed.of_write());
+            }
+            session.expired();
+            match refusal {
+                _ if failed.unknown => return Err(failed.of_write()),
+                Some(why) if self.cluster.is_some() => {
+                    return Err(ClientError::Unexpected(match self.write_options.guard {
+                        Some(_) => format!("{NOT_HELD}: {why}"),
+                        None => why.to_owned(),
+                    }));
+                }
                 // No attempt can have been applied: a fresh session may try.
-                Err(failed) if failed.code == Some(Code::NotFound) && !failed.unknown => {
-                    session.expired();
-                }
-                Err(failed) => {
-                    if failed.code == Some(Code::NotFound) {
-                        session.expired();
-                    }
-                    return Err(failed.of_write());
-                }
+                _ => {}
             }
         }
     }
 
-    async fn open_session(&self, deadline: Instant) -> Result<u64, Failed> {
+    /// An idle session, or a new one. A session of another cluster than this clone's is discarded.
+    async fn session(&self, deadline: Instant) -> Result<InUse, Failed> {
+        while let Some(mut session) = self.inner.sessions.idle() {
+            match self.cluster.zip(session.cluster()) {
+                Some((own, other)) if own != other => session.expired(),
+                _ => return Ok(session),
+            }
+        }
         let attempt_timeout = self.inner.options.attempt_timeout;
-        let opened = self
-            .inner
-            .members
-            .call(deadline, attempt_timeout, |mut stub| async move {
-                stub.open_session(proto::OpenSessionRequest {}).await
-            });
-        Ok(opened.await?.session)
+        let open = |mut stub: Stub| async move {
+            let opened = stub.open_session(proto::OpenSessionRequest {}).await;
+            opened.map(cluster_id::with_issuer)
+        };
+        let opened = self.inner.members.call(deadline, attempt_timeout, open);
+        let (opened, cluster) = opened.await?;
+        Ok(self.inner.sessions.adopt(opened.session, cluster))
     }
 }
 
@@ -588,6 +633,8 @@ fn lost(status: &Status) -> ClientError {
 pub struct Snapshot {
     /// The last change that the items reflect.
     pub revision: u64,
+    /// The highest fencing token that can have been granted by then, for [`Client::continue_above`].
+    pub token: u64,
     /// The number of items.
     pub keys: u64,
     parts: Streaming<proto::SnapshotResponse>,
@@ -611,6 +658,8 @@ pub struct Watch {
     client: Client,
     /// Where to go on: after the last revision that was seen.
     request: proto::WatchRequest,
+    /// The id of the cluster that this revision belongs to.
+    cluster: Option<u64>,
     changes: Option<Streaming<proto::WatchResponse>>,
     /// Changes already returned of a revision that has more.
     told: usize,
@@ -623,8 +672,8 @@ impl Watch {
     ///
     /// # Errors
     ///
-    /// [`ClientError::Lagged`] if changes were missed because nobody has kept them long enough: read the range then,
-    /// and watch again. [`ClientError::Ended`] if no member could be reached in time; this may be called again.
+    /// [`ClientError::Lagged`] if changes were missed because nobody has kept them long enough, or because the
+    /// cluster was rebuilt: read the range then, and watch again. [`ClientError::Ended`] if no member could be reached in time; this may be called again.
     pub async fn next(&mut self) -> Result<Event, ClientError> {
         loop {
             let Some(changes) = &mut self.changes else {
@@ -686,9 +735,10 @@ impl Watch {
         let refusals = AtomicUsize::new(0);
         let attempt_timeout = self.client.inner.options.attempt_timeout;
         let opened = members.call(self.client.deadline(), attempt_timeout, |mut stub| {
-            let (request, refusals) = (self.request.clone(), &refusals);
+            let request = cluster_id::request(self.request.clone(), self.cluster);
+            let refusals = &refusals;
             async move {
-                let opened = stub.watch(request).await;
+                let opened = stub.watch(request).await.map(cluster_id::with_issuer);
                 opened.map_err(|status| match status.code() {
                     // Another member may have kept more.
                     Code::DataLoss if refusals.fetch_add(1, Ordering::Relaxed) + 1 >= known => {
@@ -698,13 +748,17 @@ impl Watch {
                 })
             }
         });
-        let opened = opened.await.map_err(|failed| match failed.code {
+        let (opened, cluster) = opened.await.map_err(|failed| match failed.code {
+            _ if let Some(why) = cluster_id::refusal(&failed) => {
+                ClientError::Lagged(why.to_owned())
+            }
             Some(Code::OutOfRange) => {
                 let last = failed.tried.into_iter().next_back();
                 ClientError::Lagged(last.map_or_else(String::new, |tried| tried.answer))
             }
             _ => failed.into(),
         })?;
+        self.cluster = self.cluster.or(cluster);
         self.changes = Some(opened);
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! - [`Map`] (`state.rs`) is the replicated state: what a command does to it and what a query answers.
 //! - `pages.rs` holds its items in memory.
 //! - `transaction.rs` changes several keys atomically, depending on comparisons.
+//! - `extension.rs` has the commands that were added after release 0.2, and `revisions.rs` the revision of each log entry.
 //! - `state_snapshot.rs` is the map in a snapshot of a member, which takes the place of old commands. Raft writes these snapshots,
 //!   as records of the node's log.
 //! - [`backup`] is the map in a file of its own, for `quorate kv snapshot`.
@@ -21,10 +22,12 @@
 pub mod backup;
 pub mod client;
 mod compat;
+mod extension;
 mod item;
 mod member;
 mod pages;
 mod recent;
+mod revisions;
 mod service;
 mod state;
 mod state_snapshot;
@@ -63,6 +66,12 @@ pub(crate) const ANY_MEMBER: &str = "quorate-any-member";
 
 /// How a refusal begins whose lock is not held any more.
 pub(crate) const NOT_HELD: &str = "not held";
+
+/// How a refusal begins whose command some member may be unable to read.
+pub(crate) const NOT_UPGRADED: &str = "not upgraded";
+
+/// The metadata of a snapshot with the highest token at its revision.
+pub(crate) const TOKEN: &str = "quorate-highest-token";
 
 /// The longest message of the service in either direction: a range at its limit, the last item of which
 /// may be as long as an item can be.

@@ -18,7 +18,8 @@ pub fn start(
     Replica::start_with(node, group, tuning, reads, Map::new())
 }
 
-/// The gRPC service of a replica, for [`quorate::serve_clients`].
+/// The gRPC services of a replica, for [`quorate::serve_clients`].
 pub fn routes(replica: Replica<Map>) -> Routes {
-    Routes::new(KvService::new(replica).into_server())
+    let service = KvService::new(replica);
+    Routes::new(service.clone().into_server()).add_service(service.into_extensions_server())
 }

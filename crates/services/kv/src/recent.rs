@@ -3,13 +3,15 @@
 //! One task follows the replica and keeps what it reports, up to a limit. A watcher reads from there, each at its own
 //! pace and from the revision that it names; one that is behind the oldest change that is kept learns so.
 
+use crate::extension::deleted;
 use crate::proto::WatchResponse;
+use crate::revisions::Revisions;
 use crate::service::events;
-use crate::state::{Map, Response};
+use crate::state::{Command, Map, Response};
 use crate::waiters::Waiters;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::{Changes, Lagged, Replica};
+use quorate::{Change, Changes, Index, Lagged, Replica};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,9 +20,9 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_stream::StreamExt;
 
 /// At most so many changes are kept ...
-const CHANGES_MAX: usize = 16 << 10;
+pub(crate) const CHANGES_MAX: usize = 16 << 10;
 /// ... and so many bytes of their keys and values, which the store may hold no longer.
-const BYTES_MAX: usize = 16 << 20;
+pub(crate) const BYTES_MAX: usize = 16 << 20;
 
 /// Changes that a watcher takes at once.
 const BATCH: usize = 64;
@@ -59,6 +61,9 @@ pub(crate) struct Recent {
     /// Whether the member has a leader, sent again with every change. Its sender ends with the replica.
     news: watch::Receiver<Result<(), Duration>>,
     waiters: Waiters,
+    revisions: Revisions,
+    /// The last entry that was applied before changes were kept.
+    start: Index,
 }
 
 struct Kept {
@@ -70,11 +75,12 @@ struct Kept {
 
 impl Recent {
     /// Keeps the changes of `replica` from now on. Must be called within a tokio runtime.
-    pub(crate) fn follow(replica: Replica<Map>) -> Self {
+    pub(crate) fn follow(replica: Replica<Map>, revisions: Revisions) -> Self {
         let (sender, news) = watch::channel(Ok(()));
         let changes = replica.subscribe();
         // Read after the subscription: what it misses was applied before.
-        let kept = Arc::new(Mutex::new(Kept::after(replica.status().applied.0)));
+        let start = replica.status().applied;
+        let kept = Arc::new(Mutex::new(Kept::after(0)));
         let waiters = Waiters::default();
         tokio::spawn(keep(
             replica,
@@ -82,11 +88,14 @@ impl Recent {
             kept.clone(),
             sender,
             waiters.clone(),
+            (revisions.clone(), start),
         ));
         Recent {
             kept,
             news,
             waiters,
+            revisions,
+            start,
         }
     }
 
@@ -96,7 +105,9 @@ impl Recent {
     }
 
     /// A watcher of the changes after a revision, if they are still kept.
-    pub(crate) fn after(&self, after: u64) -> Result<Cursor, Compacted> {
+    pub(crate) async fn after(&self, after: u64) -> Result<Cursor, Ended> {
+        let start = self.revisions.at(self.start).await;
+        Kept::after(start.map_err(|_| Ended::Stopped)?).check(after)?;
         self.kept.lock().check(after)?;
         let recent = self.clone();
         Ok(Cursor { recent, after })
@@ -110,6 +121,7 @@ async fn keep(
     kept: Arc<Mutex<Kept>>,
     news: watch::Sender<Result<(), Duration>>,
     waiters: Waiters,
+    (revisions, mut previous): (Revisions, Index),
 ) {
     let max_wait = replica.election_timeout();
     let mut look = interval(LOOK);
@@ -123,17 +135,15 @@ async fn keep(
                     if let Response::Claimed(applied) = &change.response {
                         waiters.tell(&applied.notices);
                     }
-                    let mut kept = kept.lock();
-                    if std::mem::take(&mut has_gap) {
-                        *kept = Kept::after(change.index.0 - 1);
+                    if !has_gap && !is_extension(&change.command) {
+                        revisions.unchanged(previous, change.index);
                     }
-                    // At once: a watcher gets all changes of a revision together.
-                    let mut changed = false;
-                    for event in events(&change) {
-                        kept.add(event);
-                        changed = true;
-                    }
-                    drop(kept);
+                    previous = change.index;
+                    let Ok(revision) = revisions.at(change.index).await else {
+                        return;
+                    };
+                    let after_gap = std::mem::take(&mut has_gap);
+                    let changed = kept.lock().record(&change, revision, after_gap);
                     if changed {
                         news.send_modify(|_| {});
                     }
@@ -142,7 +152,10 @@ async fn keep(
                 Some(Err(Lagged { .. })) => {
                     has_gap = true;
                     waiters.tell_all();
-                    *kept.lock() = Kept::after(replica.status().applied.0);
+                    let Ok(applied) = revisions.at(replica.status().applied).await else {
+                        return;
+                    };
+                    *kept.lock() = Kept::after(applied);
                     news.send_modify(|_| {});
                 }
                 None => return,
@@ -161,7 +174,27 @@ async fn keep(
     }
 }
 
+fn is_extension(command: &Command) -> bool {
+    matches!(command, Command::On(_, inner) if matches!(**inner, Command::Claim(_)))
+}
+
 impl Kept {
+    /// Adds all changes of a revision together. Returns whether watchers must be woken.
+    fn record(&mut self, change: &Change<Map>, revision: u64, after_gap: bool) -> bool {
+        if after_gap {
+            *self = Kept::after(revision - 1);
+        }
+        let deleted = deleted(&change.response);
+        if deleted.is_some_and(|(_, deleted)| deleted.count > deleted.keys.len() as u64) {
+            *self = Kept::after(revision);
+            return true;
+        }
+        let events = events(change, revision);
+        let changed = !events.is_empty();
+        events.into_iter().for_each(|event| self.add(event));
+        changed
+    }
+
     /// Nothing yet, and nothing up to `revision` ever.
     fn after(revision: u64) -> Self {
         Kept {

@@ -1,23 +1,27 @@
 //! The gRPC service over a [`Replica`].
 
+mod extensions;
 mod leases;
 mod members;
 mod pipeline;
 
+use crate::extension::deleted;
 use crate::item::{Item, save_item};
 use crate::proto::kv_server::{Kv, KvServer};
 use crate::recent::{Cursor, Ended, Recent};
+use crate::revisions::Revisions;
 use crate::state::{Command, Map, Query, RANGE_BYTES_MAX, Response as Answer};
 use crate::transaction::{Done, Step};
 use crate::wire::{Invalid, bound, detach};
-use crate::{ANY_MEMBER, MESSAGE_BYTES_MAX, NOT_HELD, proto};
+use crate::{ANY_MEMBER, MESSAGE_BYTES_MAX, NOT_HELD, TOKEN, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
 pub use pipeline::{Admission, PipelineFilter};
 use quorate::{Change, Index, NodeId, Outcome, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
-use quorate_client::elsewhere;
+use quorate_client::{cluster_id, elsewhere};
 use std::iter::Peekable;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -41,15 +45,20 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct KvService {
     replica: Replica<Map>,
     recent: Recent,
+    revisions: Revisions,
     leases: Leases,
+    cluster_id: Arc<OnceLock<u64>>,
 }
 
 impl KvService {
     /// A service over `replica`. It retains the latest changes from now on, for watchers that reconnect, and expires
     /// leases while this member leads. Must be called within a tokio runtime.
     pub fn new(replica: Replica<Map>) -> Self {
+        let revisions = Revisions::new(replica.clone());
         KvService {
-            recent: Recent::follow(replica.clone()),
+            recent: Recent::follow(replica.clone(), revisions.clone()),
+            revisions,
+            cluster_id: Arc::default(),
             leases: Leases::keep(replica.clone()),
             replica,
         }
@@ -68,8 +77,58 @@ impl KvService {
             true => self.replica.read_here(query).await,
             false => self.replica.read_at(query).await,
         };
-        let (answer, Index(revision)) = read.map_err(|error| self.refusal(error))?;
-        Ok((answer, Some(revision)))
+        let (answer, index) = read.map_err(|error| self.refusal(error))?;
+        Ok((answer, Some(self.revision_at(index).await?)))
+    }
+
+    async fn revision_at(&self, index: Index) -> Result<u64, Status> {
+        let revision = self.revisions.at(index).await;
+        revision.map_err(|error| self.refusal(error))
+    }
+
+    /// The revision of the last entry in this member's log.
+    async fn last_revision(&self) -> Result<u64, Status> {
+        let last = self.replica.last_entry().await;
+        self.revision_at(last.map_err(|error| self.refusal(error))?)
+            .await
+    }
+
+    /// The cluster's id, which is cached because every write asks for it.
+    fn cluster_id(&self) -> Option<u64> {
+        self.cluster_id.get().copied().or_else(|| {
+            let id = self.replica.node().cluster_id()?;
+            Some(*self.cluster_id.get_or_init(|| id))
+        })
+    }
+
+    fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        cluster_id::check(request, self.cluster_id())
+    }
+
+    /// Applies a command once in a client's session.
+    async fn submit(
+        &self,
+        session: u64,
+        sequence: u64,
+        command: Command,
+    ) -> Result<Answer, Status> {
+        let outcome = self
+            .replica
+            .try_write(SessionId(session), sequence, command)
+            .await
+            .map_err(|error| match error {
+                quorate::WriteError::Submit(error) => self.refusal(error),
+                error => Status::invalid_argument(error.to_string()),
+            })?;
+        match outcome {
+            Outcome::Applied(answer) | Outcome::Repeated(answer) => Ok(answer),
+            Outcome::Expired => Err(Status::not_found(format!(
+                "session {session} does not exist or has expired"
+            ))),
+            Outcome::Superseded => Err(Status::failed_precondition(format!(
+                "session {session} has gone on to a later sequence than {sequence}"
+            ))),
+        }
     }
 
     async fn item(
@@ -92,22 +151,26 @@ impl KvService {
         let max_wait = 2 * self.replica.election_timeout();
         let known = timeout(max_wait, self.replica.knows_leader()).await;
         known.map_err(|_| elsewhere(Ended::NoLeader(max_wait).to_string(), ""))?;
-        let last = self.replica.last_entry().await;
-        Ok(last.map_err(|error| self.refusal(error))?.0)
+        self.last_revision().await
     }
 
     /// A watcher may come from a store that has gone further, and since been replaced by a backup: it would miss what changes
     /// until this one is there.
     async fn check_reached(&self, revision: u64) -> Result<(), Status> {
-        let last = || async { self.replica.last_entry().await.map(|Index(last)| last) };
-        if last().await.map_err(|error| self.refusal(error))? >= revision {
-            return Ok(());
+        let mut last = self.last_revision().await?;
+        if last < revision {
+            // This member may be behind.
+            let key = Bytes::new();
+            let read = self.replica.read_here(Query::Get { key }).await;
+            read.map_err(|error| self.refusal(error))?;
+            last = self.last_revision().await?;
         }
-        // This member may be behind.
-        let key = Bytes::new();
-        let read = self.replica.read_here(Query::Get { key }).await;
-        read.map_err(|error| self.refusal(error))?;
-        let last = last().await.map_err(|error| self.refusal(error))?;
+        if self.revisions.skips(revision) {
+            return Err(Status::out_of_range(format!(
+                "revision {revision} is from before the store was restored from a backup: read the range again and watch \
+                 from its revision"
+            )));
+        }
         if last >= revision {
             return Ok(());
         }
@@ -191,13 +254,15 @@ impl Kv for KvService {
     ) -> Result<Response<proto::OpenSessionResponse>, Status> {
         let opened = self.replica.open_session().await;
         let SessionId(session) = opened.map_err(|error| self.refusal(error))?;
-        Ok(Response::new(proto::OpenSessionResponse { session }))
+        let opened = proto::OpenSessionResponse { session };
+        Ok(cluster_id::response(opened, self.cluster_id()))
     }
 
     async fn write(
         &self,
         request: Request<proto::WriteRequest>,
     ) -> Result<Response<proto::WriteResponse>, Status> {
+        self.check_cluster(&request)?;
         let proto::WriteRequest {
             session,
             sequence,
@@ -207,25 +272,14 @@ impl Kv for KvService {
         let command = command.and_then(Command::try_from).map_err(invalid)?;
         self.check_known(&command)?;
         self.check_room(&command)?;
-        let outcome = self
-            .replica
-            .try_write(SessionId(session), sequence, detach(command))
-            .await
-            .map_err(|error| match error {
-                quorate::WriteError::Submit(error) => self.refusal(error),
-                error => Status::invalid_argument(error.to_string()),
-            })?;
-        match outcome {
-            Outcome::Applied(answer) | Outcome::Repeated(answer) => {
-                written(answer).map(Response::new)
-            }
-            Outcome::Expired => Err(Status::not_found(format!(
-                "session {session} does not exist or has expired"
-            ))),
-            Outcome::Superseded => Err(Status::failed_precondition(format!(
-                "session {session} has gone on to a later sequence than {sequence}"
-            ))),
+        if matches!(
+            command,
+            Command::Claim(quorate_claims::Command::Open { .. })
+        ) {
+            Box::pin(self.make_tokens_unique()).await?;
         }
+        let answer = self.submit(session, sequence, detach(command)).await?;
+        written(answer).map(Response::new)
     }
 
     async fn get(
@@ -242,7 +296,12 @@ impl Kv for KvService {
         request: Request<Streaming<proto::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
         let filter = request.extensions().get().cloned();
-        Ok(Response::new(self.answer_all(request.into_inner(), filter)))
+        let cluster = cluster_id::parse(request.metadata())?;
+        Ok(Response::new(self.answer_all(
+            request.into_inner(),
+            filter,
+            cluster,
+        )))
     }
 
     async fn range(
@@ -266,6 +325,7 @@ impl Kv for KvService {
         &self,
         request: Request<proto::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
+        self.check_cluster(&request)?;
         let request = request.into_inner();
         let range = Watched {
             start: bound(request.start).map_err(invalid)?,
@@ -283,11 +343,13 @@ impl Kv for KvService {
             }
             None => self.now().await?,
         };
-        let cursor = self.recent.after(after);
-        let cursor = cursor.map_err(|compacted| to_status(compacted.into()))?;
+        let cursor = self.recent.after(after).await.map_err(to_status)?;
         let (sender, responses) = mpsc::channel(CHANGES_AHEAD);
         tokio::spawn(report(cursor, range, sender));
-        Ok(Response::new(ReceiverStream::new(responses)))
+        Ok(cluster_id::response(
+            ReceiverStream::new(responses),
+            self.cluster_id(),
+        ))
     }
 
     async fn snapshot(
@@ -299,10 +361,13 @@ impl Kv for KvService {
         self.read(Query::Get { key }, is_for_any_member(&request))
             .await?;
         let copied = self.replica.state().await;
-        let (map, Index(revision)) = copied.map_err(|error| self.refusal(error))?;
+        let (map, index) = copied.map_err(|error| self.refusal(error))?;
+        let (revision, token) = (map.revision_at(index), map.token_at(index));
         let (sender, responses) = mpsc::channel(1);
         tokio::spawn(send_snapshot(map, revision, sender));
-        Ok(Response::new(ReceiverStream::new(responses)))
+        let mut response = Response::new(ReceiverStream::new(responses));
+        response.metadata_mut().insert(TOKEN, token.into());
+        Ok(response)
     }
 
     async fn hand_over(
@@ -345,6 +410,7 @@ impl Kv for KvService {
         &self,
         request: Request<proto::KeepAliveRequest>,
     ) -> Result<Response<proto::KeepAliveResponse>, Status> {
+        self.check_cluster(&request)?;
         self.renew(LeaseId(request.into_inner().lease)).await?;
         Ok(Response::new(proto::KeepAliveResponse {}))
     }
@@ -353,6 +419,7 @@ impl Kv for KvService {
         &self,
         request: Request<proto::AwaitRequest>,
     ) -> Result<Response<proto::AwaitResponse>, Status> {
+        self.check_cluster(&request)?;
         self.wait(request.into_inner()).await.map(Response::new)
     }
 
@@ -522,14 +589,21 @@ fn to_status(ended: Ended) -> Status {
     }
 }
 
-/// The watch events for a command's changes.
-pub(crate) fn events(change: &Change<Map>) -> Vec<proto::WatchResponse> {
+/// The watch events for a command's changes, whose entry has the revision `entry`.
+pub(crate) fn events(change: &Change<Map>, entry: u64) -> Vec<proto::WatchResponse> {
     let event = |revision, key: &Bytes, value: Option<&Bytes>| proto::WatchResponse {
         key: key.clone(),
         value: value.cloned(),
         revision,
         ..proto::WatchResponse::default()
     };
+    if let Some((revision, deleted)) = deleted(&change.response) {
+        return deleted
+            .keys
+            .iter()
+            .map(|key| event(revision, key, None))
+            .collect();
+    }
     let command = match &change.command {
         Command::On(_, command) => command,
         command => command,
@@ -537,7 +611,7 @@ pub(crate) fn events(change: &Change<Map>) -> Vec<proto::WatchResponse> {
     let revision = match &change.response {
         Answer::Claimed(applied) => {
             let ended = applied.keys.iter();
-            return ended.map(|key| event(change.index.0, key, None)).collect();
+            return ended.map(|key| event(entry, key, None)).collect();
         }
         Answer::Written { revision, .. } => *revision,
         Answer::Swapped { revision, .. } => revision.unwrap_or(0),
@@ -578,6 +652,10 @@ mod tests {
 
     fn bytes(text: &'static str) -> Bytes {
         Bytes::from_static(text.as_bytes())
+    }
+
+    fn events(change: &Change<Map>) -> Vec<proto::WatchResponse> {
+        super::events(change, change.index.0)
     }
 
     fn change(map: &mut Map, index: u64, command: Command) -> Change<Map> {

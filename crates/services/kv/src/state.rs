@@ -1,5 +1,6 @@
 //! The replicated map.
 
+use crate::extension::{Extended, Extension};
 use crate::item::Item;
 use crate::pages::Pages;
 use crate::state_snapshot;
@@ -151,6 +152,7 @@ pub enum Response {
 pub struct Map {
     pub(crate) items: Pages,
     claims: Claims,
+    pub(crate) extended: Extended,
 }
 
 impl Map {
@@ -199,8 +201,8 @@ impl Map {
         self.items.remove(key)
     }
 
-    fn claim(&mut self, Index(index): Index, command: &quorate_claims::Command) -> Response {
-        let applied = self.claims.apply(index, command);
+    fn claim(&mut self, index: Index, command: &quorate_claims::Command) -> Response {
+        let applied = self.claims.apply(self.token_at(index), command);
         for key in &applied.keys {
             self.items.remove(key);
         }
@@ -215,6 +217,10 @@ impl Map {
         }
         if options.lease.is_some_and(|lease| !self.claims.has(lease)) {
             return Response::NoLease;
+        }
+        if let Some(extension) = Extension::within(command) {
+            self.extended.in_use = true;
+            return self.apply_extension(index, &extension);
         }
         let response = self.apply(index, command);
         if options.lease.is_some() {
@@ -306,19 +312,21 @@ impl StateMachine for Map {
     type Response = Response;
 
     fn apply(&mut self, index: Index, command: &Command) -> Response {
+        let revision = self.revision_at(index);
         match command {
             Command::Put { key, value } => {
-                let existed = self.set(index, key, value);
-                let revision = index.0;
+                let existed = self.set(Index(revision), key, value);
                 Response::Written { revision, existed }
             }
             Command::Delete { key } => {
                 let existed = self.remove(key);
-                let revision = if existed { index.0 } else { 0 };
+                let revision = if existed { revision } else { 0 };
                 Response::Written { revision, existed }
             }
-            Command::CompareAndSwap { key, expected, new } => self.swap(index, key, expected, new),
-            Command::Transaction(transaction) => self.transact(index, transaction),
+            Command::CompareAndSwap { key, expected, new } => {
+                self.swap(Index(revision), key, expected, new)
+            }
+            Command::Transaction(transaction) => self.transact(Index(revision), transaction),
             Command::Claim(command) => self.claim(index, command),
             Command::On(options, command) => self.apply_on(index, options, command),
         }

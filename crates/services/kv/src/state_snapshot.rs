@@ -1,14 +1,15 @@
 //! The map in a snapshot of a member, and the answers that sessions keep: the bytes that Raft writes to the node's log.
 //!
 //! A map is encoded as its [items](crate::item) in key order. Leases and their claims, if any, come first: a marker
-//! that is not a valid key length, their length (4 bytes), and a `Parts` message. A response is one byte for its kind,
+//! that is not a valid key length, their length (4 bytes), and a `Parts` message. The state of [extensions](crate::extension),
+//! if any, follows in the same way. A response is one byte for its kind,
 //! then its fields, with a presence flag (1 or 0) for each optional one.
 
 use crate::item::{Item, load_item, save_item};
 use crate::pages::Pages;
 use crate::state::{Map, Response};
 use crate::transaction::{Decided, Done};
-use crate::wire;
+use crate::{extension, wire};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 const WRITTEN: u8 = 0;
@@ -23,13 +24,26 @@ const NO_LEASE: u8 = 7;
 
 /// Stands where the length of a key would, before leases.
 const CLAIMS: u32 = u32::MAX;
+/// The same before the state of extensions.
+const EXTENSIONS: u32 = u32::MAX - 1;
+
+fn save_section(marker: u32, section: &[u8], out: &mut BytesMut) {
+    out.put_u32_le(marker);
+    out.put_u32_le(section.len() as u32);
+    out.put_slice(section);
+}
+
+fn load_section(bytes: &mut dyn Buf) -> Option<Bytes> {
+    let length = bytes.try_get_u32_le().ok()? as usize;
+    (length <= bytes.remaining()).then(|| bytes.copy_to_bytes(length))
+}
 
 pub(crate) fn save(map: &Map, out: &mut BytesMut) {
     if !map.claims().is_empty() {
-        let claims = wire::save_claims(map.claims());
-        out.put_u32_le(CLAIMS);
-        out.put_u32_le(claims.len() as u32);
-        out.put_slice(&claims);
+        save_section(CLAIMS, &wire::save_claims(map.claims()), out);
+    }
+    if map.extended.in_use {
+        save_section(EXTENSIONS, &extension::save(map), out);
     }
     map.items.save(out);
 }
@@ -38,12 +52,12 @@ pub(crate) fn load(bytes: &mut dyn Buf) -> Option<Map> {
     let mut map = Map::new();
     let mut first = bytes.copy_to_bytes(bytes.remaining().min(4));
     if first == CLAIMS.to_le_bytes()[..] {
+        *map.claims_mut() = wire::load_claims(load_section(bytes)?)?;
+        first = bytes.copy_to_bytes(bytes.remaining().min(4));
+    }
+    if first == EXTENSIONS.to_le_bytes()[..] {
+        extension::load(&mut map, load_section(bytes)?)?;
         first.clear();
-        let length = bytes.try_get_u32_le().ok()? as usize;
-        if length > bytes.remaining() {
-            return None;
-        }
-        *map.claims_mut() = wire::load_claims(bytes.copy_to_bytes(length))?;
     }
     map.items = Pages::load(first.chain(bytes))?;
     Some(map)

@@ -374,7 +374,11 @@ impl Wire for Command {
     }
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
-        Ok(read::<proto::Command>(bytes)?.try_into()?)
+        let logged = read::<proto::Command>(bytes)?;
+        match crate::extension::from_log(&logged) {
+            Some(command) => Ok(command),
+            None => Ok(logged.try_into()?),
+        }
     }
 }
 

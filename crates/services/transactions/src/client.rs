@@ -3,6 +3,8 @@
 //! A transaction gets its id before it is sent ([`Client::new_id`]), so it can be retried at its coordinator until that
 //! returns the outcome. After a timeout the outcome is [unknown](ClientError::Unknown), and can be queried later by the
 //! id ([`Client::transaction_status`]).
+//!
+//! A client stays with the cluster that issued its first id. A rebuilt cluster refuses it, because it would run an old id again.
 
 use crate::callers::{Outcome, TransactionStatus};
 use crate::proto::transactions_client::TransactionsClient;
@@ -11,7 +13,7 @@ use crate::{MESSAGE_BYTES_MAX, Share, TransactionId, proto};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
-use quorate_client::{Channel, Members, Tried};
+use quorate_client::{Channel, Members, Tried, cluster_id};
 use quorate_commit::Mode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +44,7 @@ struct Inner {
     credentials: Credentials,
     /// The endpoint of each member, as far as it is known.
     members: Mutex<BTreeMap<NodeId, usize>>,
+    cluster: cluster_id::Pinned,
 }
 
 struct Endpoint {
@@ -103,6 +106,7 @@ impl Client {
             directory: directory.discovering(),
             credentials,
             members: Mutex::default(),
+            cluster: cluster_id::Pinned::default(),
         })))
     }
 
@@ -113,7 +117,10 @@ impl Client {
     /// If the member does not answer in time.
     pub async fn new_id(&self, coordinator: Option<NodeId>) -> Result<TransactionId, ClientError> {
         let deadline = self.deadline();
-        let ask = |mut stub: Stub| async move { stub.new_id(proto::NewIdRequest {}).await };
+        let cluster = &self.0.cluster;
+        let ask = |mut stub: Stub| async move {
+            cluster.learn(stub.new_id(cluster.request(proto::NewIdRequest {})).await)
+        };
         let answer = match coordinator {
             Some(member) => self.call(member, deadline, ask).await?,
             None => self.call_any(deadline, ask).await?,
@@ -151,7 +158,7 @@ impl Client {
         let endpoint = self.endpoint(id.coordinator(), deadline).await?;
         let attempt_timeout = self.0.options.timeout;
         let answer = endpoint.stub.call(deadline, attempt_timeout, |mut stub| {
-            let request = request.clone();
+            let request = self.0.cluster.request(request.clone());
             async move { stub.run(request).await }
         });
         let answer = match answer.await {
@@ -187,10 +194,9 @@ impl Client {
         let endpoints = self.endpoints();
         for endpoint in &endpoints {
             let answer = self
-                .attempt(
-                    endpoint,
-                    |mut stub| async move { stub.outcome(request).await },
-                )
+                .attempt(endpoint, |mut stub| async move {
+                    stub.outcome(self.0.cluster.request(request)).await
+                })
                 .await;
             match answer {
                 Ok(answer) => answers.push((endpoint, from_proto(answer.outcome(), answer.reason))),

@@ -5,6 +5,7 @@ use crate::proto::transactions_server::{Transactions as Rpc, TransactionsServer}
 use crate::store::{LIST_ITEMS_MAX, LOCK_TIMEOUT};
 use crate::work::{self, Invalid};
 use crate::{InDoubt, MESSAGE_BYTES_MAX, Store, StoreError, TransactionId, Transactions, proto};
+use quorate_client::cluster_id;
 use quorate_commit::{Decision, Mode};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -41,6 +42,12 @@ impl TransactionsService {
 
     fn check_founded(&self) -> Result<(), Status> {
         quorate_client::check_founded(self.transactions.node().check_founded())
+    }
+
+    /// Checks that the cluster is founded, and that the request is not meant for another one.
+    fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        self.check_founded()?;
+        cluster_id::check(request, self.transactions.node().cluster_id())
     }
 
     /// The status of a transaction at this member, as its coordinator or as a participant.
@@ -97,21 +104,22 @@ impl From<InDoubt> for proto::InDoubt {
 impl Rpc for TransactionsService {
     async fn new_id(
         &self,
-        _request: Request<proto::NewIdRequest>,
+        request: Request<proto::NewIdRequest>,
     ) -> Result<Response<proto::NewIdResponse>, Status> {
-        self.check_founded()?;
+        self.check_cluster(&request)?;
         if self.transactions.is_away() {
             return Err(refusal(RunError::Away));
         }
         let id = Some(self.transactions.new_id().into());
-        Ok(Response::new(proto::NewIdResponse { id }))
+        let cluster = self.transactions.node().cluster_id();
+        Ok(cluster_id::response(proto::NewIdResponse { id }, cluster))
     }
 
     async fn run(
         &self,
         request: Request<proto::RunRequest>,
     ) -> Result<Response<proto::RunResponse>, Status> {
-        self.check_founded()?;
+        self.check_cluster(&request)?;
         let request = request.into_inner();
         let mode = match request.mode() {
             proto::Mode::Blocking => Mode::Blocking,
@@ -139,7 +147,7 @@ impl Rpc for TransactionsService {
         &self,
         request: Request<proto::OutcomeRequest>,
     ) -> Result<Response<proto::OutcomeResponse>, Status> {
-        self.check_founded()?;
+        self.check_cluster(&request)?;
         let id = id(request.into_inner().id)?;
         let (outcome, reason) = match self.transaction_status(id) {
             TransactionStatus::Ended(outcome) => to_proto(outcome),

@@ -1,6 +1,6 @@
 //! The protocol's entry in the table of protocols. Its engines are compiled here, and not for unit tests.
 
-use crate::{leases, simulation};
+use crate::{attendance, leases, rebuilt, simulation};
 use quorate_check::Entry;
 use quorate_model::boxed;
 use quorate_simulator::{Simulated, run};
@@ -13,6 +13,8 @@ pub static ENTRY: Entry = Entry {
     configurations: |scope| {
         let mut all = boxed(crate::scope(scope));
         all.extend(boxed(vec![leases::scenario()]));
+        all.extend(boxed(vec![attendance::scenario()]));
+        all.extend(boxed(vec![rebuilt::scenario()]));
         all
     },
     liveness: crate::liveness,

@@ -1,9 +1,9 @@
 //! A lease in discrete time, across a change of leader, with the production [`LeaseTracker`].
 //!
 //! Clocks run at the same rate here, and the client leaves no margin. The deposed leader does not notice the election, and its
-//! expiry can reach the log at any later time. All parties share one clock, so they are one machine whose timers are its actions.
+//! expiry or checkpoint can reach the log at any later time. All parties share one clock, so they are one machine whose timers are its actions.
 
-use quorate_claims::{Claims, Command, LeaseId, LeaseTracker};
+use quorate_claims::{Answer, Claims, Command, Extension, LeaseId, LeaseTracker};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Scenario};
 
@@ -27,6 +27,8 @@ pub enum Action {
     Look(usize),
     /// A leader's expiry reaches the log.
     Commit(usize),
+    /// The first leader's checkpoint reaches the log.
+    Record,
     /// The keep-alive takes its next step: it is sent, received or confirmed.
     KeepAlive,
 }
@@ -36,6 +38,7 @@ struct Leader {
     tracker: LeaseTracker,
     epoch: Option<u64>,
     proposed: Option<Command>,
+    checkpoint: Option<Extension>,
 }
 
 /// The log, two successive leaders and a client.
@@ -58,6 +61,11 @@ impl Timeline {
         self.claims.apply(self.index, command);
     }
 
+    fn log_extension(&mut self, command: &Extension) -> Answer {
+        // No extension here uses its index, and counting them would only multiply the states.
+        self.claims.apply_extension(self.index, command).answer
+    }
+
     fn look(&mut self, number: usize) {
         let leader = &mut self.leaders[number];
         if let Some(epoch) = leader.epoch {
@@ -68,9 +76,14 @@ impl Timeline {
                     reign: epoch,
                 });
             }
+            // The second leader has no successor that could read its checkpoints.
+            if number == 0 && leader.checkpoint.is_none() {
+                leader.checkpoint = leader.tracker.checkpoint(self.now_ms, &self.claims);
+            }
         } else if number == self.current {
             self.log(&Command::Reign);
             self.leaders[number].epoch = Some(self.index);
+            self.leaders[number].tracker = LeaseTracker::of_epoch(self.index);
         }
     }
 
@@ -82,8 +95,13 @@ impl Timeline {
                 renewed.then_some((sent_ms, Some(self.current)))
             }
             Some((sent_ms, Some(leader))) => {
+                let renewal = self.leaders[leader].tracker.renewal(LEASE, &self.claims);
+                let is_logged = renewal.is_none_or(|it| self.log_extension(&it) == Answer::Done);
                 // The leader confirms by a linearizable read.
-                if leader == self.current && self.claims.has(LEASE) && self.now_ms < self.trusted_ms
+                if is_logged
+                    && leader == self.current
+                    && self.claims.has(LEASE)
+                    && self.now_ms < self.trusted_ms
                 {
                     self.trusted_ms = sent_ms + TTL_MS;
                 }
@@ -112,7 +130,7 @@ impl Machine for Timeline {
     fn apply((): &mut (), (): &()) {}
 
     fn start((): &(), (): &(), fx: &mut Effects<Self>) -> Self {
-        use Action::{Commit, Elect, KeepAlive, Look, Tick};
+        use Action::{Commit, Elect, KeepAlive, Look, Record, Tick};
         for action in [
             Tick,
             Elect,
@@ -120,6 +138,7 @@ impl Machine for Timeline {
             Look(1),
             Commit(0),
             Commit(1),
+            Record,
             KeepAlive,
         ] {
             fx.arm(action, 1..=1);
@@ -144,6 +163,11 @@ impl Machine for Timeline {
             Action::Commit(leader) => {
                 if let Some(expiry) = self.leaders[leader].proposed.take() {
                     self.log(&expiry);
+                }
+            }
+            Action::Record => {
+                if let Some(checkpoint) = self.leaders[0].checkpoint.take() {
+                    self.log_extension(&checkpoint);
                 }
             }
             Action::KeepAlive => self.keep_alive(),
@@ -179,6 +203,14 @@ pub fn scenario() -> Scenario<Timeline> {
                     .any(|all| all.leaders[0].proposed.is_some() && all.now_ms < all.trusted_ms)
             },
         )
+        .sometimes("the second leader continues a recorded deadline", |state| {
+            state.machines().any(|all| {
+                let mut tracker = all.leaders[1].tracker.clone();
+                all.now_ms == TICK_MS
+                    && !tracker.take_due(TTL_MS).is_empty()
+                    && all.claims.extension_parts().count() > 1
+            })
+        })
         .eventually("the lease of a silent client expires", |state| {
             state.machines().all(|all| !all.claims.has(LEASE))
         })

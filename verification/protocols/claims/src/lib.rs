@@ -1,9 +1,11 @@
 //! Locks, semaphores, elections, barriers and counters, checked as whole systems: clients, the service and the protected resource.
 //!
 //! The service runs the production [`Claims`](quorate_claims::Claims) on a durable log. A lease can expire at any moment, whatever
-//! its client believes, so a paused client needs no special case. Two smaller models add what this one leaves out: [`leases`] has time
-//! and a change of leader, and [`starvation`] has clients that never stop.
+//! its client believes, so a paused client needs no special case. Smaller models add what this one leaves out: [`leases`] has time
+//! and a change of leader, [`starvation`] has clients that never stop, [`attendance`] has parties that are killed, and [`rebuilt`] has
+//! a client that outlives its cluster.
 
+pub mod attendance;
 mod clients;
 mod compat;
 mod counter;
@@ -11,6 +13,7 @@ mod counter;
 mod entry;
 pub mod leases;
 mod properties;
+pub mod rebuilt;
 mod scopes;
 pub mod simulation;
 pub mod starvation;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_admin::backup::Restored;
 use quorate_kv::backup::Summary;
-use quorate_kv::client::{Event, Swapped, Written};
+use quorate_kv::client::{Deleted, Event, Swapped, Written};
 use quorate_kv::{Decided, Done, Item, proto::StatusResponse};
 use quorate_tool_support::{Failure, Outcome, insert, print, text, write};
 use serde_json::{Map, Value, json};
@@ -93,6 +93,18 @@ impl Printer {
             (true, _) => json!({ "revision": revision, "existed": existed }).to_string(),
             (false, true) => format!("deleted, revision {revision}"),
             (false, false) => "there was no such key".to_owned(),
+        };
+        print(&line)?;
+        Ok(Outcome::Holds)
+    }
+
+    pub(super) fn deleted_prefix(self, deleted: Deleted) -> Result<Outcome, Failure> {
+        let Deleted { revision, keys, .. } = deleted;
+        let line = match (self.json, keys) {
+            (true, _) => json!({ "revision": revision, "deleted": keys }).to_string(),
+            (false, 0) => "there was no such key".to_owned(),
+            (false, 1) => format!("deleted 1 key, revision {revision}"),
+            (false, _) => format!("deleted {keys} keys, revision {revision}"),
         };
         print(&line)?;
         Ok(Outcome::Holds)

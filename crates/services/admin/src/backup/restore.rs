@@ -8,7 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use quorate_feed::{BODY_BYTES_MAX, Message, REQUEST_BYTES_MAX};
+use quorate_kv::client::{ClientError, is_not_upgraded};
 use quorate_register::Held;
+use tokio::time::{Instant, sleep};
 
 use super::file::{self, Entry, unreadable};
 use super::{BackupError, Conflict, Contents, Report, Scope, connect, inspect, keys};
@@ -16,6 +18,9 @@ use crate::Cluster;
 
 /// The number of requests that are in flight at the same time; they share syncs.
 pub(super) const REQUESTS_AHEAD: usize = 128;
+
+/// How long a restore waits for the members of a new cluster to announce their versions to the leader.
+const CONNECT_WAIT: Duration = Duration::from_secs(3);
 
 /// A restore of one file.
 pub struct Restore<'r> {
@@ -37,6 +42,8 @@ pub struct Restored {
     pub deleted: u64,
     /// Data of the file that [`Restore::replace`] could not restore.
     pub skipped: Vec<Conflict>,
+    /// The reason why revisions and fencing tokens could not be raised above those of the backup, if there is one.
+    pub not_raised: Option<ClientError>,
 }
 
 impl<'r> Restore<'r> {
@@ -86,6 +93,7 @@ impl<'r> Restore<'r> {
             keys::check(self.store, path).await?;
         }
 
+        let not_raised = self.continue_above(&contents).await?;
         let report = |done| report(done, contents.store.keys);
         let (written, deleted) = keys::restore(self.store, path, self.replace, report).await?;
         if let Some((registers, feed)) = &others {
@@ -101,7 +109,29 @@ impl<'r> Restore<'r> {
             written,
             deleted,
             skipped,
+            not_raised,
         })
+    }
+
+    /// Raises the cluster's numbers above those of the backup. Beside a member of release 0.2 that is impossible, and
+    /// the restore continues without it, as it did in that release; the refusal is returned.
+    async fn continue_above(
+        &self,
+        contents: &Contents,
+    ) -> Result<Option<ClientError>, BackupError> {
+        let deadline = Instant::now() + CONNECT_WAIT;
+        loop {
+            let raised = self
+                .store
+                .continue_above(contents.store.revision, contents.token);
+            match raised.await {
+                Err(error) if is_not_upgraded(&error) && Instant::now() < deadline => {
+                    sleep(CONNECT_WAIT / 20).await;
+                }
+                Err(error) if is_not_upgraded(&error) => return Ok(Some(error)),
+                raised => return Ok(raised.map(|()| None)?),
+            }
+        }
     }
 }
 

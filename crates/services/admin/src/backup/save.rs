@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate::storage::{Disk, Options, RecordLog};
-use quorate::{GroupId, Index, Replica, SalvageError};
+use quorate::{GroupId, Replica, SalvageError};
 use quorate_kv::backup::{SnapshotError, SnapshotWriter, Summary, write_map};
 use quorate_kv::client::Snapshot;
 use quorate_kv::{Client, Map};
@@ -156,12 +156,13 @@ impl Source<'_> {
         match *self {
             Source::Cluster { store, .. } => {
                 let snapshot = store.snapshot().await?;
-                let token = snapshot.revision;
+                let token = snapshot.token;
                 Ok((Store::Streamed(Box::new(snapshot)), token))
             }
             Source::Directory(data, groups) => {
-                let (map, Index(revision)) = Replica::salvage(data, groups.store, Map::new())?;
-                Ok((Store::Salvaged(Box::new(map), revision), revision))
+                let (map, index) = Replica::salvage(data, groups.store, Map::new())?;
+                let (revision, token) = (map.revision_at(index), map.token_at(index));
+                Ok((Store::Salvaged(Box::new(map), revision), token))
             }
         }
     }

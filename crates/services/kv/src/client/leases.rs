@@ -5,7 +5,7 @@ use crate::state::{Command, WriteOptions};
 use crate::wire::Invalid;
 use crate::{NOT_HELD, proto};
 use quorate_claims::{Answer, LeaseId};
-use quorate_client::Failed;
+use quorate_client::{Failed, cluster_id};
 use std::time::Duration;
 use tonic::Code;
 
@@ -27,9 +27,8 @@ impl Client {
     /// refused write returns [`ClientError::Unexpected`] and changes nothing.
     pub fn on(&self, write_options: WriteOptions) -> Client {
         Client {
-            inner: self.inner.clone(),
-            any_member: self.any_member,
             write_options,
+            ..self.clone()
         }
     }
 
@@ -44,7 +43,33 @@ impl Client {
         Ok(written.claimed.ok_or(missing)?.try_into()?)
     }
 
-    /// Renews a lease at the leader. Returns `false` if the lease has ended.
+    /// Opens a lease. Returns it with a clone of this client whose requests only the lease's cluster accepts, or `None` if
+    /// there are too many leases.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::put`].
+    pub async fn open_lease(
+        &self,
+        ttl: Duration,
+    ) -> Result<Option<(LeaseId, Client)>, ClientError> {
+        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        let open = Command::Claim(quorate_claims::Command::Open { ttl_ms });
+        let (written, cluster) = self.write_issued(open).await?;
+        let missing = Invalid::Missing("the result of a lease command");
+        Ok(match Answer::try_from(written.claimed.ok_or(missing)?)? {
+            Answer::Opened(lease) => Some((
+                lease,
+                Client {
+                    cluster,
+                    ..self.clone()
+                },
+            )),
+            _ => None,
+        })
+    }
+
+    /// Renews a lease at the leader. Returns `false` if the lease has ended, or its cluster was replaced by another one.
     ///
     /// # Errors
     ///
@@ -52,14 +77,17 @@ impl Client {
     pub async fn keep_alive(&self, lease: LeaseId) -> Result<bool, ClientError> {
         let request = proto::KeepAliveRequest { lease: lease.0 };
         let attempt_timeout = self.inner.options.attempt_timeout;
-        let kept = self.inner.members.call(
-            self.deadline(),
-            attempt_timeout,
-            |mut stub: Stub| async move { stub.keep_alive(request).await },
-        );
+        let kept = self
+            .inner
+            .members
+            .call(self.deadline(), attempt_timeout, |mut stub: Stub| {
+                let request = cluster_id::request(request, self.cluster);
+                async move { stub.keep_alive(request).await }
+            });
         match kept.await {
             Ok(_) => Ok(true),
             Err(failed) if failed.code == Some(Code::NotFound) => Ok(false),
+            Err(failed) if cluster_id::refusal(&failed).is_some() => Ok(false),
             Err(failed) => Err(failed.into()),
         }
     }
@@ -79,7 +107,7 @@ impl Client {
             patience_ms: (attempt_timeout / 2).as_millis() as u32,
         };
         let answer = self.read(|mut stub| {
-            let request = request.clone();
+            let request = cluster_id::request(request.clone(), self.cluster);
             async move { stub.r#await(request).await }
         });
         Ok(answer.await?.kind.ok_or(Invalid::Missing("an answer"))?)
@@ -92,13 +120,12 @@ impl Client {
     ///
     /// As [`Client::put`], and if there are too many leases.
     pub async fn ending_after(&self, ttl: Duration) -> Result<Client, ClientError> {
-        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-        match self.claim(quorate_claims::Command::Open { ttl_ms }).await? {
-            Answer::Opened(lease) => Ok(self.on(WriteOptions {
+        match self.open_lease(ttl).await? {
+            Some((lease, client)) => Ok(client.on(WriteOptions {
                 lease: Some(lease),
                 guard: self.write_options.guard.clone(),
             })),
-            _ => Err(ClientError::Unexpected(
+            None => Err(ClientError::Unexpected(
                 "there are too many leases".to_owned(),
             )),
         }

@@ -5,6 +5,7 @@
 
 use super::{STOPPED, read_request};
 use crate::MESSAGE_BYTES_MAX;
+use crate::proto::extensions_client::ExtensionsClient;
 use crate::proto::kv_client::KvClient;
 use crate::proto::pipeline_request::Kind as Asked;
 use crate::proto::pipeline_response::Kind as Answered;
@@ -14,7 +15,7 @@ use crate::proto::{
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_client::{Channel, describe, elsewhere};
+use quorate_client::{Channel, cluster_id, describe, elsewhere};
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::pin::pin;
@@ -25,7 +26,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval_at, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Response, Status};
 
 /// A stream takes new requests for this long. Servers and proxies that shut down wait for open streams.
 const LIFETIME: Duration = Duration::from_secs(1);
@@ -40,36 +41,58 @@ type Call = (PipelineRequest, Caller);
 #[derive(Clone)]
 pub(super) struct Stub {
     unary: KvClient<Channel>,
-    /// The task of the latest stream.
-    stream: Arc<Mutex<UnboundedSender<Call>>>,
+    extensions: Arc<ExtensionsClient<Channel>>,
+    streams: Arc<Mutex<Streams>>,
     /// The runtime of the connection. That of a caller may stand still after its call.
     runtime: Handle,
+}
+
+/// The tasks of the latest streams. A stream presents one cluster id for all its writes.
+struct Streams {
+    /// For gets, and for writes in sessions of `cluster`.
+    main: UnboundedSender<Call>,
+    cluster: Option<u64>,
+    /// For writes in sessions that a member of release 0.2 has opened, which have no cluster id.
+    unchecked: UnboundedSender<Call>,
 }
 
 impl Stub {
     pub(super) fn new(channel: Channel) -> Self {
         let (closed, _) = unbounded_channel();
         Stub {
+            extensions: Arc::new(ExtensionsClient::new(channel.clone())),
             unary: KvClient::new(channel)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
-            stream: Arc::new(Mutex::new(closed)),
+            streams: Arc::new(Mutex::new(Streams {
+                main: closed.clone(),
+                cluster: None,
+                unchecked: closed,
+            })),
             runtime: Handle::current(),
         }
     }
 
+    pub(super) fn extensions(&self) -> ExtensionsClient<Channel> {
+        ExtensionsClient::clone(&self.extensions)
+    }
+
     pub(super) async fn write(
         mut self,
-        request: &WriteRequest,
+        request: WriteRequest,
+        cluster: Option<u64>,
     ) -> Result<Response<WriteResponse>, Status> {
         let pipelined = match request.encoded_len() {
-            0..=WRITE_BYTES_MAX => self.call(Asked::Write(request.clone()), false).await?,
+            0..=WRITE_BYTES_MAX => {
+                self.call(Asked::Write(request.clone()), false, cluster)
+                    .await?
+            }
             _ => None,
         };
         match pipelined {
             Some(Answered::Write(written)) => Ok(Response::new(written)),
             Some(_) => Err(mismatch()),
-            None => Box::pin(self.unary.write(request.clone())).await,
+            None => Box::pin(self.unary.write(cluster_id::request(request, cluster))).await,
         }
     }
 
@@ -78,7 +101,10 @@ impl Stub {
         request: &GetRequest,
         any_member: bool,
     ) -> Result<Response<GetResponse>, Status> {
-        match self.call(Asked::Get(request.clone()), any_member).await? {
+        match self
+            .call(Asked::Get(request.clone()), any_member, None)
+            .await?
+        {
             Some(Answered::Get(got)) => Ok(Response::new(got)),
             Some(_) => Err(mismatch()),
             None => Box::pin(self.unary.get(read_request(request.clone(), any_member))).await,
@@ -86,14 +112,19 @@ impl Stub {
     }
 
     /// The member's answer; `None` if it has no pipelines, as in release 0.1.
-    async fn call(&self, kind: Asked, any_member: bool) -> Result<Option<Answered>, Status> {
+    async fn call(
+        &self,
+        kind: Asked,
+        any_member: bool,
+        cluster: Option<u64>,
+    ) -> Result<Option<Answered>, Status> {
         let request = PipelineRequest {
             id: 0,
             kind: Some(kind),
             any_member,
         };
         let (caller, answer) = oneshot::channel();
-        self.enqueue((request, caller));
+        self.enqueue((request, caller), cluster);
         match answer.await {
             Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
             Ok(answer) => answer.map(Some),
@@ -101,14 +132,22 @@ impl Stub {
         }
     }
 
-    fn enqueue(&self, call: Call) {
-        let mut stream = self.stream.lock();
+    fn enqueue(&self, call: Call, cluster: Option<u64>) {
+        let streams = &mut *self.streams.lock();
+        if cluster.is_some() && cluster != streams.cluster {
+            // The previous stream ends after its responses.
+            (streams.main, streams.cluster) = (unbounded_channel().0, cluster);
+        }
+        let (stream, cluster) = match (&call.0.kind, cluster) {
+            (Some(Asked::Write(_)), None) => (&mut streams.unchecked, None),
+            _ => (&mut streams.main, streams.cluster),
+        };
         if let Err(refused) = stream.send(call) {
             let (next, calls) = unbounded_channel();
             // The receiver is right here.
             let _ = next.send(refused.0);
             *stream = next;
-            self.runtime.spawn(run(self.unary.clone(), calls));
+            self.runtime.spawn(run(self.unary.clone(), calls, cluster));
         }
     }
 }
@@ -132,9 +171,9 @@ fn mismatch() -> Status {
 }
 
 /// One stream, from its first request to its last response.
-async fn run(mut member: KvClient<Channel>, calls: UnboundedReceiver<Call>) {
+async fn run(mut member: KvClient<Channel>, calls: UnboundedReceiver<Call>, cluster: Option<u64>) {
     let (requests, outgoing) = unbounded_channel();
-    let mut outgoing = Request::new(UnboundedReceiverStream::new(outgoing));
+    let mut outgoing = cluster_id::request(UnboundedReceiverStream::new(outgoing), cluster);
     let unsent = outgoing.cancellation_handle();
     // Once the stream is open its requests may have been applied, whatever the code that it ends with.
     let unknown = |status: Status| Status::aborted(describe(&status));

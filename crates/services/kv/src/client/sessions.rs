@@ -9,6 +9,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 struct Session {
     id: u64,
     sequence: u64,
+    /// The id of the cluster that opened it; `None` from a member of release 0.2.
+    cluster: Option<u64>,
 }
 
 /// The sessions of a client.
@@ -40,8 +42,12 @@ impl Sessions {
     }
 
     /// A session that was just opened.
-    pub(super) fn adopt(&self, id: u64) -> InUse {
-        self.in_use(Session { id, sequence: 0 })
+    pub(super) fn adopt(&self, id: u64, cluster: Option<u64>) -> InUse {
+        self.in_use(Session {
+            id,
+            sequence: 0,
+            cluster,
+        })
     }
 
     fn in_use(&self, session: Session) -> InUse {
@@ -62,6 +68,10 @@ pub(super) struct InUse {
 impl InUse {
     pub(super) fn id(&self) -> u64 {
         self.session.map_or(0, |session| session.id)
+    }
+
+    pub(super) fn cluster(&self) -> Option<u64> {
+        self.session?.cluster
     }
 
     /// The sequence of a new write.
@@ -93,7 +103,7 @@ mod tests {
     #[test]
     fn a_session_is_used_by_one_at_a_time_and_never_repeats_a_sequence() {
         let sessions = Sessions::new(2);
-        let mut first = sessions.adopt(7);
+        let mut first = sessions.adopt(7, None);
         assert_eq!((first.id(), first.next()), (7, 1));
         assert!(sessions.idle().is_none());
         drop(first);
@@ -105,7 +115,7 @@ mod tests {
     #[test]
     fn an_expired_session_does_not_come_back() {
         let sessions = Sessions::new(2);
-        sessions.adopt(7).expired();
+        sessions.adopt(7, None).expired();
         assert!(sessions.idle().is_none());
     }
 

@@ -1,10 +1,12 @@
 //! Leases on a member: the leader tracks their expiry, and every member notifies its waiting clients.
 
+use super::extensions::not_upgraded;
 use super::{KvService, invalid};
+use crate::extension::Extension;
 use crate::proto;
 use crate::proto::await_request::Subject;
 use crate::proto::await_response::Kind;
-use crate::state::{Command, Map, Query};
+use crate::state::{Command, Map, Query, Response, WriteOptions};
 use crate::waiters::Waiter;
 use crate::wire::claim_id;
 use bytes::Bytes;
@@ -15,6 +17,7 @@ use quorate_claims::{
 };
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout_at};
 use tonic::Status;
 
@@ -46,8 +49,20 @@ impl Leases {
         self.begun.elapsed().as_millis() as u64
     }
 
-    fn renew(&self, lease: LeaseId) -> bool {
-        self.tracker.lock().renew(self.now_ms(), lease)
+    /// Begins to append a checkpoint, if one is due and may be written.
+    fn checkpoint(&self, replica: &Replica<Map>, map: &Map, now_ms: u64) -> Option<JoinHandle<()>> {
+        // On a full disk, a recorded deadline would make keep-alives wait for space.
+        if !not_upgraded(replica, map).is_empty() || replica.node().check_room().is_err() {
+            return None;
+        }
+        let checkpoint = self.tracker.lock().checkpoint(now_ms, map.claims())?;
+        let command = Extension::Claim(checkpoint).into_command(WriteOptions::default());
+        let replica = replica.clone();
+        Some(tokio::spawn(async move {
+            if let Err(error) = replica.apply(command).await {
+                tracing::debug!(%error, "a checkpoint of leases failed; the next one replaces it");
+            }
+        }))
     }
 
     async fn track_deadlines(self, replica: Replica<Map>) {
@@ -55,6 +70,7 @@ impl Leases {
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The term, and the leader epoch: the index of the entry with which tracking began in that term.
         let mut epoch: Option<(Term, u64)> = None;
+        let mut checkpointing: Option<JoinHandle<()>> = None;
         loop {
             tokio::select! {
                 () = replica.stopped() => return,
@@ -77,7 +93,8 @@ impl Leases {
                 if claims.leases().next().is_some() {
                     epoch = begin(&replica).await.map(|entry| (status.term, entry));
                 }
-                if epoch.is_some() {
+                if let Some((_, entry)) = epoch {
+                    *self.tracker.lock() = LeaseTracker::of_epoch(entry);
                     // Keep-alives wait until the tracker follows their leases.
                     look.reset_immediately();
                 }
@@ -89,6 +106,9 @@ impl Leases {
                 tracker.follow(now, claims);
                 tracker.take_due(now)
             };
+            if checkpointing.as_ref().is_none_or(JoinHandle::is_finished) {
+                checkpointing = self.checkpoint(&replica, &map, now);
+            }
             for lease in due {
                 tracing::info!(
                     "lease {} ends: its client has not renewed it in time",
@@ -156,7 +176,8 @@ impl Awaited {
             } => {
                 let place = claims.place(*lease, name, *leaving);
                 let waits = matches!(place, Place::Waiting { .. });
-                (Kind::Place(place.into()), !waits)
+                let must_confirm = claims.awaits_confirmation(*lease, name);
+                (Kind::Place(place.into()), !waits || must_confirm)
             }
             Awaited::Holders { name, seen } => {
                 let is_new = match seen {
@@ -208,11 +229,11 @@ impl KvService {
     pub(super) async fn renew(&self, lease: LeaseId) -> Result<(), Status> {
         let deadline = Instant::now() + self.replica.election_timeout();
         loop {
-            let renewed = self.leases.renew(lease);
+            let renewed = self.try_renew(lease).await?;
             let key = Bytes::new();
             let read = self.replica.read(Query::Get { key }).await;
             read.map_err(|error| self.refusal(error))?;
-            if !self.claims().await?.claims().has(lease) {
+            if !self.map().await?.claims().has(lease) {
                 let why = format!("lease {} has ended", lease.0);
                 return Err(Status::not_found(why));
             }
@@ -225,6 +246,22 @@ impl KvService {
             }
             sleep(LOOK / 10).await;
         }
+    }
+
+    /// Renews the lease in the tracker, and removes its recorded deadline from the log. False if either has failed.
+    async fn try_renew(&self, lease: LeaseId) -> Result<bool, Status> {
+        let map = self.map().await?;
+        let (renewed, renewal) = {
+            let mut tracker = self.leases.tracker.lock();
+            let renewed = tracker.renew(self.leases.now_ms(), lease);
+            (renewed, tracker.renewal(lease, map.claims()))
+        };
+        let (true, Some(renewal)) = (renewed, renewal) else {
+            return Ok(renewed);
+        };
+        let command = Extension::Claim(renewal).into_command(WriteOptions::default());
+        let logged = self.replica.apply(command).await;
+        Ok(matches!(logged, Ok(Response::Claimed(applied)) if applied.answer == Answer::Done))
     }
 
     /// See `Await` in `kv.proto`.
@@ -240,7 +277,7 @@ impl KvService {
         loop {
             // Before the look: a notice that comes after it is not missed.
             let told = waiter.told();
-            let (kind, is_due) = awaited.look(self.claims().await?.claims());
+            let (kind, is_due) = awaited.look(self.map().await?.claims());
             if !is_due && timeout_at(deadline, told).await.is_ok() {
                 continue;
             }
@@ -256,7 +293,7 @@ impl KvService {
         }
     }
 
-    async fn claims(&self) -> Result<Map, Status> {
+    pub(super) async fn map(&self) -> Result<Map, Status> {
         let state = self.replica.state().await;
         Ok(state.map_err(|error| self.refusal(error))?.0)
     }

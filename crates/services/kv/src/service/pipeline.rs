@@ -39,6 +39,7 @@ impl KvService {
         &self,
         requests: Streaming<PipelineRequest>,
         filter: Option<PipelineFilter>,
+        cluster: Option<u64>,
     ) -> Responses {
         let (service, replica) = (Arc::new(self.clone()), self.replica.clone());
         let respond = move |request: PipelineRequest| {
@@ -48,7 +49,7 @@ impl KvService {
                 let id = request.id;
                 let kind = Some(
                     service
-                        .answer(request, admission)
+                        .answer(request, admission, cluster)
                         .await
                         .unwrap_or_else(failure),
                 );
@@ -66,12 +67,15 @@ impl KvService {
         &self,
         request: PipelineRequest,
         admission: Admission,
+        cluster: Option<u64>,
     ) -> Result<Answered, Status> {
         if let Some(admission) = admission {
             admission.await?;
         }
         match request.kind {
             Some(Asked::Write(write)) => {
+                // Gets have no numbers of a cluster, so they share the stream whatever its id.
+                quorate_client::cluster_id::compare(cluster, self.cluster_id())?;
                 let written = self.write(Request::new(write)).await?;
                 Ok(Answered::Write(written.into_inner()))
             }

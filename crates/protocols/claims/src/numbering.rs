@@ -1,0 +1,77 @@
+//! Numbers that are derived from log indexes, and that continue above those of an earlier cluster.
+//!
+//! The log of a rebuilt or restored cluster begins at index 1 again, while clients and resources still have the leases,
+//! tokens and revisions of its predecessor. So a number is an index plus an offset, which a command can raise.
+
+/// The distance by which a restored cluster continues above a backup. It covers the numbers that the earlier cluster
+/// issued after the backup was saved.
+pub const RESTORE_GAP: u64 = 1_000_000_000;
+
+/// Numbers are not raised beyond this one, which leaves room for more entries than any log will have.
+pub const NUMBER_MAX: u64 = 1 << 62;
+
+/// The number of jumps that are remembered. Earlier ones matter only to requests that were in flight during them.
+const JUMPS_MAX: usize = 16;
+
+/// The number from which a cluster issues leases and tokens, given the microseconds since 1970 and the highest token of
+/// a backup that it restores. A log grows by less than one entry per microsecond, so the clock is ahead of every
+/// earlier cluster; the backup's token keeps that true if the clock is wrong.
+pub fn first_token(clock_us: u64, restored: Option<u64>) -> u64 {
+    let above_backup = restored.map_or(0, |token| token.saturating_add(RESTORE_GAP));
+    clock_us.max(above_backup)
+}
+
+/// A strictly increasing map from log indexes to numbers. By default an entry's number is its index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Numbering {
+    /// The index and the number of each entry that skipped numbers, oldest first.
+    jumps: Vec<(u64, u64)>,
+}
+
+impl Numbering {
+    /// The number of the entry at `index`.
+    pub fn at(&self, index: u64) -> u64 {
+        let jump = self.jumps.iter().rfind(|(at, _)| *at <= index);
+        jump.map_or(index, |(at, number)| number.saturating_add(index - at))
+    }
+
+    /// Gives the entry at `index`, which is the latest one, a number of at least `floor`, up to [`NUMBER_MAX`].
+    pub fn raise(&mut self, index: u64, floor: u64) {
+        let floor = floor.min(NUMBER_MAX);
+        if floor <= self.at(index) {
+            return;
+        }
+        if self.jumps.len() == JUMPS_MAX {
+            self.jumps.remove(0);
+        }
+        self.jumps.push((index, floor));
+    }
+
+    /// Whether `number` was skipped, so that only another cluster can have issued it.
+    pub fn skips(&self, number: u64) -> bool {
+        self.jumps()
+            .any(|(index, floor)| self.at(index.saturating_sub(1)) < number && number < floor)
+    }
+
+    /// The arguments of [`Numbering::raise`] that reproduce this numbering.
+    pub fn jumps(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.jumps.iter().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_only_rise_and_earlier_entries_keep_theirs() {
+        let mut numbering = Numbering::default();
+        numbering.raise(5, 100);
+        numbering.raise(7, 50);
+        numbering.raise(9, u64::MAX);
+        let numbers = [4, 5, 8, 10].map(|index| numbering.at(index));
+        assert_eq!(numbers, [4, 100, 103, NUMBER_MAX + 1]);
+        let skipped = [4, 5, 99, 100, 103, 104].map(|number| numbering.skips(number));
+        assert_eq!(skipped, [false, true, true, false, false, true]);
+    }
+}

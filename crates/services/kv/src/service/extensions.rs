@@ -1,0 +1,175 @@
+//! The gRPC service for calls that release 0.2 does not have, and the rule that holds their commands back.
+
+use super::{KvService, invalid, mismatch, written};
+use crate::extension::{Extension, VERSION, deleted};
+use crate::proto::arrive_request::Kind as Arrival;
+use crate::proto::extensions_server::{Extensions, ExtensionsServer};
+use crate::proto::logged_extension::Kind as Logged;
+use crate::state::{Map, Response as Answer, WriteOptions};
+use crate::wire::{self, Invalid};
+use crate::{MESSAGE_BYTES_MAX, NOT_UPGRADED, proto};
+use quorate::{NodeId, Replica, RoleName, SubmitError};
+use quorate_claims::{NAME_BYTES_MAX, NUMBER_MAX, RESTORE_GAP, first_token};
+use std::time::{Duration, SystemTime};
+use tokio::time::{Instant, sleep};
+use tonic::{Request, Response, Status};
+
+/// How long a cluster's first lease waits for members that have not connected yet.
+const CONNECT_WAIT: Duration = Duration::from_millis(500);
+
+/// The members because of which extensions must not be written to the log of `map`.
+pub(super) fn not_upgraded(replica: &Replica<Map>, map: &Map) -> Vec<NodeId> {
+    match map.extended.in_use {
+        true => Vec::new(),
+        false => replica.node().members_below(VERSION),
+    }
+}
+
+fn clock_us() -> u64 {
+    let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
+}
+
+impl KvService {
+    /// The gRPC service `Extensions`, which belongs on the same server as [`KvService::into_server`].
+    pub fn into_extensions_server(self) -> ExtensionsServer<Self> {
+        ExtensionsServer::new(self).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Raises leases and tokens to the leader's clock once, so that they differ from those of every earlier cluster.
+    /// Beside a member of release 0.2 they remain log indexes.
+    pub(super) async fn make_tokens_unique(&self) -> Result<(), Status> {
+        if self.replica.status().role != RoleName::Leader {
+            return Ok(());
+        }
+        let deadline = Instant::now() + CONNECT_WAIT;
+        loop {
+            let map = self.map().await?;
+            if map.extended.tokens.jumps().next().is_some() {
+                return Ok(());
+            }
+            if not_upgraded(&self.replica, &map).is_empty() {
+                let token = first_token(clock_us(), None);
+                let raise = Extension::Raise { revision: 0, token };
+                let raised = self
+                    .replica
+                    .apply(raise.into_command(WriteOptions::default()));
+                // The lease itself has not been requested yet, so the client may try again.
+                let retry =
+                    |error: quorate::RequestError| quorate_client::elsewhere(error.to_string(), "");
+                return raised.await.map(drop).map_err(retry);
+            }
+            if !map.claims().is_empty() || Instant::now() >= deadline {
+                return Ok(());
+            }
+            sleep(CONNECT_WAIT / 20).await;
+        }
+    }
+
+    async fn write_extension(
+        &self,
+        (session, sequence): (u64, u64),
+        extension: Extension,
+        options: WriteOptions,
+    ) -> Result<Answer, Status> {
+        let status = self.replica.status();
+        let older = not_upgraded(&self.replica, &self.map().await?);
+        // The leader decides. A follower only keeps the client from being sent to a leader that lacks this service.
+        if status.role != RoleName::Leader && !older.iter().any(|id| Some(*id) == status.leader) {
+            let leader = status.leader;
+            return Err(self.refusal(SubmitError::NotLeader { leader }));
+        }
+        if !older.is_empty() {
+            let older: Vec<_> = older.iter().map(|id| id.0.to_string()).collect();
+            return Err(Status::failed_precondition(format!(
+                "{NOT_UPGRADED}: these members run an older release, or have not connected since member {} started: {}",
+                status.id.0,
+                older.join(", ")
+            )));
+        }
+        let command = extension.into_command(options);
+        self.submit(session, sequence, command).await
+    }
+}
+
+#[tonic::async_trait]
+impl Extensions for KvService {
+    async fn delete_prefix(
+        &self,
+        request: Request<proto::DeletePrefixRequest>,
+    ) -> Result<Response<proto::DeletePrefixResponse>, Status> {
+        self.check_cluster(&request)?;
+        let request = request.into_inner();
+        let delete = Extension::DeletePrefix(wire::key(request.prefix).map_err(invalid)?);
+        let guard = request.guard.map(TryInto::try_into).transpose();
+        let options = WriteOptions {
+            guard: guard.map_err(invalid)?,
+            lease: None,
+        };
+        let session = (request.session, request.sequence);
+        let answer = self.write_extension(session, delete, options).await?;
+        let Some((revision, keys)) = deleted(&answer) else {
+            return Err(written(answer).err().unwrap_or_else(mismatch));
+        };
+        let deleted = keys.count;
+        Ok(Response::new(proto::DeletePrefixResponse {
+            revision,
+            deleted,
+        }))
+    }
+
+    async fn continue_above(
+        &self,
+        request: Request<proto::ContinueAboveRequest>,
+    ) -> Result<Response<proto::ContinueAboveResponse>, Status> {
+        self.check_cluster(&request)?;
+        let proto::ContinueAboveRequest {
+            session,
+            sequence,
+            revision,
+            token,
+        } = request.into_inner();
+        // In backups of release 0.2, tokens are log indexes, as revisions are.
+        let (highest, most) = (token.max(revision), NUMBER_MAX - RESTORE_GAP);
+        if highest > most {
+            let why = format!("cannot continue above {highest}; at most {most} is allowed");
+            return Err(Status::invalid_argument(why));
+        }
+        let raise = Extension::Raise {
+            revision: revision + RESTORE_GAP,
+            token: first_token(clock_us(), Some(highest)),
+        };
+        self.write_extension((session, sequence), raise, WriteOptions::default())
+            .await?;
+        Ok(Response::new(proto::ContinueAboveResponse {}))
+    }
+
+    async fn arrive(
+        &self,
+        request: Request<proto::ArriveRequest>,
+    ) -> Result<Response<proto::Claimed>, Status> {
+        self.check_cluster(&request)?;
+        let proto::ArriveRequest {
+            session,
+            sequence,
+            kind,
+        } = request.into_inner();
+        let (name_bytes, logged) = match kind {
+            Some(Arrival::Attend(party)) => {
+                let kind = Some(proto::claiming::Kind::Arrive(party.clone()));
+                let plain = proto::Claiming { kind }.try_into().map_err(invalid)?;
+                self.check_room(&crate::Command::Claim(plain))?;
+                (party.name.len(), Logged::Attend(party))
+            }
+            Some(Arrival::Confirm(party)) => (party.name.len(), Logged::Confirm(party)),
+            None => return Err(invalid(Invalid::Missing("an arrival or a confirmation"))),
+        };
+        if name_bytes > NAME_BYTES_MAX {
+            return Err(invalid(Invalid::NameTooLong(name_bytes)));
+        }
+        let answer =
+            self.write_extension((session, sequence), logged.into(), WriteOptions::default());
+        let claimed = written(answer.await?)?.claimed;
+        claimed.map(Response::new).ok_or_else(mismatch)
+    }
+}

@@ -1,0 +1,121 @@
+//! Deleting a prefix, times to live across changes of leader, and barriers whose parties are killed.
+
+use quorate_coordination::{Barrier, Passed, Session};
+use quorate_kv::client::{is_not_held, is_not_upgraded};
+use quorate_kv::{Client, Guard, WriteOptions};
+use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::wait::eventually;
+use std::time::{Duration, Instant};
+
+const TTL: Duration = Duration::from_secs(600);
+
+/// Waits until the leader has learnt the versions of all members.
+pub(crate) async fn upgraded(store: &Client) {
+    let delete = || async { store.delete_prefix("unused").await.ok() };
+    eventually("all members have connected", delete).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prefix_is_deleted_at_one_revision_and_watchers_see_each_key() {
+    let cluster = Cluster::start(Setup::default());
+    let store = cluster.retrying_client();
+    upgraded(&store).await;
+    for key in ["old", "old/1", "old0"] {
+        store.put(key, "x").await.unwrap();
+    }
+    let brief = store.ending_after(TTL).await.unwrap();
+    brief.put("old/2", "x").await.unwrap();
+    let mut watch = store.watch("", "").await.unwrap();
+    let fenced = store.on(WriteOptions {
+        guard: Some(Guard {
+            lock: "lost".into(),
+            token: 1,
+        }),
+        lease: None,
+    });
+    assert!(is_not_held(
+        &fenced.delete_prefix("old/").await.unwrap_err()
+    ));
+
+    let delete = |prefix| {
+        let mut command = Cluster::quorate();
+        command.args(["kv", "delete", "--json", "--prefix", prefix]);
+        command.env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
+        command.output().unwrap()
+    };
+    assert_eq!(delete("").status.code(), Some(2));
+    let deleted: serde_json::Value = serde_json::from_slice(&delete("old/").stdout).unwrap();
+    assert_eq!(deleted["deleted"], 2);
+    for key in ["old/1", "old/2"] {
+        let event = watch.next().await.unwrap();
+        assert_eq!((event.key, event.value), (key.into(), None));
+        assert_eq!(event.revision, deleted["revision"]);
+    }
+    let left = store.range("", "", 0).await.unwrap().items;
+    assert!(left.iter().map(|item| &item.key).eq(["old", "old0"]));
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_commands_are_held_back_until_all_members_have_announced_their_versions() {
+    let mut cluster = Cluster::start(Setup::default());
+    for id in cluster.ids() {
+        cluster.says(id, "the cluster is founded").await;
+    }
+    for id in cluster.ids() {
+        cluster.kill(id);
+    }
+    cluster.start_member(1);
+    cluster.start_member(2);
+    cluster.leader().await;
+    let store = cluster.retrying_client();
+    let refused = store.delete_prefix("a").await.unwrap_err();
+    assert!(is_not_upgraded(&refused), "{refused}");
+    let session = Session::open(&store, TTL).await.unwrap();
+    let passed = Barrier::new(&session, "alone", 1).enter(None).await;
+    assert_eq!(passed.unwrap(), Passed::Open);
+    cluster.start_member(3);
+    upgraded(&store).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_time_to_live_runs_out_although_no_leader_lasts_that_long() {
+    const BRIEF: Duration = Duration::from_secs(4);
+    let cluster = Cluster::start(Setup::default());
+    let store = cluster.retrying_client();
+    upgraded(&store).await;
+    let begun = Instant::now();
+    let brief = store.ending_after(BRIEF).await.unwrap();
+    brief.put("online", "yes").await.unwrap();
+    let (renewed, bound) = store.open_lease(TTL).await.unwrap().unwrap();
+    eventually("the key has expired", || async {
+        // This pause is the length of each leader's term.
+        tokio::time::sleep(BRIEF / 3).await;
+        assert!(bound.keep_alive(renewed).await.unwrap());
+        // A hand-over may fail on a busy machine, which only lengthens the term.
+        let _ = store.hand_over(cluster.leader().await.id, None).await;
+        store.get("online").await.unwrap().is_none().then_some(())
+    })
+    .await;
+    assert!(begun.elapsed() >= BRIEF);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_party_that_was_killed_does_not_open_a_barrier() {
+    let cluster = Cluster::start(Setup::default());
+    let store = cluster.retrying_client();
+    upgraded(&store).await;
+    // A killed party has arrived, and never answers again.
+    let (killed, _) = store.open_lease(TTL).await.unwrap().unwrap();
+    store.attend(killed, "loaded".into(), 3, 0).await.unwrap();
+    let restarted = Session::open(&store, TTL).await.unwrap();
+    let other = Session::open(&store, TTL).await.unwrap();
+    let mut one = Barrier::new(&restarted, "loaded", 3);
+    let mut two = Barrier::new(&other, "loaded", 3);
+    let within = Some(Duration::from_secs(2));
+    let passed = tokio::try_join!(one.enter(within), two.enter(within)).unwrap();
+    assert_eq!(passed, (Passed::Broken, Passed::Broken));
+    cluster.finish().await;
+}
