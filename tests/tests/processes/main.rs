@@ -42,6 +42,7 @@ mod security;
 mod signals;
 mod slow_links;
 mod snapshots;
+mod status;
 mod store;
 mod transactions;
 mod upgrade;

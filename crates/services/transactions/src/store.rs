@@ -23,6 +23,7 @@
 //! a transaction in doubt nor a deadlock blocks others for long. Reads take no locks and see the last committed value;
 //! they wait for a locked key for the same short time.
 
+mod damage;
 mod state;
 
 use crate::participant::{Done, Participant, ParticipantError, Voter};
@@ -74,7 +75,7 @@ const CHECKPOINT: &str = "checkpoint";
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// An operation on the store's files failed.
-    #[error("the store's files: {0}")]
+    #[error("{}", damage::describe(.0))]
     Files(#[from] fjall::Error),
     /// The store's records cannot be read.
     #[error("the store's records: {0}")]
@@ -125,12 +126,20 @@ impl Store {
     /// If files or records cannot be read, or are not the store's.
     pub fn open(node: &Node, group: GroupId) -> Result<(Self, EmbeddedStore), StoreError> {
         let dir = node.options().data.join(format!("store-{}", group.0));
-        let db = Database::builder(&dir)
+        Self::open_in(&dir, node, group).map_err(|error| damage::locate(error, &dir))
+    }
+
+    fn open_in(
+        dir: &Path,
+        node: &Node,
+        group: GroupId,
+    ) -> Result<(Self, EmbeddedStore), StoreError> {
+        let db = Database::builder(dir)
             .cache_size(CACHE_BYTES)
             .worker_threads(1)
             .max_cached_files(Some(OPEN_FILES_MAX))
             .open()?;
-        write_journal_anew(&dir).map_err(fjall::Error::from)?;
+        write_journal_anew(dir).map_err(fjall::Error::from)?;
         let files = db.keyspace("values", KeyspaceCreateOptions::default)?;
         let own = db.keyspace("own", KeyspaceCreateOptions::default)?;
         let mut state = State::new(files);
@@ -568,7 +577,7 @@ impl Participant for EmbeddedStore {
         }
         self.append();
         self.begin_checkpoint();
-        self.end_checkpoint()?;
+        self.end_checkpoint().map_err(StoreError::Files)?;
         if self.hurry_at.is_some_and(|at| at <= now) {
             self.log.hurry();
             self.hurry_at = None;

@@ -238,7 +238,7 @@ pub(crate) enum Refused {
     NotANumber(Bytes),
     #[error("{} {}", text(key), held(now))]
     Otherwise { key: Bytes, now: Option<Bytes> },
-    #[error("its files cannot be read: {0}")]
+    #[error("{}", super::damage::describe(.0))]
     Files(fjall::Error),
 }
 
