@@ -147,3 +147,31 @@ async fn a_member_keeps_committed_entries_that_its_leader_has_lost() {
     assert!(String::from_utf8_lossy(&rescued).contains("only on member 1"));
     cluster.finish().await;
 }
+
+/// The key-value store has no writes after the copy, so Raft has no proof.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_lacks_its_own_broadcasts_stops() {
+    let mut cluster = Cluster::start(Setup::default());
+    let [first, second] = [1, 2].map(|id| {
+        let options = quorate_feed::ClientOptions {
+            timeout: quorate_tests::wait::DEADLINE,
+            ..quorate_feed::ClientOptions::default()
+        };
+        quorate_feed::Client::new([cluster.client_address(id)], options).unwrap()
+    });
+    put(&cluster, "before", &[1, 2, 3]).await;
+    let copy = copy_running(&cluster, 2);
+    let mut follow = first.follow(quorate_feed::From::Kept).await.unwrap();
+    second.publish("anna", ["forgotten"]).await.unwrap();
+    assert_eq!(follow.next().await.unwrap().body, "forgotten");
+    cluster.kill(2);
+    put_back(&cluster, 2, &copy);
+    // Member 1 offers this message to member 2, together with the numbers of all that it holds.
+    first.publish("berta", ["later"]).await.unwrap();
+    cluster.start_member(2);
+
+    assert_eq!(cluster.ended(2).await, FAULT);
+    assert!(cluster.log(2).contains("quorate member restore"));
+    drop(follow);
+    cluster.finish().await;
+}

@@ -1,5 +1,7 @@
 //! The feed on one member: requests become broadcasts, and delivered messages go to readers.
 
+mod data_loss;
+
 use crate::follow::{From, News};
 use crate::kept::Fate;
 use crate::members;
@@ -240,6 +242,7 @@ impl Feed {
         })?;
         // Called once by whatever spawns.
         let shared = shared.ok_or(GroupError::Stopped)?;
+        data_loss::watch(node, group, &handle);
         tokio::spawn(consume_as_told(handle.clone(), consumable));
         tokio::spawn(members::ask_again(
             handle.clone(),

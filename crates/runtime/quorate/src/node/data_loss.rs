@@ -1,6 +1,7 @@
 //! Stopping a node that has evidence of lost data.
 
 use crate::{GroupId, Index, Node, NodeId};
+use parking_lot::Mutex;
 use quorate_storage::OpenError;
 use quorate_transport::Transport;
 use std::path::{Path, PathBuf};
@@ -28,6 +29,19 @@ pub enum DataLoss {
         leader: NodeId,
         /// The last acknowledged entry.
         index: Index,
+    },
+    /// This member lacks messages that it has sent, although they were durable before they were sent.
+    #[error(
+        "member {} has messages of group {} that this member has sent and no longer has: the data directory is an older \
+         copy, or the disk has lost writes. Move the directory away and recover its data from the other members: quorate \
+         member restore",
+        peer.0, group.0
+    )]
+    Forgotten {
+        /// The group whose records are incomplete.
+        group: GroupId,
+        /// The member that has the messages.
+        peer: NodeId,
     },
     /// The leader lacks entries that this member knows to be committed.
     #[error(
@@ -73,6 +87,17 @@ impl Node {
         }
     }
 
+    /// Returns a function with which a group reports evidence of lost data, see [`Node::data_loss`]. The function does not
+    /// block, and must be called within a tokio runtime. Only its first call has an effect.
+    pub fn data_loss_reporter(&self) -> impl Fn(DataLoss) + Send + Sync + use<> {
+        let alarm = Mutex::new(Some(self.data_loss_alarm()));
+        move |loss| {
+            if let Some(alarm) = alarm.lock().take() {
+                tokio::spawn(alarm.raise(loss));
+            }
+        }
+    }
+
     pub(crate) fn data_loss_alarm(&self) -> Alarm {
         Alarm {
             transport: self.0.transport.clone(),
@@ -94,7 +119,7 @@ impl Alarm {
     pub(crate) async fn raise(self, loss: DataLoss) {
         tracing::error!("{loss}");
         self.transport.shutdown();
-        if matches!(loss, DataLoss::FallenBack { .. }) {
+        if !matches!(loss, DataLoss::Diverged { .. }) {
             let path = self.dir.join(INCOMPLETE);
             let mark =
                 move || quorate_process::disk::replace(&path, format!("{loss}\n").as_bytes());
