@@ -107,3 +107,21 @@ fn what_cannot_be_done_has_its_own_status() {
         );
     }
 }
+
+#[test]
+fn errors_omit_the_password_of_an_address() {
+    let dir = tempfile::tempdir().expect("a directory can be created");
+    let address = "ftp://user:horse@127.0.0.1";
+    let config = dir.path().join("collector.toml");
+    std::fs::write(&config, format!("[forward]\nendpoint = '{address}'")).expect("it is writable");
+    let mut collector = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    collector
+        .args(["collector", "--config"])
+        .arg(config)
+        .current_dir(&dir);
+    let collector = collector.output().expect("the binary runs");
+    for output in [quorate(&["search", "--from", address], b""), collector] {
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.contains("ftp://") && !said.contains("horse"), "{said}");
+    }
+}

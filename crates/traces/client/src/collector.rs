@@ -119,6 +119,17 @@ impl Collector {
     }
 }
 
+/// An address without its user and password, which are not sent and must not appear in errors.
+fn without_user(address: &Uri) -> String {
+    let user = address
+        .authority()
+        .and_then(|authority| authority.as_str().rsplit_once('@'));
+    match user {
+        Some((user, _)) => address.to_string().replacen(&format!("{user}@"), "", 1),
+        None => address.to_string(),
+    }
+}
+
 /// A client for this address, and the address without a slash at its end.
 pub async fn connect(
     address: &Uri,
@@ -135,7 +146,7 @@ pub async fn connect(
         }
         _ => None,
     };
-    let mut client = client.ok_or_else(|| Error::Address(address.to_string()))?;
+    let mut client = client.ok_or_else(|| Error::Address(without_user(address)))?;
     if let Some(token) = &credentials.token {
         if address.scheme_str() == Some("http") {
             let (host, port) = (address.host().unwrap_or_default(), address.port_u16());
@@ -143,5 +154,8 @@ pub async fn connect(
         }
         client = client.authorized(token.header().clone());
     }
-    Ok((client, address.to_string().trim_end_matches('/').to_owned()))
+    Ok((
+        client,
+        without_user(address).trim_end_matches('/').to_owned(),
+    ))
 }

@@ -188,7 +188,7 @@ pub(crate) fn target(config: &Config) -> Result<(Uri, HeaderMap), ForwardError> 
 
 fn uri(config: &Config) -> Result<Uri, ForwardError> {
     let problem = |problem: String| ForwardError::Endpoint {
-        endpoint: config.endpoint.clone(),
+        endpoint: config.public_endpoint(),
         problem,
     };
     let uri: Uri = config

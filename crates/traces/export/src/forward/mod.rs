@@ -108,6 +108,15 @@ pub struct Config {
 }
 
 impl Config {
+    /// The endpoint for messages, without a user and a password.
+    fn public_endpoint(&self) -> String {
+        let Some((before, after)) = self.endpoint.rsplit_once('@') else {
+            return self.endpoint.clone();
+        };
+        let scheme = &before[..before.find("://").map_or(0, |at| at + 3)];
+        format!("{scheme}***@{after}")
+    }
+
     /// Sends to `endpoint`, with the defaults.
     pub fn new(endpoint: impl Into<String>, protocol: Protocol) -> Self {
         Config {

@@ -295,7 +295,7 @@ impl Sender {
     fn note(&self, reason: String) {
         let mut problem = self.counters.problem.lock();
         if problem.as_ref() != Some(&reason) {
-            let endpoint = &self.config.endpoint;
+            let endpoint = self.config.public_endpoint();
             tracing::warn!(
                 endpoint,
                 reason,
@@ -308,7 +308,7 @@ impl Sender {
     fn recovered(&self) {
         if self.counters.problem.lock().take().is_some() {
             tracing::info!(
-                endpoint = self.config.endpoint,
+                endpoint = self.config.public_endpoint(),
                 "traces are forwarded again"
             );
         }
