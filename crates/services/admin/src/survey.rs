@@ -421,6 +421,7 @@ mod tests {
                     .extend((seen.id < Some(3)).then_some((101, 2)));
             }
             survey.unready = [3].into();
+            survey.exclude_strangers();
             assert!(survey.verdict().is_ok());
             fault(&mut survey);
             survey.exclude_strangers();
