@@ -20,7 +20,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use quorate::driver::Handle;
-use quorate::transport::Inbound;
+use quorate::transport::{Inbound, Transport};
 use quorate::{GroupId, Malformed, Node, NodeId, View, majority};
 use quorate_paxos::Instance;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -111,7 +111,8 @@ pub(crate) fn latest_value(instance: &Instance<Value>) -> Option<&Value> {
 
 /// One member's polls, and its replies to those of the others.
 pub(crate) struct Polls {
-    node: Node,
+    /// Not the node, which would keep the data directory locked until the replying task has ended.
+    transport: Transport,
     group: GroupId,
     handle: Handle<Member>,
     questions: mpsc::Sender<(NodeId, u64, Key)>,
@@ -135,7 +136,7 @@ impl Polls {
     pub(crate) fn start(node: &Node, group: GroupId, handle: Handle<Member>) -> Arc<Self> {
         let (questions, received) = mpsc::channel(WAITING_MAX);
         let polls = Arc::new(Polls {
-            node: node.clone(),
+            transport: node.transport().clone(),
             group: GroupId(group.0 | POLLS),
             handle,
             questions,
@@ -150,7 +151,7 @@ impl Polls {
                 () = replying.reply(received) => {}
                 () = replying.handle.stopped() => {}
             }
-            replying.node.transport().unregister(replying.group);
+            replying.transport.unregister(replying.group);
         });
         polls
     }
@@ -185,7 +186,7 @@ impl Polls {
 
     /// Asks the other members of `view`. Returns `None` once this member has left that view.
     async fn ask(&self, key: &Key, view: View, has_value: bool) -> Option<Polled> {
-        let me = self.node.id();
+        let me = self.transport.me();
         let mut tally = Tally::new(view.clone());
         if let Some(result) = tally.count(me, view.number, has_value) {
             return Some(result);
@@ -201,7 +202,7 @@ impl Polls {
         };
         loop {
             // Members of an older release do not reply, so Paxos must answer if the others are not a majority.
-            let older = self.node.members_below(POLLS_SINCE);
+            let older = self.transport.members_below(POLLS_SINCE);
             let peers = view
                 .members
                 .iter()
@@ -225,7 +226,7 @@ impl Polls {
 
     fn send(&self, to: NodeId, packet: &Packet) {
         let payload = packet.encode_to_vec().into();
-        self.node.transport().send(to, self.group, payload);
+        self.transport.send(to, self.group, payload);
     }
 
     async fn reply(&self, mut questions: mpsc::Receiver<(NodeId, u64, Key)>) {

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-use quorate::storage::{Disk, Options, RecordLog};
 use quorate::{GroupId, Member, Node, NodeId, NodeOptions, serve_clients};
 use quorate_register::proto::registers_client::RegistersClient;
 use quorate_register::proto::{ProposeRequest, ReadRequest};
@@ -213,14 +212,13 @@ async fn reads_of_unknown_registers_store_nothing() {
             tokio::task::yield_now().await;
         }
     }
+    let syncs = || cluster.iter().map(|it| it.node.log().rounds()).sum::<u64>();
+    let before = syncs();
     for (number, member) in (0..60).zip(cluster.iter().cycle()) {
         let read = member.registers.read(format!("unknown {number}")).await;
         assert_eq!(read, Ok(None));
     }
-    for member in cluster {
-        member.node.shutdown().await.unwrap();
-        let log = RecordLog::open(member._data.path(), Options::default(), Disk::real()).unwrap();
-        let records = log.replay(GroupId(7), &mut |_| Ok(())).unwrap();
-        assert_eq!(records, 0);
-    }
+    assert_eq!(syncs(), before);
+    cluster[0].registers.propose("key", "value").await.unwrap();
+    assert!(syncs() > before);
 }
