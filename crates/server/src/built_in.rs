@@ -14,7 +14,7 @@ use quorate_transactions::{Groups, Store, Transactions, TransactionsService};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::{Config, Error, Metrics, Service};
+use crate::{Config, Error, Metrics, Service, access};
 
 /// The group of the key-value store. Its log also decides the members of the cluster.
 pub const KV: GroupId = GroupId(1);
@@ -125,6 +125,7 @@ fn registers(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     Ok(Service::new(name)
         .grpc(RegisterService::new(registers.clone()).into_server())
         .descriptors(quorate_register::proto::FILE_DESCRIPTOR_SET)
+        .policy(access::registers())
         .stops_with(async move { watched.stopped().await })
         .metrics(move |metrics| {
             let status = registers.status();
@@ -142,6 +143,7 @@ fn feed(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     Ok(Service::new(name)
         .grpc(FeedService::new(feed.clone()).into_server())
         .descriptors(quorate_feed::proto::FILE_DESCRIPTOR_SET)
+        .policy(access::feed())
         .stops_with(async move { feed.stopped().await }))
 }
 
@@ -167,6 +169,7 @@ fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     Ok(Service::new(name)
         .grpc(TransactionsService::new(transactions.clone(), store.clone()).into_server())
         .descriptors(quorate_transactions::proto::FILE_DESCRIPTOR_SET)
+        .policy(access::transactions())
         .stops_with(async move { watched.stopped().await })
         .metrics(move |metrics| {
             let help = "Transactions submitted to this member that have no outcome yet";
@@ -185,5 +188,7 @@ fn lost_transactions(name: &str, kv: &Replica<Map>) -> Service {
     ));
     let service = quorate_transactions::proto::transactions_server::SERVICE_NAME;
     let refuse = any(async move || status.into_http::<Body>());
-    Service::new(name).http(Router::new().route(&format!("/{service}/{{method}}"), refuse))
+    Service::new(name)
+        .http(Router::new().route(&format!("/{service}/{{method}}"), refuse))
+        .requires(crate::Right::Listed)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use quorate::{Member, Network, NodeId, NodeOptions, Reads, Tuning, raft, views};
+use quorate_access::Access;
 use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
 use serde::Deserialize;
@@ -49,6 +50,7 @@ pub struct Config {
     /// Memory that the member may use; what there is if not set.
     pub(crate) memory_bytes: Option<u64>,
     pub(crate) sagas: Option<Sagas>,
+    access: Option<FileAccess>,
 }
 
 /// The file as it is written.
@@ -74,6 +76,13 @@ struct File {
     #[serde(default)]
     raft: FileRaft,
     sagas: Option<Sagas>,
+    access: Option<FileAccess>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FileAccess {
+    rules: PathBuf,
 }
 
 #[derive(Debug, Deserialize)]
@@ -138,7 +147,7 @@ impl Config {
         parse(&text).map_err(|why| Error::Config(format!("{}: {why}", path.display())))
     }
 
-    /// Reads the certificates and keys that the configuration names, as a start would.
+    /// Reads the certificates, keys and access rules that the configuration names, as a start would.
     ///
     /// # Errors
     ///
@@ -146,7 +155,21 @@ impl Config {
     pub fn check_files(&self) -> Result<(), Error> {
         self.security.peers()?;
         self.security.clients()?;
+        self.access()?;
         self.sagas.iter().try_for_each(Sagas::check_files)
+    }
+
+    /// Reads the access rules, if the configuration has `[access]`.
+    pub(crate) fn access(&self) -> Result<Option<Access>, Error> {
+        let Some(FileAccess { rules }) = &self.access else {
+            return Ok(None);
+        };
+        let access = Access::open(rules);
+        let access = access.map_err(|error| Error::Config(format!("access.rules: {error}")))?;
+        if let Some(sagas) = &self.sagas {
+            sagas.check_rights(&access, self.security.has_client_ca())?;
+        }
+        Ok(Some(access))
     }
 
     /// The member's cluster, id, peers and directories.
@@ -294,6 +317,7 @@ impl File {
             metrics: self.metrics,
             memory_bytes,
             sagas: self.sagas,
+            access: self.access,
         })
     }
 }

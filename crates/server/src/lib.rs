@@ -35,6 +35,7 @@
 
 #![warn(missing_docs)]
 
+mod access;
 mod built_in;
 mod config;
 mod error;
@@ -51,6 +52,7 @@ pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};
 pub use config::Config;
 pub use error::Error;
 pub use event::Event;
+pub use quorate_access::{Caller, Denied, Right, Rule};
 pub use quorate_process::metrics::Metrics;
 pub use recording::{GroupReplay, Recording};
 pub use server::{FIRST_USER_GROUP, Server, Start};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::{FoundingError, MembershipStatus, Node, serve_clients_by};
+use quorate_access::Access;
 use quorate_coordination::saga::{End, RunResult, Worker};
 use quorate_process::signals::Signals;
 use quorate_process::{exposition, http};
@@ -31,7 +32,7 @@ const FOUNDING: Duration = Duration::from_secs(1);
 impl Server {
     /// Serves until SIGTERM or SIGINT, or until the member is removed from its cluster, and then shuts down gracefully: a
     /// leader hands over, and requests in flight get three seconds. A second signal returns at once. SIGHUP reloads the
-    /// certificates.
+    /// certificates and the access rules.
     ///
     /// A failed write or sync ends the process with status 74, because a member that cannot write must not acknowledge
     /// anything more.
@@ -46,7 +47,11 @@ impl Server {
     pub async fn run(self) -> Result<(), Error> {
         let mut signals = Signals::new().map_err(Error::io("listening to signals"))?;
         let certificates = self.certificates.clone();
-        let reload = || certificates.iter().for_each(|(_, tls)| tls.reload());
+        let access = self.access.clone();
+        let reload = || {
+            certificates.iter().for_each(|(_, tls)| tls.reload());
+            access.iter().for_each(Access::reload);
+        };
         let (request_stop, stop_requests) = mpsc::channel(2);
         let forward = async {
             loop {
@@ -90,6 +95,9 @@ impl Server {
         let health = Health::new(&self.services);
         health.set(ServingStatus::NotServing).await;
         let mut routes = health.routes(&self.services)?.into_axum_router();
+        if let Some(access) = &self.access {
+            routes = crate::access::protect_standard_services(routes, access);
+        }
         let mut stopped_services = JoinSet::new();
         for service in &mut self.services {
             routes = routes.merge(std::mem::take(&mut service.routes).reset_fallback());

@@ -2,12 +2,13 @@
 
 use quorate::node::Tls;
 use quorate::{GroupId, Node, NodeId, Replica, RestoreError, StateMachine, Wire};
+use quorate_access::{Access, warn_if_reachable};
 use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
 use tokio::net::TcpListener;
 
 use crate::built_in::{BUILT_IN, KV, KV_NAME};
-use crate::{Config, Error, Event, Service};
+use crate::{Config, Error, Event, Service, access};
 
 /// The lowest group number for your own machines. Lower ones are reserved for built-in services.
 pub const FIRST_USER_GROUP: GroupId = GroupId(100);
@@ -53,6 +54,7 @@ pub struct Server {
     pub(crate) monitoring_port: Option<TcpListener>,
     /// The certificates that the member presents, each with the name of its port.
     pub(crate) certificates: Vec<(&'static str, Tls)>,
+    pub(crate) access: Option<Access>,
     pub(crate) worker: Option<Worker>,
     pub(crate) report: Box<dyn Fn(Event) + Send + Sync>,
     is_restoring: bool,
@@ -88,6 +90,7 @@ impl Server {
         let peers = network.tls.iter().map(|peers| ("peers", peers.tls.clone()));
         let certificates = clients.chain(peers).collect();
         let worker = config.worker()?;
+        let access = config.access()?;
         if let Start::FoundWithout(absent) = &start
             && let Some(id) = absent
                 .iter()
@@ -115,22 +118,32 @@ impl Server {
         let kv = quorate_kv::start(&node, KV, config.raft.clone(), config.reads);
         let kv = kv.map_err(Error::replica(KV_NAME))?;
         let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv));
-        let services = services.collect::<Result<_, _>>()?;
+        let mut services: Vec<_> = services.collect::<Result<_, _>>()?;
+        match &access {
+            Some(access) => services.push(access::upkeep(access.clone())),
+            None => warn_if_reachable(
+                client_port.local_addr().ok(),
+                "read and write all data, and remove members",
+            ),
+        }
         if let Start::FoundWithout(absent) = &start {
             node.found_without(absent.iter().copied());
         }
-        Ok(Server {
+        let mut server = Server {
             config,
             kv,
-            services,
+            services: Vec::new(),
             client_port,
             client_tls,
             monitoring_port,
             certificates,
+            access,
             worker,
             report: Box::new(|event| tracing::info!("{event}")),
             is_restoring: start == Start::Restore,
-        })
+        };
+        services.into_iter().for_each(|service| server.add(service));
+        Ok(server)
     }
 
     /// The member's node, for [running a protocol of your own](Node::run) in a group from [`FIRST_USER_GROUP`] on.
@@ -178,7 +191,10 @@ impl Server {
 
     /// Registers a service of your own.
     pub fn add(&mut self, service: Service) {
-        self.services.push(service);
+        self.services.push(match &self.access {
+            Some(access) => access::protect(service, access, &self.kv),
+            None => service,
+        });
     }
 
     /// Passes events to `report`. By default they are logged through `tracing`, at level `INFO`.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::response::IntoResponse;
 use quorate::{Replica, StateMachine};
+use quorate_access::{Policy, Rule};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -25,6 +26,7 @@ pub(crate) type Collect = Box<dyn Fn(Metrics) -> BoxFuture<Metrics> + Send + Syn
 pub struct Service {
     pub(crate) name: String,
     pub(crate) routes: Router,
+    pub(crate) policy: Policy,
     /// The full names of its gRPC services, such as `quorate.kv.v1.Kv`.
     pub(crate) grpc_names: Vec<&'static str>,
     pub(crate) descriptors: Vec<&'static [u8]>,
@@ -39,6 +41,7 @@ impl Service {
         Service {
             name: name.into(),
             routes: Router::new(),
+            policy: Policy::default(),
             grpc_names: Vec::new(),
             descriptors: Vec::new(),
             probes: Vec::new(),
@@ -105,6 +108,26 @@ impl Service {
     pub fn http(mut self, routes: Router) -> Self {
         self.routes = self.routes.merge(routes);
         self
+    }
+
+    /// Declares what all methods and routes of this service need on a member with access rules: a [`Right`](crate::Right),
+    /// or [`Rule::OPEN`]. Without a declaration such a member refuses every call. A handler that needs finer checks finds
+    /// a [`Caller`](crate::Caller) in the request's extensions, unless the member has no rules or the route is open.
+    pub fn requires(mut self, rule: impl Into<Rule>) -> Self {
+        self.policy = self.policy.otherwise(rule);
+        self
+    }
+
+    /// Like [`Service::requires`], for one route such as `/items/{id}`, or one method such as `/package.Service/Method`.
+    /// The first pattern that matches a request applies, and takes precedence over the rule of the whole service.
+    pub fn route_requires(mut self, pattern: &str, rule: impl Into<Rule>) -> Self {
+        self.policy = self.policy.route(pattern, rule);
+        self
+    }
+
+    /// Sets the rules of a built-in service.
+    pub(crate) fn policy(self, policy: Policy) -> Self {
+        Service { policy, ..self }
     }
 
     /// Calls `collect` for every request to `/metrics`. It must not block.

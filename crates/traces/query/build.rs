@@ -6,6 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use protox::prost::Message;
+
 const PROTOCOLS: [&str; 3] = [
     "query.proto",
     "jaeger_storage.proto",
@@ -31,6 +33,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
     println!("cargo::rerun-if-changed=web");
     let descriptors = protox::compile(PROTOCOLS, ["proto"])?;
+    let encoded = PathBuf::from(env::var("OUT_DIR")?).join("descriptors.bin");
+    fs::write(encoded, descriptors.encode_to_vec())?;
     let mut builder = tonic_prost_build::configure()
         // Tempo answers the same over HTTP, in JSON.
         .type_attribute(

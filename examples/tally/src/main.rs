@@ -37,6 +37,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))),
     };
     let service = Service::new("tally").http(Router::new().route("/add/{amount}", post(add)));
+    // This matters only on a member with access rules.
+    let service = service.requires(quorate_server::Right::service("tally"));
     server.add(service.metrics(move |metrics| {
         metrics.gauge("tally_voters", "Members that vote", observed.voters().len());
     }));

@@ -1,5 +1,7 @@
 //! Members and clients that speak TLS, and members that listen elsewhere than where they are reached.
 
+mod access;
+
 use quorate_certificates::{Authority, Purpose};
 use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
@@ -385,6 +387,7 @@ async fn plain_text_in_a_network_is_warned_of_unless_it_is_meant() {
     for id in cluster.ids() {
         cluster.says(id, "is ready").await;
         assert_eq!(cluster.log(id).contains(warning), id != 2, "member {id}");
+        assert!(cluster.log(id).contains("there are no access rules"));
     }
     cluster
         .retrying_client()

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use quorate_client::Tls;
-use quorate_collector::{Collector, Config, ConfigError, DOCUMENTED, StartError};
+use quorate_collector::{Collector, ConfigError, DOCUMENTED, Settings, StartError};
 use quorate_process::signals::Signals;
 use quorate_tool_support::{Failure, Outcome, Runtime};
 
@@ -36,6 +36,10 @@ pub(crate) struct CollectorArgs {
     /// The listen address for queries and the web page; overrides `listen.query`.
     #[arg(long, value_name = "ADDRESS")]
     query: Option<SocketAddr>,
+
+    /// The file with the access rules; overrides `access.rules`. Without rules every client may do everything.
+    #[arg(long, value_name = "FILE")]
+    access_rules: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -62,8 +66,8 @@ http://127.0.0.1:16686, with Grafana's Jaeger data source at the same address, o
 http://127.0.0.1:16686/tempo.
 
 A client is answered when its spans are on disk. SIGTERM or SIGINT stop the collector in good order; traces
-that are open stay in its log and their assembly continues after the next start. SIGHUP reloads its certificates.
-Exit status 74 means that the disk failed.
+that are open stay in its log and their assembly continues after the next start. SIGHUP reloads its certificates
+and access rules. Exit status 74 means that the disk failed.
 
 Examples:
   quorate collector
@@ -78,16 +82,18 @@ impl CollectorArgs {
         if let Some(Action::Config(action)) = self.action {
             return action.run();
         }
-        let config = self.configuration().map_err(usage)?;
+        let settings = self.settings().map_err(usage)?;
         let runtime = Runtime::on_all_cores()?;
-        runtime.block_on(serve(config))
+        runtime.block_on(serve(settings))
     }
 
-    fn configuration(self) -> Result<Config, ConfigError> {
-        let mut config = match &self.config {
-            Some(path) => Config::read(path)?,
-            None => Config::default(),
+    fn settings(self) -> Result<Settings, ConfigError> {
+        let mut settings = match &self.config {
+            Some(path) => Settings::read(path)?,
+            None => Settings::default(),
         };
+        settings.access_rules = self.access_rules.or(settings.access_rules);
+        let config = &mut settings.config;
         let listen = &mut config.listen;
         listen.grpc = self.grpc.unwrap_or(listen.grpc);
         listen.http = self.http.unwrap_or(listen.http);
@@ -96,7 +102,7 @@ impl CollectorArgs {
             config.data.dir = dir;
         }
         config.check()?;
-        Ok(config)
+        Ok(settings)
     }
 }
 
@@ -108,7 +114,7 @@ impl ConfigAction {
                 written.map_err(Failure::local("writing to standard output"))?;
             }
             ConfigAction::Check { file } => {
-                Config::read(&file).map_err(usage)?;
+                Settings::read(&file).map_err(usage)?;
                 eprintln!("quorate: {} is in order", file.display());
             }
         }
@@ -116,13 +122,14 @@ impl ConfigAction {
     }
 }
 
-async fn serve(config: Config) -> Result<Outcome, Failure> {
+async fn serve(settings: Settings) -> Result<Outcome, Failure> {
     let mut signals = Signals::new().map_err(Failure::local("listening to signals"))?;
+    let config = &settings.config;
     let data = config.data.dir.clone();
     let scheme = |is_secured: bool| if is_secured { "https" } else { "http" };
     let spans = scheme(config.tls.clients.is_some());
     let queries = scheme(config.tls.query.is_some());
-    let mut collector = Collector::start(config).await.map_err(refusal)?;
+    let mut collector = Collector::start_with(settings).await.map_err(refusal)?;
     let addresses = collector.addresses();
     eprintln!(
         "quorate: the collector is ready: OTLP/gRPC on {}, OTLP/HTTP on {spans}://{}/v1/traces,\n\
@@ -141,7 +148,11 @@ async fn serve(config: Config) -> Result<Outcome, Failure> {
         );
     }
     let certificates = collector.certificates();
-    let reload = || certificates.iter().for_each(Tls::reload);
+    let access = collector.access();
+    let reload = || {
+        certificates.iter().for_each(Tls::reload);
+        access.iter().for_each(|access| access.reload());
+    };
     tokio::select! {
         () = signals.stop_requested(reload) => {}
         why = collector.ended() => return Err(Failure::fault(why)),

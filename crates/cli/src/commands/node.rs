@@ -43,7 +43,7 @@ enum Action {
 enum ConfigAction {
     /// Print an example configuration with comments.
     Print,
-    /// Check a file and the certificates that it names, without starting the member.
+    /// Check a file, and the certificates and access rules that it names, without starting the member.
     Check {
         /// The file.
         file: PathBuf,
@@ -58,7 +58,8 @@ and ends with status 4.
 Members and clients speak plain text unless the configuration has [tls.peers] and [tls.clients]; certificates may be
 replaced while the member runs. Behind NAT or in a container, listen_peer and listen_client say where it listens.
 
-SIGTERM or SIGINT stop it gracefully; a second one stops it at once. SIGHUP reloads its certificates.
+SIGTERM or SIGINT stop it gracefully; a second one stops it at once. SIGHUP reloads its certificates and access
+rules.
 Exit status 74 means that the disk failed: what was acknowledged is safe on the other members.
 
 Examples:

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::http::Extensions;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -36,10 +37,14 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Performs a TLS handshake; the result is `None` if it fails.
-pub type Handshake = Arc<dyn Fn(TcpStream) -> BoxFuture<Option<Box<dyn Connection>>> + Send + Sync>;
+/// A connection, and the extensions for each of its requests.
+pub type Established = (Box<dyn Connection>, Extensions);
 
-/// Serves `routes` until the future is dropped, which also closes the connections.
+/// Performs a TLS handshake; the result is `None` if it fails.
+pub type Handshake = Arc<dyn Fn(TcpStream) -> BoxFuture<Option<Established>> + Send + Sync>;
+
+/// Serves `routes` until the future is dropped, which also closes the connections. The extensions of each request
+/// contain the client's `SocketAddr`.
 ///
 /// The port takes at most a quarter of the descriptors that clients may use, so a flood on it cannot lock them out.
 /// The future is boxed so that the HTTP server is compiled only once.
@@ -76,16 +81,20 @@ async fn accept(
 }
 
 async fn serve_connection(stream: TcpStream, handshake: Option<Handshake>, routes: Router) {
-    let connection: Option<Box<dyn Connection>> = match handshake {
+    let address = stream.peer_addr();
+    let connection: Option<Established> = match handshake {
         Some(handshake) => handshake(stream).await,
         None => match timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut [0])).await {
-            Ok(Ok(1)) => Some(Box::new(stream)),
+            Ok(Ok(1)) => Some((Box::new(stream), Extensions::new())),
             _ => None,
         },
     };
-    let Some(connection) = connection else {
+    let Some((connection, mut extensions)) = connection else {
         return;
     };
+    if let Ok(address) = address {
+        extensions.insert(address);
+    }
     let mut builder = Builder::new(TokioExecutor::new());
     let mut http1 = builder.http1();
     http1
@@ -97,7 +106,8 @@ async fn serve_connection(stream: TcpStream, handshake: Option<Handshake>, route
         .keep_alive_interval(PING_EVERY);
     let routes = TowerToHyperService::new(routes);
     let requested = Notify::new();
-    let service = service_fn(|request| {
+    let service = service_fn(|mut request: hyper::Request<_>| {
+        request.extensions_mut().extend(extensions.clone());
         requested.notify_one();
         routes.call(request)
     });

@@ -3,9 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_access::{Access, CertificateNames, Right};
 use quorate_coordination::saga::{Allowed, Caller, Origin, Worker};
-use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
+use quorate_kv::{Client, ClientOptions, Credentials, KeyPair, Tls, Token};
 use serde::Deserialize;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 use crate::Error;
 
@@ -21,6 +24,7 @@ pub(crate) struct Sagas {
     ttl_seconds: u32,
     participant_tls: Option<ClientFiles>,
     cluster_tls: Option<ClientFiles>,
+    auth_token_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -41,6 +45,7 @@ impl Default for Sagas {
             ttl_seconds: 10,
             participant_tls: None,
             cluster_tls: None,
+            auth_token_file: None,
         }
     }
 }
@@ -87,7 +92,40 @@ impl Sagas {
         Ok(())
     }
 
+    /// Checks that the rules let the worker run sagas. It is a client like any other, of whichever member leads.
+    pub(crate) fn check_rights(
+        &self,
+        access: &Access,
+        uses_certificate: bool,
+    ) -> Result<(), Error> {
+        let token = self.token()?;
+        let names = self.certificate_names().filter(|_| uses_certificate);
+        let header = token.as_ref().map(Token::header);
+        let worker = quorate_access::Caller::new(access, header, names.unwrap_or_default(), None);
+        if worker.has(&Right::Write("saga/".into())) {
+            return Ok(());
+        }
+        self.check_files()?;
+        Err(Error::Config(
+            "sagas: the access rules must give this member's worker write = [\"saga/\"]; it is identified by \
+             sagas.auth_token_file, or by the certificate in sagas.cluster_tls if [tls.clients] has a CA"
+                .to_owned(),
+        ))
+    }
+
+    fn certificate_names(&self) -> Option<CertificateNames> {
+        let pem = quorate_process::text::read(self.cluster_tls.as_ref()?.cert.as_ref()?).ok()?;
+        let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
+        Some(CertificateNames::of(&certificate))
+    }
+
+    fn token(&self) -> Result<Option<Token>, Error> {
+        let token = self.auth_token_file.as_ref().map(Token::read).transpose();
+        token.map_err(|error| Error::Config(format!("sagas.auth_token_file: {error}")))
+    }
+
     pub(crate) fn check_files(&self) -> Result<(), Error> {
+        self.token()?;
         open("cluster_tls", self.cluster_tls.as_ref())?;
         open("participant_tls", self.participant_tls.as_ref()).map(drop)
     }
@@ -97,7 +135,8 @@ impl Sagas {
         let cluster = open("cluster_tls", self.cluster_tls.as_ref())?;
         let participants = open("participant_tls", self.participant_tls.as_ref())?;
         let timeout = Duration::from_secs(self.timeout_seconds.into());
-        let store = Client::with_tls(endpoints, ClientOptions::default(), cluster)
+        let credentials = Credentials::new(cluster, self.token()?);
+        let store = Client::with_credentials(endpoints, ClientOptions::default(), credentials)
             .map_err(|error| Error::Config(format!("sagas: {error}")))?;
         let caller = Caller::new(self.attempts, timeout, participants);
         let allowed = Allowed::Origins(self.participants.clone().into());

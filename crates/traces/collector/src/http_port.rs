@@ -5,6 +5,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::http::Extensions;
+use quorate_access::CertificateNames;
 use quorate_process::http::{self, Connection, Handshake};
 use quorate_tls::Tls;
 use tokio::net::TcpListener;
@@ -24,7 +26,11 @@ fn handshake(tls: Tls) -> Handshake {
         let tls = tls.clone();
         Box::pin(async move {
             let secured = tls.accept_http(stream).await?;
-            Some(Box::new(secured) as Box<dyn Connection>)
+            let mut extensions = Extensions::new();
+            if let Some([own, ..]) = secured.get_ref().1.peer_certificates() {
+                extensions.insert(CertificateNames::of(own));
+            }
+            Some((Box::new(secured) as Box<dyn Connection>, extensions))
         })
     })
 }

@@ -31,6 +31,7 @@
 //! Exports never block the pipeline. Traces that do not fit into their queues are read from the store later.
 //! `export.rs`
 
+mod access;
 mod calls;
 mod compact;
 mod compat;
@@ -57,6 +58,7 @@ mod source;
 mod summary;
 mod telemetry;
 
+pub use access::Settings;
 #[allow(deprecated)]
 pub use compat::decode_text;
 pub use config::{

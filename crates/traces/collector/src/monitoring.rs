@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use axum::Router;
+use quorate_access::Access;
 use quorate_intake::{Outcome, Transport};
 use quorate_process::exposition::{self, Format, Monitored};
 use quorate_process::memory;
@@ -14,13 +15,18 @@ use crate::pipeline::{Pipeline, Stage};
 use crate::prepare::PortTls;
 
 /// `/metrics`, `/healthz` and `/readyz`.
-pub(crate) fn router(pipeline: Arc<Pipeline>, tls: PortTls) -> Router {
-    exposition::router(Arc::new(Monitoring { pipeline, tls }))
+pub(crate) fn router(pipeline: Arc<Pipeline>, tls: PortTls, access: Option<Access>) -> Router {
+    exposition::router(Arc::new(Monitoring {
+        pipeline,
+        tls,
+        access,
+    }))
 }
 
 struct Monitoring {
     pipeline: Arc<Pipeline>,
     tls: PortTls,
+    access: Option<Access>,
 }
 
 impl Monitored for Monitoring {
@@ -33,6 +39,9 @@ impl Monitored for Monitoring {
                 let validities = tls.validities().into_iter();
                 validities.map(move |validity| (port, validity.file, validity.not_after))
             }));
+            if let Some(access) = &self.access {
+                access.metrics(&mut process);
+            }
             process.text() + &render(&self.pipeline)
         });
         rendered.await.unwrap_or_default()

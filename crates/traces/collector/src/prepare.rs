@@ -37,22 +37,14 @@ impl PortTls {
 }
 
 impl Config {
-    /// Reads and checks a file. It may be in UTF-8 or UTF-16, with a byte-order mark or without.
+    /// Reads and checks a file. It may be in UTF-8 or UTF-16, with a byte-order mark or without. A file with
+    /// `[access]` is refused: use [`Settings::read`](crate::Settings::read).
     ///
     /// # Errors
     ///
     /// See [`ConfigError`].
     pub fn read(path: &Path) -> Result<Config, ConfigError> {
-        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
-        let text = quorate_process::text::decode(&bytes)
-            .map_err(|problem| ConfigError::Invalid(format!("{}: {problem}", path.display())))?;
-        let config: Config = toml::from_str(&text).map_err(|source| ConfigError::Parse {
-            path: path.to_owned(),
-            source: Box::new(source),
-        })?;
+        let config: Config = parse_file(path, |text| toml::from_str(text))?;
         config.check()?;
         Ok(config)
     }
@@ -94,6 +86,22 @@ impl Config {
             forward: self.forward.as_ref().map(forward_config).transpose()?,
         })
     }
+}
+
+pub(crate) fn parse_file<T>(
+    path: &Path,
+    parse: fn(&str) -> Result<T, toml::de::Error>,
+) -> Result<T, ConfigError> {
+    let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
+        path: path.to_owned(),
+        source,
+    })?;
+    let text = quorate_process::text::decode(&bytes)
+        .map_err(|problem| ConfigError::Invalid(format!("{}: {problem}", path.display())))?;
+    parse(&text).map_err(|source| ConfigError::Parse {
+        path: path.to_owned(),
+        source: Box::new(source),
+    })
 }
 
 /// Reads the files.

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use quorate_access::{Access, warn_if_reachable};
 use quorate_analysis::History;
 use quorate_export::forward::{self, Forwarder};
 use quorate_intake::{Cors, Intake, Limits, Options};
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use crate::access::{Settings, protect_queries};
 use crate::config::{Config, ConfigError};
 use crate::export::Exports;
 use crate::listen::{Listeners, Port};
@@ -99,6 +101,7 @@ pub struct Collector {
     pipeline: Arc<Pipeline>,
     addresses: Addresses,
     tls: PortTls,
+    access: Option<Access>,
     history: PathBuf,
     stop_intake: watch::Sender<bool>,
     intake: JoinSet<()>,
@@ -114,11 +117,21 @@ impl Collector {
     ///
     /// See [`StartError`].
     pub fn start(config: Config) -> Starting {
-        // Boxed here, so that it is compiled here and not once more in every program that awaits it.
-        Box::pin(Collector::begin(config))
+        Collector::start_with(config.into())
     }
 
-    async fn begin(config: Config) -> Result<Collector, StartError> {
+    /// Like [`Collector::start`], for a collector that may have access rules.
+    ///
+    /// # Errors
+    ///
+    /// See [`StartError`].
+    pub fn start_with(settings: Settings) -> Starting {
+        // Boxed here, so that it is compiled here and not once more in every program that awaits it.
+        Box::pin(Collector::begin(settings))
+    }
+
+    async fn begin(settings: Settings) -> Result<Collector, StartError> {
+        let (access, config) = (settings.access()?, settings.config);
         let prepared = config.prepare()?;
         quorate_process::memory::disable_huge_pages();
         // First, so that a port that is taken is known before anything is written.
@@ -135,9 +148,16 @@ impl Collector {
         let pipeline = Pipeline::new(config, parts);
         let sealers = Sealers::start(&pipeline)?;
         let mut others = JoinSet::new();
+        match access.clone() {
+            Some(access) => drop(others.spawn(async move { match access.watch().await {} })),
+            None => {
+                warn_if_reachable([addresses.grpc, addresses.http], "send spans");
+                warn_if_reachable([addresses.query], "read all traces");
+            }
+        }
         for listener in listeners.query.into_listeners() {
             let (tls, pipeline) = (tls.clone(), Arc::clone(&pipeline));
-            others.spawn(serve_queries(listener, tls, pipeline));
+            others.spawn(serve_queries(listener, tls, access.clone(), pipeline));
         }
         for (_, tls) in tls.by_port() {
             let tls = tls.clone();
@@ -149,6 +169,7 @@ impl Collector {
         let intake = serve_spans(
             ports,
             intake_options(&pipeline, cors, tls.clients.clone()),
+            access.clone(),
             &pipeline,
             &stopped,
         );
@@ -172,6 +193,7 @@ impl Collector {
             pipeline,
             addresses,
             tls,
+            access,
             history,
             stop_intake,
             intake,
@@ -188,6 +210,11 @@ impl Collector {
     /// The TLS of the collector's ports, for [`Tls::reload`].
     pub fn certificates(&self) -> Vec<Tls> {
         self.tls.by_port().map(|(_, tls)| tls.clone()).collect()
+    }
+
+    /// The access rules, for [`Access::reload`]. Changes of their file are also noticed without that call.
+    pub fn access(&self) -> Option<Access> {
+        self.access.clone()
     }
 
     /// Waits until one of the collector's tasks ends, which should never happen. Returns a message that describes it.
@@ -327,10 +354,11 @@ pub(crate) fn save_history(pipeline: &Pipeline, path: &Path) {
 fn serve_spans(
     ports: [Port; 2],
     options: Options,
+    access: Option<Access>,
     pipeline: &Arc<Pipeline>,
     stopped: &watch::Receiver<bool>,
 ) -> JoinSet<()> {
-    let server = Intake::new(Arc::new(Ingest(Arc::clone(pipeline))), options);
+    let server = Intake::with_access(Arc::new(Ingest(Arc::clone(pipeline))), options, access);
     let mut serving = JoinSet::new();
     for listener in ports.into_iter().flat_map(Port::into_listeners) {
         let mut stopped = stopped.clone();
@@ -369,15 +397,23 @@ fn intake_options(pipeline: &Pipeline, cors: Option<Cors>, tls: Option<Tls>) -> 
     }
 }
 
-async fn serve_queries(listener: TcpListener, tls: PortTls, pipeline: Arc<Pipeline>) {
+async fn serve_queries(
+    listener: TcpListener,
+    tls: PortTls,
+    access: Option<Access>,
+    pipeline: Arc<Pipeline>,
+) {
     let answers = Arc::new(Answers::new(Arc::clone(&pipeline)));
     let usual = quorate_query::Limits::default();
     let limits = quorate_query::Limits {
         answer_bytes: usual.answer_bytes.min(answer_bytes(&pipeline.config)),
         ..usual
     };
-    let app =
-        monitoring::router(pipeline, tls.clone()).merge(quorate_query::router(answers, limits));
+    let monitoring = monitoring::router(pipeline, tls.clone(), access.clone());
+    let mut app = monitoring.merge(quorate_query::router(answers, limits));
+    if let Some(access) = &access {
+        app = protect_queries(app, access);
+    }
     if let Err(error) = serve_http(listener, tls.query, app).await {
         tracing::error!(%error, "queries can no longer be answered");
     }

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response, Version};
+use http::{Extensions, Request, Response, Version};
 use http_body::Body;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
+use quorate_access::CertificateNames;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -51,6 +52,11 @@ pub(crate) async fn serve<S: Sink>(
     shared: Arc<Shared<S>>,
     mut stop: watch::Receiver<bool>,
 ) {
+    // Access control finds the client's address and certificate in the extensions of each request.
+    let mut client = Extensions::new();
+    if let (Some(_), Ok(address)) = (&shared.access, stream.peer_addr()) {
+        client.insert(address);
+    }
     let Some(tls) = &shared.options.tls else {
         let limits = &shared.options.limits;
         let is_http2 = tokio::select! {
@@ -58,7 +64,7 @@ pub(crate) async fn serve<S: Sink>(
             _ = stop.changed() => return,
         };
         if let Ok(Ok(is_http2)) = is_http2 {
-            talk(stream, is_http2, shared, stop).await;
+            talk(stream, is_http2, client, shared, stop).await;
         }
         return;
     };
@@ -69,13 +75,17 @@ pub(crate) async fn serve<S: Sink>(
     if let Some(stream) = secured {
         let (_, session) = stream.get_ref();
         let is_http2 = session.alpn_protocol() == Some(b"h2");
-        talk(stream, is_http2, shared, stop).await;
+        if let (Some(_), Some([own, ..])) = (&shared.access, session.peer_certificates()) {
+            client.insert(CertificateNames::of(own));
+        }
+        talk(stream, is_http2, client, shared, stop).await;
     }
 }
 
 async fn talk<S: Sink>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     is_http2: bool,
+    client: Extensions,
     shared: Arc<Shared<S>>,
     stop: watch::Receiver<bool>,
 ) {
@@ -83,7 +93,8 @@ async fn talk<S: Sink>(
     let io = TokioIo::new(stream);
     let service = service_fn({
         let shared = shared.clone();
-        move |request| {
+        move |mut request: Request<Incoming>| {
+            request.extensions_mut().extend(client.clone());
             let shared = shared.clone();
             async move { Ok::<_, Infallible>(respond(&shared, request).await) }
         }

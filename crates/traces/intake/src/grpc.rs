@@ -51,7 +51,11 @@ where
 {
     let (head, body) = request.into_parts();
     let stats = &shared.options.stats;
-    match check(&head) {
+    let authorized = match head.uri.path() {
+        health::GRPC_CHECK => Ok(()),
+        _ => shared.authorize(&head),
+    };
+    match authorized.and_then(|()| check(&head)) {
         Ok(Call::Export(encoding)) => match shared.take(body, encoding, Transport::Grpc).await {
             Ok(accepted) => success(&ExportResponse::new(&accepted)),
             Err(problem) => failure(&problem),

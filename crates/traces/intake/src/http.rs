@@ -1,7 +1,9 @@
 //! OTLP over HTTP: `POST /v1/traces` with protobuf or JSON; and health checks.
 
 use bytes::Bytes;
-use http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
+use http::header::{
+    ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use http_body::Body;
 use prost::Message;
@@ -130,6 +132,10 @@ where
     // Whoever did not say what it speaks can read JSON.
     let answered_in = format.unwrap_or(Format::Json);
     let stats = &shared.options.stats;
+    if let Err(problem) = shared.authorize(head) {
+        stats.count(answered_in.transport(), problem.outcome());
+        return failure(&problem, answered_in);
+    }
     if head.method == Method::POST
         && let Some(signal) = Signal::of_http(path)
     {
@@ -190,6 +196,10 @@ fn failure(problem: &Problem, format: Format) -> Response<Reply> {
     match problem {
         Problem::Encoding(_) => {
             headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(SUPPORTED));
+        }
+        // Not `Basic`: a browser would ask the visitor of an instrumented page for a password.
+        Problem::Denied(_) => {
+            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         Problem::Method(_) => {
             headers.insert(ALLOW, HeaderValue::from_static("POST"));

@@ -38,6 +38,8 @@ pub(crate) enum Problem {
     Method(&'static str),
     #[error("{0}")]
     Path(&'static str),
+    #[error(transparent)]
+    Denied(quorate_access::Denied),
     #[error("the collector is overloaded; try again")]
     Busy { retry_after: Duration },
     #[error("not available; try again")]
@@ -66,6 +68,7 @@ impl Problem {
                 Code::Unimplemented
             }
             Problem::Path(_) => Code::Unimplemented,
+            Problem::Denied(denied) => denied.code(),
             Problem::Unavailable { .. } => Code::Unavailable,
         }
     }
@@ -77,6 +80,7 @@ impl Problem {
             Problem::Encoding(_) | Problem::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Problem::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
             Problem::Path(_) => StatusCode::NOT_FOUND,
+            Problem::Denied(denied) => denied.http_status(),
             Problem::Busy { .. } => StatusCode::TOO_MANY_REQUESTS,
             // Not 408, which OTLP clients take for final.
             Problem::Slow { .. } | Problem::Broken | Problem::Unavailable { .. } => {

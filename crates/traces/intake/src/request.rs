@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body::Body;
+use quorate_access::{Access, Caller, Right};
 use quorate_trace::json::{self, Unread};
 use quorate_trace::wire::{self, Batch, Refused, Repaired};
 use tokio::time::timeout;
@@ -58,9 +59,19 @@ pub(crate) struct Shared<S> {
     pub(crate) sink: Arc<S>,
     pub(crate) options: Options,
     pub(crate) budget: Arc<Budget>,
+    pub(crate) access: Option<Access>,
 }
 
 impl<S: Sink> Shared<S> {
+    /// Checks the client's right, before its body is received.
+    pub(crate) fn authorize(&self, head: &http::request::Parts) -> Result<(), Problem> {
+        let Some(access) = &self.access else {
+            return Ok(());
+        };
+        let caller = Caller::of(access, head);
+        caller.require(&Right::SendSpans).map_err(Problem::Denied)
+    }
+
     /// Receives a request and hands over its spans.
     pub(crate) async fn take<B>(
         &self,

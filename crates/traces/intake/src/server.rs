@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use quorate_access::Access;
 use quorate_process::connections::{HTTP_BUSY, Listener};
 use quorate_process::descriptors::Callers;
 use quorate_tls::Tls;
@@ -48,6 +49,12 @@ impl<S> Clone for Intake<S> {
 impl<S: Sink> Intake<S> {
     /// Creates a server for `sink`, without serving any port yet.
     pub fn new(sink: Arc<S>, options: Options) -> Self {
+        Intake::with_access(sink, options, None)
+    }
+
+    /// Like [`Intake::new`]. With `access`, every request except a health check or a CORS preflight needs the role
+    /// `send-spans`.
+    pub fn with_access(sink: Arc<S>, options: Options, access: Option<Access>) -> Self {
         let connections = options.limits.connections.min(Semaphore::MAX_PERMITS);
         Intake {
             connections: Arc::new(Semaphore::new(connections)),
@@ -55,6 +62,7 @@ impl<S: Sink> Intake<S> {
                 sink,
                 budget: Budget::new(options.limits.buffered_bytes),
                 options,
+                access,
             }),
         }
     }

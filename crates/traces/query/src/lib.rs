@@ -78,6 +78,9 @@ use proto::query_server::QueryServer;
 use source::Asker;
 use tempopb::streaming_querier_server::StreamingQuerierServer;
 
+/// The definitions of all gRPC services of [`router`], as an encoded `FileDescriptorSet`.
+pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
+
 /// The routes of all query APIs and of the web page, for one listener.
 pub fn router(source: Arc<dyn Source>, limits: Limits) -> Router {
     let asker = Asker::new(source, limits);

@@ -1,0 +1,29 @@
+//! Access control for members and the collector.
+//!
+//! A rules file lists clients, how each is recognised, and its rights. [`Access`] holds the rules in force and follows
+//! the file. A [`Policy`] says which right each method or route needs, and refuses all others.
+//!
+//! ```text
+//! rules file ─► Access ─┐
+//!                       ├─► Caller ─► Caller::require(Right) ─► the service, or a refusal that is logged and counted
+//! token, certificate ───┘                    ▲
+//!                                  Policy: path ─► Rule
+//! ```
+
+#![warn(missing_docs)]
+
+mod access;
+mod caller;
+mod identity;
+mod inventory;
+mod policy;
+mod revocation;
+mod right;
+mod rules;
+
+pub use access::{Access, warn_if_reachable};
+pub use caller::{Caller, Denied};
+pub use identity::CertificateNames;
+pub use policy::{Policy, Rule};
+pub use right::Right;
+pub use rules::RulesError;

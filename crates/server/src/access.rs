@@ -1,0 +1,112 @@
+//! Access control on the client port: the rule of every built-in method.
+
+mod owners;
+mod store;
+
+use axum::Router;
+use bytes::Bytes;
+use quorate::Replica;
+use quorate_access::{Access, Policy, Right, Rule};
+use quorate_kv::Map;
+use quorate_register::proto as register;
+use quorate_transactions::proto as transactions;
+use quorate_transactions::proto::operation::Kind;
+use tonic::service::Routes;
+
+use crate::Service;
+use crate::built_in::KV_NAME;
+
+/// Puts the routes of a service behind its rules.
+pub(crate) fn protect(mut service: Service, access: &Access, kv: &Replica<Map>) -> Service {
+    let mut policy = std::mem::take(&mut service.policy);
+    if service.name == KV_NAME {
+        (policy, service.routes) = store::protect(policy, service.routes, kv);
+    }
+    policy.audit(&service.routes, &service.descriptors);
+    service.routes = policy.enforce(access, service.routes);
+    service
+}
+
+/// The service that follows the rules file and reports refusals.
+pub(crate) fn upkeep(access: Access) -> Service {
+    let watched = access.clone();
+    Service::new("access control")
+        .metrics(move |metrics| access.metrics(metrics))
+        .stops_with(async move { match watched.watch().await {} })
+}
+
+/// Load balancers and supervisors check health without an identity. Reflection shows which services a member has, so it
+/// needs one.
+pub(crate) fn protect_standard_services(routes: Router, access: &Access) -> Router {
+    let policy = Policy::default()
+        .route("/grpc.health.v1.Health/{*method}", Rule::OPEN)
+        .route(
+            "/grpc.reflection.v1.ServerReflection/{*method}",
+            Right::Listed,
+        )
+        .route(
+            "/grpc.reflection.v1alpha.ServerReflection/{*method}",
+            Right::Listed,
+        );
+    policy.audit(&routes, &[tonic_health::pb::FILE_DESCRIPTOR_SET]);
+    // Newer clients rely on `UNIMPLEMENTED` for a service that this member lacks, so that answer needs no rule.
+    let unknown = Routes::default().into_axum_router();
+    unknown.merge(policy.enforce(access, routes).reset_fallback())
+}
+
+fn read_all() -> Right {
+    read_range(Default::default(), Default::default())
+}
+
+fn read_range(start: Bytes, end: Bytes) -> Right {
+    Right::ReadRange { start, end }
+}
+
+pub(crate) fn registers() -> Policy {
+    let path = |method| format!("/{}/{method}", register::registers_server::SERVICE_NAME);
+    let propose = |request: register::ProposeRequest| vec![Right::Write(request.key)];
+    let read = |request: register::ReadRequest| vec![Right::Read(request.key)];
+    Policy::default()
+        .route(path("Propose"), Rule::by_message(propose))
+        .route(path("Read"), Rule::by_message(read))
+        .route(path("List"), read_all())
+        .route(path("Status"), Right::Listed)
+}
+
+pub(crate) fn feed() -> Policy {
+    let service = quorate_feed::proto::feed_server::SERVICE_NAME;
+    let path = |method| format!("/{service}/{method}");
+    Policy::default()
+        .route(path("Publish"), Right::WriteFeed)
+        .route(path("Follow"), Right::ReadFeed)
+        .route(path("Status"), Right::Listed)
+        .route(path("HandOver"), Right::Admin)
+}
+
+pub(crate) fn transactions() -> Policy {
+    let service = transactions::transactions_server::SERVICE_NAME;
+    let path = |method| format!("/{service}/{method}");
+    let get = |request: transactions::GetRequest| vec![Right::Read(request.key)];
+    let list = |request: transactions::ListRequest| vec![read_range(request.start, request.end)];
+    Policy::default()
+        .route(path("NewId"), Right::Listed)
+        .route(path("Run"), Rule::by_message(run_needs))
+        .route(path("Outcome"), Right::Listed)
+        .route(path("Get"), Rule::by_message(get))
+        .route(path("List"), Rule::by_message(list))
+        .route(path("Status"), Right::Listed)
+        .route(path("HandOver"), Right::Admin)
+}
+
+fn run_needs(request: transactions::RunRequest) -> Vec<Right> {
+    let operations = request
+        .shares
+        .into_iter()
+        .flat_map(|share| share.operations);
+    let rights = operations.map(|operation| match operation.kind {
+        Some(Kind::Expect(_) | Kind::Absent(_)) => Right::Read(operation.key),
+        _ => Right::Write(operation.key),
+    });
+    // A transaction locks keys and writes to the log even if it only compares.
+    rights.chain([Right::WriteAny]).collect()
+}

@@ -1,0 +1,314 @@
+//! The rules of the key-value store: the rights that each command needs, and the ownership of sessions and leases.
+//!
+//! The ids of sessions and leases are easy to guess. With another client's lease a caller could release its locks, and
+//! with its session it could make a write look like a repetition. So each belongs to the first client that uses it.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::map_request;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate::{Replica, RoleName};
+use quorate_access::{Caller, Denied, Policy, Right, Rule};
+use quorate_claims::LeaseId;
+use quorate_kv::proto::await_request::Subject;
+use quorate_kv::proto::{self, claiming, command, compare_and_swap, pipeline_request, step};
+use quorate_kv::{Admission, Map, PipelineFilter, Query};
+use tonic::Status;
+
+use super::owners::{Owner, Owners};
+use super::{read_all, read_range};
+
+/// Adds the store's rules to `policy`, and the check of each request in a pipeline to `routes`.
+pub(super) fn protect(policy: Policy, routes: Router, kv: &Replica<Map>) -> (Policy, Router) {
+    let store = Arc::new(Store {
+        kv: kv.clone(),
+        sessions: Mutex::default(),
+        leases: Mutex::default(),
+    });
+    let path = |method| format!("/{}/{method}", proto::kv_server::SERVICE_NAME);
+    let get = |request: proto::GetRequest| vec![Right::Read(request.key)];
+    let range = |request: proto::RangeRequest| vec![read_range(request.start, request.end)];
+    let watch = |request: proto::WatchRequest| vec![read_range(request.start, request.end)];
+    let policy = policy
+        .route(path("OpenSession"), Right::WriteAny)
+        .route(path("Write"), store.rule(Store::admit_write))
+        .route(path("Get"), Rule::by_message(get))
+        .route(path("Pipeline"), Right::Listed)
+        .route(path("Range"), Rule::by_message(range))
+        .route(path("Watch"), Rule::by_message(watch))
+        .route(path("Snapshot"), read_all())
+        .route(path("Status"), Right::Listed)
+        .route(path("HandOver"), Right::Admin)
+        .route(path("ChangeMembers"), Right::Admin)
+        .route(path("KeepAlive"), store.rule(Store::admit_keep_alive))
+        .route(path("Await"), Rule::by_message(await_needs));
+    let path = |method| format!("/{}/{method}", proto::extensions_server::SERVICE_NAME);
+    let policy = policy
+        .route(path("DeletePrefix"), store.rule(Store::admit_delete_prefix))
+        .route(path("Arrive"), store.rule(Store::admit_arrive))
+        .route(path("ContinueAbove"), Right::Admin);
+    let add_filter = move |mut request: Request| {
+        if let Some(caller) = request.extensions().get::<Caller>().cloned() {
+            let store = store.clone();
+            let filter = PipelineFilter::new(move |one| store.admit_pipelined(&caller, one));
+            request.extensions_mut().insert(filter);
+        }
+        std::future::ready(request)
+    };
+    (policy, routes.layer(map_request(add_filter)))
+}
+
+fn await_needs(request: proto::AwaitRequest) -> Vec<Right> {
+    vec![match request.subject {
+        Some(Subject::Party(party)) => Right::Read(party.name),
+        Some(Subject::Holding(seen)) => Right::Read(seen.name),
+        // The answer is a token or a position in a queue, without a name.
+        Some(Subject::Claim(_)) | None => Right::WriteAny,
+    }]
+}
+
+struct Store {
+    kv: Replica<Map>,
+    sessions: Mutex<Owners>,
+    leases: Mutex<Owners>,
+}
+
+/// A check that either refuses at once, or may still have to wait for the store.
+type Admit<M> = fn(&Arc<Store>, &Caller, &M) -> Result<Admission, Status>;
+
+impl Store {
+    fn rule<M: prost::Message + Default + 'static>(self: &Arc<Self>, admit: Admit<M>) -> Rule {
+        let store = self.clone();
+        Rule::by_check(move |caller, message: M| {
+            let admission = admit(&store, &caller, &message);
+            async move {
+                if let Some(pending) = admission? {
+                    pending.await?;
+                }
+                Ok(Vec::new())
+            }
+        })
+    }
+
+    fn admit_pipelined(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: &proto::PipelineRequest,
+    ) -> Admission {
+        let admission = match &request.kind {
+            Some(pipeline_request::Kind::Write(write)) => self.admit_write(caller, write),
+            Some(pipeline_request::Kind::Get(get)) => {
+                read(caller, &get.key).map(|()| None).map_err(Status::from)
+            }
+            None => Ok(None),
+        };
+        admission.unwrap_or_else(|refusal| Some(Box::pin(std::future::ready(Err(refusal)))))
+    }
+
+    fn admit_write(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: &proto::WriteRequest,
+    ) -> Result<Admission, Status> {
+        caller.require(&Right::WriteAny)?;
+        let mut leases = Vec::new();
+        check_command(caller, request.command.as_ref(), &mut leases)?;
+        self.check_session(caller, request.session)?;
+        Ok(self.admit_leases(caller, leases))
+    }
+
+    fn admit_keep_alive(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: &proto::KeepAliveRequest,
+    ) -> Result<Admission, Status> {
+        caller.require(&Right::WriteAny)?;
+        Ok(self.admit_leases(caller, vec![request.lease]))
+    }
+
+    fn admit_delete_prefix(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: &proto::DeletePrefixRequest,
+    ) -> Result<Admission, Status> {
+        // Rights are prefixes, so the right to this key includes all keys that begin with it.
+        write(caller, &request.prefix)?;
+        if let Some(guard) = &request.guard {
+            read(caller, &guard.lock)?;
+        }
+        self.check_session(caller, request.session)?;
+        Ok(None)
+    }
+
+    fn admit_arrive(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: &proto::ArriveRequest,
+    ) -> Result<Admission, Status> {
+        let (lease, name) = match &request.kind {
+            Some(proto::arrive_request::Kind::Attend(arrive)) => (arrive.lease, &arrive.name),
+            Some(proto::arrive_request::Kind::Confirm(leave)) => (leave.lease, &leave.name),
+            None => return Err(Status::invalid_argument("the kind of arrival is missing")),
+        };
+        write(caller, name)?;
+        self.check_session(caller, request.session)?;
+        Ok(self.admit_leases(caller, vec![lease]))
+    }
+
+    /// Only a leader executes writes, so only a leader records owners.
+    fn leads(&self) -> bool {
+        self.kv.status().role == RoleName::Leader
+    }
+
+    fn check_session(&self, caller: &Caller, session: u64) -> Result<(), Status> {
+        let owner = owner(caller);
+        let mut sessions = self.sessions.lock();
+        let is_own = match sessions.get(session) {
+            Some(known) => known.client == owner.client,
+            None => !self.leads() || sessions.claim(session, owner),
+        };
+        drop(sessions);
+        if is_own {
+            return Ok(());
+        }
+        let missing = format_args!("the ownership of session {session}");
+        // This code makes a client whose session was taken, or whose name has changed, open a new one.
+        Err(Status::not_found(
+            caller.refuse("owner", missing).to_string(),
+        ))
+    }
+
+    fn admit_leases(self: &Arc<Self>, caller: &Caller, mut leases: Vec<u64>) -> Admission {
+        if !leases.is_empty() {
+            let (owner, known) = (owner(caller), self.leases.lock());
+            leases.retain(|lease| known.get(*lease) != Some(&owner));
+        }
+        if leases.is_empty() || caller.has(&Right::Admin) && self.leave_to_owners(&mut leases) {
+            return None;
+        }
+        let (store, caller) = (self.clone(), caller.clone());
+        Some(Box::pin(async move { store.adopt(&caller, leases).await }))
+    }
+
+    /// Removes the leases that have an owner, which an administrator may use all the same. Returns whether none is left.
+    fn leave_to_owners(&self, leases: &mut Vec<u64>) -> bool {
+        let known = self.leases.lock();
+        leases.retain(|lease| known.get(*lease).is_none());
+        leases.is_empty()
+    }
+
+    /// Makes the caller the owner of leases that have none, if it may write all that they hold. The check is repeated
+    /// after a change of the rules, so that a client cannot keep a lock that it may no longer take.
+    async fn adopt(&self, caller: &Caller, leases: Vec<u64>) -> Result<(), Status> {
+        let owner = owner(caller);
+        let unavailable =
+            |error: quorate::SubmitError| quorate_client::elsewhere(error.to_string(), "");
+        // After a read, the state reflects all that an earlier leader has attached to the leases.
+        let read = self.kv.read_here(Query::Get { key: Bytes::new() });
+        read.await.map_err(unavailable)?;
+        let (map, _) = self.kv.state().await.map_err(unavailable)?;
+        for lease in leases {
+            if !map.claims().has(LeaseId(lease)) {
+                continue;
+            }
+            // The refusal must not name what another client's lease holds.
+            let mut attached = map.claims().attached_to(LeaseId(lease));
+            let may_write = attached.all(|name| caller.has(&Right::Write(name.clone())));
+            let mut known = self.leases.lock();
+            let is_own = may_write
+                && match known.get(lease) {
+                    None if !self.leads() => true,
+                    _ => known.claim(lease, owner.clone()),
+                };
+            if !is_own {
+                let missing = format_args!(
+                    "the ownership of lease {lease}, or the right to write all that it holds"
+                );
+                return Err(caller.refuse("owner", missing).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn owner(caller: &Caller) -> Owner {
+    Owner {
+        version: caller.access().version(),
+        client: caller.name().unwrap_or_default(),
+    }
+}
+
+fn read(caller: &Caller, key: &Bytes) -> Result<(), Denied> {
+    caller.require(&Right::Read(key.clone()))
+}
+
+fn write(caller: &Caller, key: &Bytes) -> Result<(), Denied> {
+    caller.require(&Right::Write(key.clone()))
+}
+
+/// Checks the keys and names of a command, and collects the leases that it uses. The service rejects incomplete commands.
+fn check_command(
+    caller: &Caller,
+    command: Option<&proto::Command>,
+    leases: &mut Vec<u64>,
+) -> Result<(), Denied> {
+    let Some(kind) = command.and_then(|command| command.kind.as_ref()) else {
+        return Ok(());
+    };
+    match kind {
+        command::Kind::Put(put) => write(caller, &put.key),
+        command::Kind::Delete(delete) => write(caller, &delete.key),
+        command::Kind::CompareAndSwap(swap) => match swap.expected {
+            Some(compare_and_swap::Expected::Absent(_)) => {
+                caller.require(&Right::Create(swap.key.clone()))
+            }
+            _ => write(caller, &swap.key),
+        },
+        command::Kind::Transaction(transaction) => check_transaction(caller, transaction),
+        command::Kind::Claiming(claiming) => check_claiming(caller, claiming, leases),
+        command::Kind::On(on) => {
+            if let Some(guard) = &on.guard {
+                read(caller, &guard.lock)?;
+            }
+            leases.extend((on.lease != 0).then_some(on.lease));
+            check_command(caller, on.command.as_deref(), leases)
+        }
+    }
+}
+
+/// Both branches are checked, because the branch that runs is not known yet.
+fn check_transaction(caller: &Caller, transaction: &proto::Transaction) -> Result<(), Denied> {
+    for compare in &transaction.compare {
+        read(caller, &compare.key)?;
+    }
+    let mut steps = transaction.then.iter().chain(&transaction.otherwise);
+    steps.try_for_each(|step| match &step.kind {
+        Some(step::Kind::Put(put)) => write(caller, &put.key),
+        Some(step::Kind::Delete(delete)) => write(caller, &delete.key),
+        Some(step::Kind::Get(get)) => read(caller, &get.key),
+        None => Ok(()),
+    })
+}
+
+fn check_claiming(
+    caller: &Caller,
+    claiming: &proto::Claiming,
+    leases: &mut Vec<u64>,
+) -> Result<(), Denied> {
+    use claiming::Kind;
+    let (lease, name) = match &claiming.kind {
+        Some(Kind::OpenTtlMs(_)) | None => (None, None),
+        Some(Kind::Reign(_) | Kind::Expire(_)) => return caller.require(&Right::Admin),
+        Some(Kind::Close(lease)) => (Some(*lease), None),
+        Some(Kind::Claim(claim)) => (claim.id.map(|id| id.lease), Some(&claim.name)),
+        Some(Kind::Release(id)) => (Some(id.lease), None),
+        Some(Kind::Proclaim(proclaim)) => (proclaim.id.map(|id| id.lease), None),
+        Some(Kind::Arrive(arrive)) => (Some(arrive.lease), Some(&arrive.name)),
+        Some(Kind::Leave(leave) | Kind::GiveUp(leave)) => (Some(leave.lease), Some(&leave.name)),
+    };
+    leases.extend(lease);
+    name.map_or(Ok(()), |name| write(caller, name))
+}

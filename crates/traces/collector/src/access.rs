@@ -1,0 +1,102 @@
+//! Access control of the collector: the section `[access]` of its configuration, and the rules of the query port.
+
+use std::path::{Path, PathBuf};
+
+use axum::Router;
+use quorate_access::{Access, Policy, Right, Rule};
+use serde::Deserialize;
+use toml::de::{DeTable, Deserializer};
+
+use crate::config::{Config, ConfigError};
+
+/// All that a collector starts with: a [`Config`], and the settings that were added after that type was released.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// All sections of the file except `[access]`.
+    pub config: Config,
+    /// The key `access.rules`: the file with the access rules. Without one, every client may do everything.
+    pub access_rules: Option<PathBuf>,
+}
+
+/// The file, as far as [`Config`] does not describe it.
+#[derive(Deserialize)]
+struct Additions {
+    access: Option<Section>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Section {
+    rules: PathBuf,
+}
+
+impl From<Config> for Settings {
+    fn from(config: Config) -> Self {
+        Settings {
+            config,
+            access_rules: None,
+        }
+    }
+}
+
+impl Settings {
+    /// Like [`Config::read`], for a file that may have the section `[access]`. The rules are checked too.
+    ///
+    /// # Errors
+    ///
+    /// See [`ConfigError`].
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        let settings = crate::prepare::parse_file(path, Settings::parse)?;
+        settings.config.check()?;
+        settings.access()?;
+        Ok(settings)
+    }
+
+    fn parse(text: &str) -> Result<Self, toml::de::Error> {
+        let Additions { access } = toml::from_str(text)?;
+        let mut table = DeTable::parse(text)?;
+        table.get_mut().remove("access");
+        let config = Config::deserialize(Deserializer::from(table)).map_err(|mut error| {
+            error.set_input(Some(text));
+            error
+        })?;
+        let access_rules = access.map(|section| section.rules);
+        Ok(Settings {
+            config,
+            access_rules,
+        })
+    }
+
+    /// Reads the rules.
+    pub(crate) fn access(&self) -> Result<Option<Access>, ConfigError> {
+        let opened = self.access_rules.as_deref().map(Access::open).transpose();
+        opened.map_err(|error| ConfigError::Invalid(format!("access.rules: {error}")))
+    }
+}
+
+/// Puts the routes of the query port behind their rules. `/metrics` needs a role because it names the services and
+/// operations in the traces.
+pub(crate) fn protect_queries(routes: Router, access: &Access) -> Router {
+    let policy = Policy::default()
+        .route("/healthz", Rule::OPEN)
+        .route("/readyz", Rule::OPEN)
+        .route("/tempo/ready", Rule::OPEN)
+        .route("/metrics", Right::ReadMetrics);
+    let queries = [
+        "/",
+        "/{file}",
+        "/api/{*rest}",
+        "/jaeger/api/{*rest}",
+        "/tempo/api/{*rest}",
+        "/quorate.query.v1.Query/{method}",
+        "/jaeger.storage.v2.TraceReader/{method}",
+        "/jaeger.storage.v2.DependencyReader/{method}",
+        "/jaeger.storage.v2.Capabilities/{method}",
+        "/tempopb.StreamingQuerier/{method}",
+    ];
+    let add = |policy: Policy, pattern| policy.route(pattern, Right::QueryTraces);
+    let policy = queries.into_iter().fold(policy, add);
+    policy.audit(&routes, &[quorate_query::FILE_DESCRIPTOR_SET]);
+    policy.enforce(access, routes)
+}
