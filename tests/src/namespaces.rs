@@ -112,6 +112,17 @@ impl Namespaces {
         must(tc(&bucket));
         "tbf"
     }
+
+    /// Limits the rate of the link to member `id`, with a queue of one second; `None` removes the limit.
+    pub fn limit(&self, id: u32, kbit_per_second: Option<u32>) {
+        let link = self.link(id);
+        must(tc(&match kbit_per_second {
+            Some(rate) => {
+                format!("qdisc add dev {link} root tbf rate {rate}kbit burst 16kb latency 1s")
+            }
+            None => format!("qdisc del dev {link} root"),
+        }));
+    }
 }
 
 impl Drop for Namespaces {

@@ -12,10 +12,12 @@ use quorate_tests::linearizability::check;
 use quorate_tests::load::{Items, Load, all_there};
 use quorate_tests::namespaces::Namespaces;
 use quorate_tests::nemesis::Clock;
+use quorate_tests::wait::eventually;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -32,13 +34,15 @@ const WRITERS: usize = 2;
 const MEMORY_MIB_MAX: u64 = 400;
 
 /// What may happen to a member, and how often.
-const FAULTS: [(&str, u32); 13] = [
+const FAULTS: [(&str, u32); 15] = [
     ("killed", 6),
     ("stopped", 4),
     ("cut off", 3),
     ("deaf", 2),
     ("on a bad line", 2),
+    ("on a slow link", 3),
     ("restarted", 3),
+    ("with a log that is cut short", 3),
     ("without its disk", 2),
     ("removed and added again", 2),
     ("killed with all others", 1),
@@ -96,18 +100,50 @@ impl Hardware {
         }
     }
 
-    fn wipe(&self, cluster: &Cluster, id: u32) {
+    fn data(&self, cluster: &Cluster, id: u32) -> PathBuf {
         let small = self.disks.as_ref().map(|disks| disks.data(id));
-        fs::remove_dir_all(small.unwrap_or_else(|| cluster.data(id))).unwrap();
+        small.unwrap_or_else(|| cluster.data(id))
+    }
+
+    fn wipe(&self, cluster: &Cluster, id: u32) {
+        fs::remove_dir_all(self.data(cluster, id)).unwrap();
     }
 }
 
-async fn restart(cluster: &mut Cluster, id: u32) {
+async fn stop(cluster: &mut Cluster, id: u32) {
     cluster.signal(id, Signal::TERM);
     // The signal itself ends a process that has hardly begun.
     let code = cluster.ended(id).await.code;
     assert!(matches!(code, None | Some(0)), "member {id}: {code:?}");
+}
+
+async fn restart(cluster: &mut Cluster, id: u32) {
+    stop(cluster, id).await;
     cluster.start_member(id);
+}
+
+/// Replaces the data directory of member `id`, which is down, and starts the member.
+async fn restore(cluster: &mut Cluster, hardware: &Hardware, id: u32) {
+    hardware.wipe(cluster, id);
+    let config = cluster.config(id).display().to_string();
+    operate(cluster, id, &["restore", "--config", &config]).await;
+    cluster.start_member(id);
+}
+
+/// Cuts up to `bytes` of written data off the newest file of the log in `data`.
+fn cut_log(data: &Path, bytes: usize) {
+    let files = fs::read_dir(data.join("segments")).unwrap();
+    let files = files.map(|entry| entry.unwrap().path());
+    let logs = files.filter(|path| path.extension().is_some_and(|it| it == "raftlog"));
+    let newest = logs.max().unwrap();
+    // The file is allocated ahead, with zeros.
+    let last = fs::read(&newest)
+        .unwrap()
+        .iter()
+        .rposition(|byte| *byte != 0);
+    let length = last.unwrap_or(0).saturating_sub(bytes);
+    let file = fs::File::options().write(true).open(newest).unwrap();
+    file.set_len(length as u64).unwrap();
 }
 
 /// One member has a misfortune, for a while.
@@ -135,6 +171,16 @@ async fn misfortune(
             network.spoil(id, true);
             while_it_lasts.await;
             network.spoil(id, false);
+        }
+        ("on a slow link", Some(network)) => {
+            network.limit(id, Some(dice.random_range(1_000..8_000)));
+            let value = vec![0; dice.random_range(64 << 10..=1 << 20)];
+            let client = cluster.retrying_client();
+            // A disk that was full a moment ago may still refuse it.
+            let put = || async { client.put("long", value.clone()).await.ok() };
+            eventually("a long value is written", put).await;
+            while_it_lasts.await;
+            network.limit(id, None);
         }
         ("killed with all others", _) => {
             for id in cluster.ids() {
@@ -172,10 +218,22 @@ async fn misfortune(
         }
         ("without its disk", _) => {
             cluster.kill(id);
-            hardware.wipe(cluster, id);
-            let config = cluster.config(id).display().to_string();
-            operate(cluster, id, &["restore", "--config", &config]).await;
+            restore(cluster, hardware, id).await;
+        }
+        ("with a log that is cut short", _) => {
+            // The member has acknowledged the end of its log.
+            cluster.caught_up(id, cluster.applied().await).await;
+            stop(cluster, id).await;
+            cut_log(
+                &hardware.data(cluster, id),
+                dice.random_range(4 << 10..64 << 10),
+            );
+            let logged = cluster.log(id).len();
             cluster.start_member(id);
+            assert_eq!(cluster.ended(id).await.code, Some(4), "member {id}");
+            let said = &cluster.log(id)[logged..];
+            assert!(said.contains("quorate member restore"), "{said}");
+            restore(cluster, hardware, id).await;
         }
         ("removed and added again", _) => {
             let number = id.to_string();
