@@ -15,10 +15,13 @@ const JUMPS_MAX: usize = 16;
 
 /// The number from which a cluster issues leases and tokens, given the microseconds since 1970 and the highest token of
 /// a backup that it restores. A log grows by less than one entry per microsecond, so the clock is ahead of every
-/// earlier cluster; the backup's token keeps that true if the clock is wrong.
+/// earlier cluster. Tokens run ahead of the clock only if the backup proves it wrong: otherwise a second restore of
+/// the same backup would issue the same tokens again.
 pub fn first_token(clock_us: u64, restored: Option<u64>) -> u64 {
-    let above_backup = restored.map_or(0, |token| token.saturating_add(RESTORE_GAP));
-    clock_us.max(above_backup)
+    match restored {
+        Some(token) if token >= clock_us => token.saturating_add(RESTORE_GAP),
+        _ => clock_us,
+    }
 }
 
 /// A strictly increasing map from log indexes to numbers. By default an entry's number is its index.
@@ -62,6 +65,13 @@ impl Numbering {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restore_follows_the_clock_unless_the_backup_is_ahead_of_it() {
+        assert_eq!(first_token(5_000, Some(4_000)), 5_000);
+        assert_eq!(first_token(6_000, Some(4_000)), 6_000);
+        assert_eq!(first_token(3_000, Some(4_000)), 4_000 + RESTORE_GAP);
+    }
 
     #[test]
     fn numbers_only_rise_and_earlier_entries_keep_theirs() {

@@ -262,7 +262,9 @@ fn check_command(
         command::Kind::Put(put) => write(caller, &put.key),
         command::Kind::Delete(delete) => write(caller, &delete.key),
         command::Kind::CompareAndSwap(swap) => match swap.expected {
-            Some(compare_and_swap::Expected::Absent(_)) => {
+            Some(compare_and_swap::Expected::Absent(_))
+                if quorate_coordination::saga::is_new(&swap.new) =>
+            {
                 caller.require(&Right::Create(swap.key.clone()))
             }
             _ => write(caller, &swap.key),

@@ -116,14 +116,13 @@ impl MembershipChange {
         if self.add.is_empty() && present.len() == survey.total() {
             return Err(ChangeError::NobodyLeft);
         }
-        if !absent.is_empty() {
-            // Only the leader can tell a former member, whose removal changes nothing, from an unknown one.
-            let request = ChangeMembersRequest {
-                remove: absent,
-                ..ChangeMembersRequest::default()
-            };
-            client.change_members(&request).await?;
-        }
+        // This request changes nothing. Only the leader can tell a former member from an unknown one, and it also refuses
+        // a client that may not change the members.
+        let request = ChangeMembersRequest {
+            remove: absent,
+            ..ChangeMembersRequest::default()
+        };
+        client.change_members(&request).await?;
         Ok(())
     }
 

@@ -253,10 +253,20 @@ impl Survey {
     pub fn too_few(&self, role: &str) -> Option<String> {
         let (answering, total, needed) = (self.answering(), self.total(), self.needed());
         (answering < needed).then(|| match answering {
-            0 => "no member answers".to_owned(),
+            0 => self.denial().unwrap_or("no member answers").to_owned(),
             1 => format!("no {role}: 1 of {total} members answers, {needed} are needed"),
             _ => format!("no {role}: {answering} of {total} members answer, {needed} are needed"),
         })
+    }
+
+    /// The reason why a member's access rules have refused this client.
+    fn denial(&self) -> Option<&str> {
+        let errors = self
+            .members
+            .iter()
+            .filter_map(|member| member.answer.as_ref().err());
+        let mut errors = errors.map(String::as_str);
+        errors.find(|why| quorate_client::is_denied(&ClientError::Unexpected((*why).to_owned())))
     }
 
     /// Which members the others wait for to found the cluster; `None` if it is founded, or nobody answers.

@@ -129,6 +129,14 @@ pub async fn begin(store: &Client, name: &str, steps: Vec<String>) -> Result<boo
     create(store, name, steps, encoded).await
 }
 
+/// Whether `value` is a stored saga that has not begun. A client that may only submit sagas can write no other value.
+pub fn is_new(value: &[u8]) -> bool {
+    serde_json::from_slice(value).is_ok_and(|saga: StoredSaga| {
+        let steps = u32::try_from(saga.steps.len()).unwrap_or(u32::MAX);
+        saga.progress == Saga::new(steps) && saga.stuck.is_none()
+    })
+}
+
 async fn create(
     store: &Client,
     name: &str,

@@ -148,6 +148,11 @@ impl Client {
                         pages.push(page);
                         "listed its registers, but a majority must".to_owned()
                     }
+                    Err(why)
+                        if quorate_client::is_denied(&ClientError::Unexpected(why.clone())) =>
+                    {
+                        return Err(ClientError::Unexpected(why));
+                    }
                     Err(why) => format!(
                         "did not list its registers, which needs this release or a later one: {why}"
                     ),

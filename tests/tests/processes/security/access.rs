@@ -208,6 +208,7 @@ async fn every_command_is_limited_to_the_rights_of_its_token() {
         let (succeeded, said) = run("shop", line);
         assert!(succeeded, "{line}: {said}");
     }
+    let whole_backup = format!("backup save {:?}", dir.path().join("backup"));
     let backup = format!("kv snapshot save {:?}", dir.path().join("backup"));
     for (name, line, expected) in [
         ("shop", "kv put config/a 1", "to write \"config/a\""),
@@ -216,6 +217,14 @@ async fn every_command_is_limited_to_the_rights_of_its_token() {
         ("shop", "kv watch --prefix other/", "to read"),
         ("shop", "kv delete saga/order", "to write \"saga/order\""),
         ("shop", &backup, "to read all keys"),
+        (
+            "shop",
+            "kv cas saga/forged --absent junk",
+            "to write \"saga/forged\"",
+        ),
+        ("shop", &whole_backup, "to read"),
+        ("stranger", &whole_backup, "an unknown token"),
+        ("shop", "member remove 3", "the role admin"),
         ("other", "broadcast follow", "the role read-feed"),
         ("stranger", "kv get shop/a", "an unknown token"),
         ("stranger", "cluster status", "an unknown token"),
@@ -224,6 +233,10 @@ async fn every_command_is_limited_to_the_rights_of_its_token() {
         let (succeeded, said) = run(name, line);
         assert!(
             !succeeded && said.contains("access denied") && said.contains(expected),
+            "{line}: {said}"
+        );
+        assert!(
+            !said.contains("--force") && !said.contains("no member"),
             "{line}: {said}"
         );
     }
