@@ -324,6 +324,14 @@ impl Cluster {
         command
     }
 
+    /// [`Cluster::quorate`] for a test that sends SIGINT, which is ignored if the tests run as a background job.
+    pub fn interruptible_quorate() -> Command {
+        let mut command = Command::new("env");
+        command.arg("--default-signal=INT").arg(binary::quorate());
+        command.env("QUORATE_LOG", "info");
+        command
+    }
+
     /// A client of all members.
     pub fn client(&self, options: ClientOptions) -> Client {
         Client::new(self.endpoints(), options).expect("addresses of members are addresses")

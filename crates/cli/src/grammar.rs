@@ -48,7 +48,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Check protocols",
         &["check", "explore", "simulate", "new", "replay", "conform"],
     ),
-    ("Run a cluster", &["cluster", "node", "member", "clock"]),
+    (
+        "Run a cluster",
+        &["cluster", "node", "member", "backup", "clock"],
+    ),
     (
         "Use its services",
         &[

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 /// The demo with its files in `dir`.
 fn demo(dir: &Path) -> Command {
-    let mut demo = Cluster::quorate();
+    let mut demo = Cluster::interruptible_quorate();
     demo.arg("demo").env("TMPDIR", dir).stdin(Stdio::null());
     demo
 }

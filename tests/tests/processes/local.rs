@@ -31,7 +31,7 @@ struct Local {
 
 impl Local {
     fn start(dir: &Path, options: &str) -> Self {
-        let mut command = Cluster::quorate();
+        let mut command = Cluster::interruptible_quorate();
         command.args(["cluster", "local"]).args(options.split(' '));
         command.current_dir(dir).env("TMPDIR", dir);
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();

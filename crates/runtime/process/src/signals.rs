@@ -1,7 +1,8 @@
 //! The signals that operators send to a process.
 //!
-//! A signal that was ignored when the process started gets no handler. It stays ignored, also in child processes, which
-//! `nohup` and a shell's background jobs rely on.
+//! In a command, a signal that was ignored when the process started gets no handler. It stays ignored, also in child
+//! processes, which `nohup` and a shell's background jobs rely on. A server handles its three signals in any case, so
+//! that a script can stop it with SIGINT, and SIGHUP reloads its certificates even under `nohup`.
 
 use std::future::poll_fn;
 use std::sync::LazyLock;
@@ -10,6 +11,8 @@ use std::{fs, io};
 
 use rustix::process::Signal as Raw;
 use tokio::signal::unix::{self, SignalKind};
+
+const USUAL: [Signal; 3] = [Signal::Interrupt, Signal::Terminate, Signal::Hangup];
 
 /// The other standard signals that end a process by default, except for SIGKILL, SIGPIPE and those that report a fault.
 const OTHERS: [Raw; 8] = [
@@ -56,30 +59,30 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Installs handlers for SIGINT, SIGTERM and SIGHUP. Must be called within a tokio runtime.
+    /// Installs a server's handlers for SIGINT, SIGTERM and SIGHUP. Must be called within a tokio runtime.
     ///
     /// # Errors
     ///
     /// If a handler cannot be installed.
     pub fn new() -> io::Result<Self> {
-        Signals::with(&[])
+        Signals::with(USUAL)
     }
 
     /// [`Signals::new`] for a process that must stop its children before it exits. It also receives SIGQUIT, SIGUSR1,
-    /// SIGUSR2, SIGIO and the signals of timers and of the CPU limit.
+    /// SIGUSR2, SIGIO and the signals of timers and of the CPU limit, but no signal that was ignored at the start.
     ///
     /// # Errors
     ///
     /// If a handler cannot be installed.
     pub fn terminating() -> io::Result<Self> {
-        Signals::with(&OTHERS)
+        let others = OTHERS.map(|other| Signal::Other(other.as_raw()));
+        let all = USUAL.into_iter().chain(others);
+        Signals::with(all.filter(|signal| !was_ignored(signal.number())))
     }
 
-    fn with(others: &[Raw]) -> io::Result<Self> {
-        let receivers = [Signal::Interrupt, Signal::Terminate, Signal::Hangup]
+    fn with(signals: impl IntoIterator<Item = Signal>) -> io::Result<Self> {
+        let receivers = signals
             .into_iter()
-            .chain(others.iter().map(|other| Signal::Other(other.as_raw())))
-            .filter(|signal| !was_ignored(signal.number()))
             .map(|signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.number()))?)))
             .collect::<io::Result<_>>()?;
         Ok(Signals { receivers })
@@ -99,15 +102,7 @@ impl Signals {
     }
 
     /// Waits for SIGINT or SIGTERM, as a server does, and calls `reload` for each SIGHUP meanwhile. Cancel safe.
-    ///
-    /// SIGHUP never ends a server, so it requests a reload even under `nohup`.
     pub async fn stop_requested(&mut self, reload: impl Fn()) {
-        if self.receivers.iter().all(|(of, _)| *of != Signal::Hangup) {
-            match unix::signal(SignalKind::hangup()) {
-                Ok(receiver) => self.receivers.push((Signal::Hangup, receiver)),
-                Err(error) => tracing::warn!("SIGHUP will not cause a reload: {error}"),
-            }
-        }
         while self.next().await == Signal::Hangup {
             tracing::info!("received SIGHUP: reloading certificates");
             reload();
