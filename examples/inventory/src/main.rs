@@ -89,7 +89,7 @@ async fn fulfil(
 }
 
 async fn apply(shop: &Replica<Inventory>, command: Command) -> Answer {
-    // Refused before the disk is full: reads go on.
+    // Refuse writes before the disk is full, so that reads still work.
     shop.node().check_space().map_err(unavailable)?;
     answer(shop.apply(command).await)
 }

@@ -74,13 +74,13 @@ impl<C: Clone + Eq + std::fmt::Debug> History<C> {
         if let Some(before) = before {
             let begins = |record: &Record<C>| matches!(record, Record::SnapshotBegun { .. });
             // Entries that are written anew stay what they were: the log matches the others'.
-            let anew = matches!(step.action, Action::Compact) || batch.iter().any(begins);
+            let rewrites_log = matches!(step.action, Action::Compact) || batch.iter().any(begins);
             let cuts = |upto| {
                 batch
                     .iter()
                     .any(|record| matches!(record, Record::Append { after, .. } if *after < upto))
             };
-            let stepped = before.step(raft, |upto| anew || !cuts(upto));
+            let stepped = before.step(raft, |upto| rewrites_log || !cuts(upto));
             held = held.and(stepped.map_err(|broken| {
                 format!("{id}: {broken}, but it goes from {before:?} to {now:?}")
             }));

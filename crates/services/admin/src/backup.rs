@@ -136,7 +136,7 @@ pub enum BackupError {
     )]
     WrittenMeanwhile(Conflict),
     /// A write failed. Repeating the restore continues it.
-    #[error("the restore is not complete, run it again to go on: {0}")]
+    #[error("the restore is not complete, run it again to continue: {0}")]
     Incomplete(ClientError),
 }
 

@@ -225,7 +225,7 @@ impl LocalCluster {
         }
     }
 
-    /// What a member has logged in this run.
+    /// The part of a member's log that was written in this run.
     fn log(&self, id: u32) -> String {
         let log = fs::read_to_string(log_path(&self.dir, id)).unwrap_or_default();
         log.get(self.log_starts[&id]..)

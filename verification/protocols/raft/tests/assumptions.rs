@@ -75,7 +75,7 @@ struct Group {
     /// The alarm with which the run ends; without one, all logs must become equal.
     expected: Option<Alarm>,
     alarms: BTreeSet<Alarm>,
-    /// What each node has recorded as committed, across restarts.
+    /// The last entry that each node has recorded as committed. It survives restarts.
     committed: [Committed; 3],
     leader: usize,
     written: u64,

@@ -127,7 +127,7 @@ fn report(progress: Progress) {
             "quorate: member {id} does not answer: messages of the feed and keys for transactions that only it had are lost"
         ),
         Progress::UnderWay(voters) => eprintln!(
-            "quorate: the change is under way, and goes on if this command is stopped; until it ends {} decide",
+            "quorate: the change is under way, and continues if this command is stopped; until it ends, the voters are {}",
             list(&voters)
         ),
         Progress::Discarding(data) => eprintln!("quorate: discarded because of --force: {data}"),

@@ -143,7 +143,7 @@ impl<'c> Merge<'c> {
             self.read += u64::from(self.saved.is_some());
         }
         if self.stored.is_none() {
-            // What is written meanwhile comes before the next page.
+            // Keys that are written meanwhile sort before the next page.
             if self.page.is_empty()
                 && let Some(start) = self.start.take()
             {
