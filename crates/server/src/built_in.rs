@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use axum::Router;
 use axum::routing::any;
 use quorate::driver::{Divergence, ReplayReport, replay};
-use quorate::raft::Raft;
 use quorate::{GroupId, Replica, RoleName};
 use quorate_feed::{Feed, FeedService};
 use quorate_kv::Map;
@@ -51,7 +50,11 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
         group: KV,
         name: KV_NAME,
         start: |name, kv| Ok(key_value_store(name, kv)),
-        replay: |config, logs| replay::<Raft<Map>>(&config.kv_machine(config.node.id), logs),
+        replay: |config, logs| {
+            config
+                .consensus
+                .replay(&config.kv_machine(config.node.id), logs)
+        },
     },
     BuiltIn {
         group: REGISTERS,

@@ -9,10 +9,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use quorate::{Member, Network, NodeId, NodeOptions, Reads, Tuning, raft, views};
+use quorate::{Member, Network, NodeId, NodeOptions, Reads, Tuning, Unsupported, raft, views};
 use quorate_access::Access;
 use quorate_coordination::saga::Worker;
-use quorate_kv::Map;
+use quorate_kv::{Map, Protocol};
 use serde::Deserialize;
 
 use self::sagas::Sagas;
@@ -34,7 +34,8 @@ const WAITING_BYTES_MAX: usize = 12 << 20;
 #[derive(Debug)]
 pub struct Config {
     pub(crate) node: NodeOptions,
-    /// The tuning of all Raft groups.
+    pub(crate) consensus: Protocol,
+    /// The tuning of all replicated groups, whatever their protocol.
     pub(crate) raft: Tuning,
     pub(crate) reads: Reads,
     pub(crate) threads: u16,
@@ -60,6 +61,7 @@ struct File {
     cluster: String,
     id: u32,
     data: PathBuf,
+    consensus: Option<String>,
     #[serde(default = "one")]
     threads: u16,
     event_log: Option<PathBuf>,
@@ -175,6 +177,11 @@ impl Config {
     /// The member's cluster, id, peers and directories.
     pub fn node_options(&self) -> &NodeOptions {
         &self.node
+    }
+
+    /// The key `consensus`: the protocol of the key-value store.
+    pub fn consensus(&self) -> Protocol {
+        self.consensus
     }
 
     /// The key `threads`. A server runs on the caller's tokio runtime, so the caller applies this value.
@@ -296,6 +303,18 @@ impl File {
         if memory_bytes.is_some_and(|bytes| bytes < MEMORY_BYTES_MIN) {
             return Err(format!("memory_bytes: at least {MEMORY_BYTES_MIN}"));
         }
+        let consensus = self
+            .consensus
+            .as_deref()
+            .map(Protocol::from_str)
+            .transpose();
+        let consensus = consensus
+            .map_err(|error| format!("consensus: {error}"))?
+            .unwrap_or_default();
+        if self.raft.lease_reads {
+            Unsupported::check(consensus.name(), Unsupported::LEASES)
+                .map_err(|error| format!("raft.lease_reads: {error}"))?;
+        }
         let reads = match self.raft.lease_reads {
             true => Reads::Leased,
             false => Reads::Confirmed,
@@ -306,6 +325,7 @@ impl File {
         node.event_log = self.event_log;
         Ok(Config {
             node,
+            consensus,
             raft: tuning,
             reads,
             threads: self.threads,

@@ -4,7 +4,9 @@ use std::fmt::Display;
 use std::io;
 
 use quorate::storage::OpenError;
-use quorate::{DataLoss, FoundingError, GroupId, NodeError, RestoreError, StartError};
+use quorate::{
+    ConsensusError, DataLoss, FoundingError, GroupId, NodeError, RestoreError, StartError,
+};
 
 use crate::FIRST_USER_GROUP;
 
@@ -90,10 +92,10 @@ impl Error {
     }
 
     /// Like [`Error::service`], for a replica, whose tuning comes from the configuration.
-    pub(crate) fn replica(name: &str) -> impl FnOnce(StartError) -> Self {
+    pub(crate) fn replica(name: &str) -> impl FnOnce(ConsensusError) -> Self {
         move |error| match error {
-            StartError::Config(_) => Error::Config(error.to_string()),
-            StartError::Group(_) => Error::service(name)(error),
+            ConsensusError::Start(error @ StartError::Group(_)) => Error::service(name)(error),
+            error => Error::Config(error.to_string()),
         }
     }
 

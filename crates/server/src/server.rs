@@ -1,7 +1,11 @@
 //! Opening a member, and registering its services.
 
+use quorate::driver::DrivenMachine;
 use quorate::node::Tls;
-use quorate::{GroupId, Node, NodeId, Replica, RestoreError, StateMachine, Wire};
+use quorate::raft::Raft;
+use quorate::{
+    Consensus, GroupId, Node, NodeId, Replica, RestoreError, StateMachine, Unsupported, Wire,
+};
 use quorate_access::{Access, warn_if_reachable};
 use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
@@ -77,6 +81,10 @@ impl Server {
     ///
     /// As [`Server::open`], and [`Error::Restore`].
     pub async fn open_with(config: Config, start: Start) -> Result<Self, Error> {
+        if start == Start::Join {
+            Unsupported::check(config.consensus.name(), Unsupported::MEMBERSHIP_CHANGES)
+                .map_err(|error| Error::Config(format!("cannot join a cluster: {error}")))?;
+        }
         // Ports and certificates come first, so that a mistake in them is found before anything is written.
         let client_port = listen("clients", config.client_listen_address()).await?;
         let monitoring_port = match &config.metrics {
@@ -115,7 +123,9 @@ impl Server {
         if let Some(bytes) = config.memory_bytes {
             node.limit_memory(bytes);
         }
-        let kv = quorate_kv::start(&node, KV, config.raft.clone(), config.reads);
+        let kv = config
+            .consensus
+            .start(&node, KV, config.raft.clone(), config.reads);
         let kv = kv.map_err(Error::replica(KV_NAME))?;
         let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv));
         let mut services: Vec<_> = services.collect::<Result<_, _>>()?;
@@ -156,7 +166,7 @@ impl Server {
         &self.kv
     }
 
-    /// Replicates a state machine of your own by Raft, with the tuning in the configuration's `[raft]`.
+    /// Replicates a state machine of your own by Raft, whatever the key `consensus` says, with the tuning in the configuration's `[raft]`.
     ///
     /// Every member must make the same call: the same `group`, and the same `genesis` as the state before the first
     /// command. The replica follows every membership change of the cluster. The member is ready only while the replica
@@ -174,6 +184,25 @@ impl Server {
     where
         S: StateMachine<Command: Wire, Query: Wire>,
     {
+        self.replicate_on::<Raft<S>, S>(group, name, genesis)
+    }
+
+    /// Like [`Server::replicate`], on the consensus protocol `M`; see [`Replica::start_on`]. With another protocol than
+    /// Raft, the members of the cluster can no longer be changed.
+    ///
+    /// # Errors
+    ///
+    /// As [`Server::replicate`], and if the group's records or the configuration need another protocol.
+    pub fn replicate_on<M, S>(
+        &mut self,
+        group: GroupId,
+        name: &str,
+        genesis: S,
+    ) -> Result<Replica<S>, Error>
+    where
+        M: Consensus<S> + DrivenMachine,
+        S: StateMachine<Command: Wire, Query: Wire>,
+    {
         // The highest bit marks the requests that replicas forward to their leader.
         if group < FIRST_USER_GROUP || group.0 >> 63 == 1 {
             return Err(Error::ReservedGroup(group));
@@ -182,7 +211,7 @@ impl Server {
             return Err(self.not_restored(group));
         }
         let (tuning, reads) = (self.config.raft.clone(), self.config.reads);
-        let replica = Replica::start_with(self.node(), group, tuning, reads, genesis);
+        let replica = Replica::start_on::<M>(self.node(), group, tuning, reads, genesis);
         let replica = replica.map_err(Error::replica(name))?;
         replica.follow_members_of(&self.kv);
         self.add(Service::of_replica(name, &replica));

@@ -196,6 +196,7 @@ fn json_of(seen: &MemberStatus) -> Value {
         Ok(status) => json!({
             "endpoint": seen.address,
             "id": status.id,
+            "consensus": seen.consensus(),
             "role": status.role,
             "term": status.term,
             "leader": (status.leader > 0).then_some(status.leader),

@@ -23,6 +23,9 @@ pub struct StatusDetails {
     /// The failure detector's verdict on each other member: `alive`, `suspected` or `dead`.
     #[prost(btree_map = "uint32, string", tag = "9")]
     pub peer_states: std::collections::BTreeMap<u32, String>,
+    /// The name of the key-value store's consensus protocol.
+    #[prost(string, tag = "8")]
+    pub consensus: String,
 }
 
 impl StatusDetails {

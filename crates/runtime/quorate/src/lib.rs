@@ -3,7 +3,7 @@
 //! # A state machine of your own
 //!
 //! [`Replica`] keeps a [`StateMachine`] the same on every member of a cluster: you write what a command does to the
-//! state, Quorate provides consensus (Raft), the disk and the network. `examples/inventory` is a whole service on it,
+//! state, Quorate provides consensus (Raft, or [another protocol](Replica::start_on)), the disk and the network. `examples/inventory` is a whole service on it,
 //! explained in `docs/library/embedding.md`.
 //!
 //! # A protocol of your own
@@ -31,6 +31,7 @@ pub use quorate_actors as actors;
 pub use quorate_driver as driver;
 pub use quorate_machine as machine;
 pub use quorate_raft as raft;
+pub use quorate_replicated as replicated;
 pub use quorate_storage as storage;
 pub use quorate_swim as swim;
 pub use quorate_transport as transport;
@@ -53,10 +54,13 @@ pub use pending::{Entered, Pending, Rejected};
 // The verification engines. A production build without the feature does not compile them.
 #[cfg(feature = "check")]
 pub use quorate_lite::*;
-pub use raft::{Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term};
+pub use raft::{
+    Consensus, Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term,
+};
 pub use replica::{
-    Change, ChangeError, Changes, Lagged, MembersChange, MembersListener, NotReady, Reads, Replica,
-    RequestError, SalvageError, StartError, Status, SubmitError, Tuning, WriteError,
+    Change, ChangeError, Changes, ConsensusError, HandOverError, Lagged, MembersChange,
+    MembersListener, NotReady, Reads, Replica, RequestError, SalvageError, StartError, Status,
+    SubmitError, Tuning, Unsupported, WriteError,
 };
 #[cfg(feature = "check")]
 pub use scenario::{Answer, Answers, Callers, ReplicaScenario};

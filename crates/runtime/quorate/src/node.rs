@@ -19,6 +19,7 @@ mod identity;
 mod members;
 mod memory;
 mod options;
+mod protocols;
 mod restore;
 mod running;
 mod space;
@@ -30,6 +31,7 @@ pub use detector::PeerState;
 pub use error::{GroupError, NodeError};
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
+pub(crate) use protocols::{RAFT, stored as stored_protocol};
 pub use quorate_transport::tls::{KeyPair, Tls, TlsError};
 pub use quorate_transport::{
     Address, FoundingError, Incarnation, Joiner, MembershipStatus, Missing, PeerTls, ReadmitError,

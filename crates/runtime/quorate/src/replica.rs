@@ -1,7 +1,7 @@
 //! A replicated state machine: you define what a command does, and Quorate replicates it.
 //!
 //! ```text
-//! apply ──► waiting requests ──► driver: Raft ──► record log
+//! apply ──► waiting requests ──► consensus    ──► record log
 //!   ▲              │               │   ▲
 //!   └── answer ────┘◄── outputs ───┘   └──► peers
 //!                          │
@@ -58,6 +58,8 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! [`Replica::start`] uses Raft. [`Replica::start_on`] runs the same state machine on another consensus protocol.
 //!
 //! # Exactly once
 //!
@@ -116,6 +118,7 @@
 
 mod anywhere;
 mod data_loss;
+mod engine;
 mod error;
 mod first_election;
 mod follow;
@@ -131,8 +134,12 @@ mod roster;
 mod salvage;
 mod sessions;
 mod snapshots;
+mod start;
 
-pub use error::{Lagged, RequestError, StartError, SubmitError, WriteError};
+pub use error::{
+    ConsensusError, HandOverError, Lagged, RequestError, StartError, SubmitError, Unsupported,
+    WriteError,
+};
 pub use follow::MembersListener;
 pub use members::{ChangeError, MembersChange};
 pub use options::{Reads, Tuning};
@@ -140,19 +147,16 @@ pub use outputs::{Change, Changes, Status};
 pub use ready::NotReady;
 pub use salvage::SalvageError;
 
-use crate::{
-    BytesMut, GroupError, GroupId, Index, Node, NodeId, Outcome, SessionId, StateMachine, Wire,
-};
+use crate::{BytesMut, Index, Node, NodeId, Outcome, SessionId, StateMachine, Wire};
 use anywhere::Query;
+use engine::EngineHandle;
 use members::Known;
-use outputs::{Answer, Outputs, Shared};
+use outputs::{Answer, Shared};
 use parking_lot::Mutex;
-use quorate_driver::Handle;
-use quorate_raft::{Command, Raft};
+use quorate_raft::Command;
 use relay::Relay;
 use roster::RosterUpdates;
 use sessions::Sessions;
-use snapshots::Growth;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -174,9 +178,6 @@ fn length<C: Wire, S: StateMachine<Command = C>>(command: &C) -> usize {
     encoded.len()
 }
 
-/// The members that a cluster may grow to before each has too large a share of the sessions.
-const GROWN: usize = 5;
-
 /// One member's replica of a state machine. Cheap to clone; the clones are one replica.
 ///
 /// It runs until its [`Node`] is shut down; dropping it does not stop it.
@@ -191,7 +192,7 @@ impl<S: StateMachine> Clone for Replica<S> {
 struct Inner<S: StateMachine> {
     node: Node,
     shared: Arc<Shared<S>>,
-    handle: Handle<Raft<S>>,
+    engine: EngineHandle<S>,
     relay: Relay<S>,
     sessions: Sessions,
     /// Queries that this member's state will answer.
@@ -213,118 +214,6 @@ impl<S> Replica<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    /// Takes part in `group` on `node`, with all of its members.
-    ///
-    /// `genesis` is the state before the first command, the same on every member. Reads the group's whole
-    /// log, so it may block for a while; must be called within a tokio runtime, and before
-    /// [`Node::connect`].
-    ///
-    /// # Errors
-    ///
-    /// If the options are invalid, or the log cannot be read.
-    pub fn start(
-        node: &Node,
-        group: GroupId,
-        tuning: Tuning,
-        genesis: S,
-    ) -> Result<Self, StartError> {
-        Self::start_with(node, group, tuning, Reads::Confirmed, genesis)
-    }
-
-    /// [`Replica::start`] with a choice of how the leader [makes sure](Reads) that it still leads when it answers queries.
-    ///
-    /// # Errors
-    ///
-    /// If the options are invalid, or the log cannot be read.
-    pub fn start_with(
-        node: &Node,
-        group: GroupId,
-        tuning: Tuning,
-        reads: Reads,
-        genesis: S,
-    ) -> Result<Self, StartError> {
-        let mut raft = match node.has_joined() {
-            true => tuning.joining(node.id(), genesis),
-            false => tuning.config(node.id(), node.founders(), genesis),
-        };
-        reads.configure(node.options().tick, &mut raft);
-        raft.validate()?;
-        promises::remember(&node.options().data, group, reads).map_err(|error| {
-            GroupError::Driver(quorate_driver::StartError::Replay(error.into()))
-        })?;
-        let (growth, snapshots) = Growth::new();
-        let founders = Known::founders(raft.members.clone());
-        let roster = RosterUpdates::new(node);
-        let updates = roster.clone();
-        let update_roster = Box::new(move |known| updates.update(known));
-        let mut outputs = Outputs::new(node.id(), &tuning, growth, founders, update_roster);
-        outputs.measure(length::<_, S>);
-        let shared = outputs.shared();
-        let take = move |output| outputs.take(output);
-        let has_pre_vote = raft.pre_vote;
-        let handle = node.spawn::<Raft<S>>(group, raft, take)?;
-        data_loss::watch(node, group, &handle).map_err(|error| {
-            GroupError::Driver(quorate_driver::StartError::Replay(error.into()))
-        })?;
-        let held_back = node.held_back_bytes(group);
-        let is_short = node.is_short_of_memory();
-        tokio::spawn(snapshots.run(
-            handle.clone(),
-            node.membership_status(),
-            held_back,
-            is_short,
-        ));
-        let node = node.clone();
-        let tick = node.options().tick;
-        let least_timeout = tick * *tuning.election_ticks.start();
-        if has_pre_vote {
-            tokio::spawn(first_election::hasten(
-                handle.clone(),
-                node.id(),
-                least_timeout,
-            ));
-        }
-        let relay = Relay::start(
-            group,
-            node.transport().clone(),
-            shared.clone(),
-            handle.clone(),
-            least_timeout,
-        );
-        let (queries, waiting) = mpsc::channel(tuning.max_waiting);
-        tokio::spawn(anywhere::answer_queries(
-            relay.clone(),
-            handle.clone(),
-            waiting,
-        ));
-        let finishing = (shared.clone(), relay.clone());
-        node.finish_first(move || {
-            let (shared, relay) = finishing.clone();
-            Box::pin(async move {
-                // An error means that this member does not lead, or that nobody can take over.
-                let _ = relay.hand_over(None).await;
-                shared.waiting.finish().await;
-            })
-        });
-        // Members open sessions without regard to each other, and none of them may expire another's.
-        let sessions = tuning.max_sessions as usize / node.members().len().max(GROWN);
-        Ok(Replica(Arc::new(Inner {
-            shared,
-            handle,
-            relay,
-            sessions: Sessions::new(sessions.min(tuning.max_waiting)),
-            queries,
-            caught_up: AtomicBool::new(false),
-            election_timeout: tick * *tuning.election_ticks.end(),
-            max_sessions: tuning.max_sessions as usize,
-            many_sessions: Once::new(),
-            followers: Mutex::default(),
-            following_replicas: Mutex::default(),
-            roster,
-            node,
-        })))
-    }
-
     /// Opens a session for [`Replica::try_write`]. Only the leader accepts this call.
     ///
     /// # Errors
@@ -415,9 +304,11 @@ where
     ///
     /// If the replica has stopped.
     pub async fn state(&self) -> Result<(S, Index), SubmitError> {
-        let copy = |raft: &Raft<S>| (raft.replicated().state.clone(), raft.commit());
-        let copied = self.0.handle.look(copy).await;
-        copied.map_err(|_| SubmitError::Stopped)
+        let copied = self
+            .0
+            .engine
+            .look(|machine| (machine.replicated.state.clone(), machine.commit));
+        copied.await.map_err(|_| SubmitError::Stopped)
     }
 
     /// The last entry of this member's log, durable or not. Later writes come after it, unless this member has not
@@ -427,7 +318,7 @@ where
     ///
     /// If the replica has stopped.
     pub async fn last_entry(&self) -> Result<Index, SubmitError> {
-        let last = self.0.handle.look(|raft| raft.log().last().index).await;
+        let last = self.0.engine.look(|machine| machine.last_index).await;
         last.map_err(|_| SubmitError::Stopped)
     }
 
@@ -437,7 +328,7 @@ where
     ///
     /// If the replica has stopped.
     pub async fn last_applied(&self) -> Result<Index, SubmitError> {
-        let last = self.0.handle.look(|raft| raft.commit()).await;
+        let last = self.0.engine.look(|machine| machine.commit).await;
         last.map_err(|_| SubmitError::Stopped)
     }
 
@@ -449,8 +340,8 @@ where
     pub async fn sessions(&self) -> Result<usize, SubmitError> {
         let open = self
             .0
-            .handle
-            .look(|raft| raft.replicated().sessions())
+            .engine
+            .look(|machine| machine.replicated.sessions())
             .await;
         open.map_err(|_| SubmitError::Stopped)
     }
@@ -471,7 +362,12 @@ where
 }
 
 impl<S: StateMachine> Replica<S> {
-    /// This member's current Raft status.
+    /// The [name](crate::Consensus::NAME) of the protocol that this replica runs on.
+    pub fn consensus(&self) -> &'static str {
+        self.0.engine.name()
+    }
+
+    /// This member's current role, term and leader.
     pub fn status(&self) -> Status {
         self.0.shared.status()
     }
@@ -510,7 +406,7 @@ impl<S: StateMachine> Replica<S> {
     /// machine that panicked. Requests that wait then end as [`SubmitError::Unknown`], and subscriptions
     /// end.
     pub async fn stopped(&self) {
-        self.0.handle.stopped().await;
+        self.0.engine.stopped().await;
     }
 }
 

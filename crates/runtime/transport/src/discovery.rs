@@ -109,6 +109,7 @@ pub(crate) fn introduced(
     introduction: proto::Introduction,
 ) -> Result<Introduced, Status> {
     let to = NodeId(introduction.to);
+    let protocols = introduction.protocols.clone().into();
     let theirs = Introduced::try_from(introduction)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let hello = Hello {
@@ -119,6 +120,7 @@ pub(crate) fn introduced(
         incarnation: None,
         cluster_id: None,
         start: Start::default(),
+        protocols,
     };
     let fits = shared.check_names(&hello);
     fits.map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;

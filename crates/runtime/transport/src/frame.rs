@@ -5,8 +5,9 @@
 
 use crate::founding::FoundingError;
 use crate::identity::{Incarnation, Start};
+use crate::protocols::Protocols;
 use crate::{Malformed, proto, versions};
-use quorate_machine::NodeId;
+use quorate_machine::{GroupId, NodeId};
 use quorate_tls::HandshakeError;
 use std::ops::RangeInclusive;
 
@@ -62,6 +63,7 @@ pub(crate) struct Hello {
     pub(crate) cluster_id: Option<u64>,
     /// The sender's latest.
     pub(crate) start: Start,
+    pub(crate) protocols: Protocols,
 }
 
 impl TryFrom<proto::Hello> for Hello {
@@ -80,6 +82,7 @@ impl TryFrom<proto::Hello> for Hello {
             incarnation: Incarnation::new(hello.incarnation),
             cluster_id: (hello.cluster_id != 0).then_some(hello.cluster_id),
             start: hello.start.map(Start::from).unwrap_or_default(),
+            protocols: hello.protocols.into(),
         })
     }
 }
@@ -95,6 +98,7 @@ impl From<Hello> for proto::Hello {
             incarnation: hello.incarnation.map_or(0, Incarnation::get),
             cluster_id: hello.cluster_id.unwrap_or(0),
             start: Some(hello.start.into()),
+            protocols: hello.protocols.into(),
         }
     }
 }
@@ -116,6 +120,14 @@ pub(crate) enum Refusal {
         theirs: RangeInclusive<u32>,
         me: NodeId,
         ours: RangeInclusive<u32>,
+    },
+    #[error("{peer} uses the consensus protocol {theirs} for {group}, but {me} uses {ours}")]
+    Protocol {
+        group: GroupId,
+        peer: NodeId,
+        theirs: String,
+        me: NodeId,
+        ours: String,
     },
     /// Typically an address that now belongs to another node.
     #[error("{peer} expected to reach {meant}, but reached {me}")]
@@ -191,6 +203,15 @@ impl Hello {
             let meant = self.to;
             return Err(Refusal::NotMe { peer, meant, me });
         }
+        if let Some((group, ours, theirs)) = ours.protocols.conflict(&self.protocols) {
+            return Err(Refusal::Protocol {
+                group,
+                peer,
+                theirs: theirs.to_owned(),
+                me,
+                ours: ours.to_owned(),
+            });
+        }
         if peer != ours.to {
             return Err(Refusal::Another {
                 expected: ours.to,
@@ -216,6 +237,7 @@ mod tests {
             versions: 2..=4,
             incarnation: None,
             cluster_id: None,
+            protocols: Protocols::default(),
             start: Start::default(),
         }
     }
@@ -295,6 +317,7 @@ mod tests {
                 versions: oldest..=oldest.saturating_add(more),
                 incarnation: Incarnation::new(incarnation),
                 cluster_id: (cluster_id != 0).then_some(cluster_id),
+                protocols: Protocols::empty(),
                 start: Start { number: 7, nonce: cluster_id },
             })
         }

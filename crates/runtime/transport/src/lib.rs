@@ -62,6 +62,7 @@ mod members;
 mod net;
 mod pace;
 mod pieces;
+mod protocols;
 mod restore;
 mod secured;
 mod serve;

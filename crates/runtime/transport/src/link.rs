@@ -413,6 +413,7 @@ mod tests {
             versions: 1..=1,
             incarnation: None,
             cluster_id: None,
+            protocols: Default::default(),
             start: Default::default(),
         }
     }

@@ -5,6 +5,7 @@ use crate::frame::{Hello, Refusal};
 use crate::identity::{Address, Identity, Incarnation, Joiner, Roster, RosterEntry, Stage, Start};
 use crate::link::Links;
 use crate::proto;
+use crate::protocols::Protocols;
 use parking_lot::Mutex;
 use quorate_machine::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +102,7 @@ pub(crate) struct Members {
     /// Until it has.
     joins: AtomicBool,
     links: Arc<Links>,
+    pub(crate) protocols: Mutex<Protocols>,
     met: Mutex<BTreeMap<NodeId, Met>>,
     /// The roster entries according to the replicated log. They take effect at once, and are written with the identity later.
     decided: Mutex<BTreeMap<NodeId, RosterEntry>>,
@@ -128,6 +130,7 @@ impl Members {
             address: membership.address,
             joins: membership.joins.into(),
             links,
+            protocols: Mutex::new(Protocols::empty()),
             met: Mutex::default(),
             decided: Mutex::default(),
             joiners: Mutex::default(),
@@ -274,6 +277,7 @@ impl Members {
             listed: self.listed.iter().map(|id| id.0).collect(),
             address: Some(self.address.clone().into()),
             joins: self.is_joining(),
+            protocols: self.protocols.lock().clone().into(),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::identity::{Address, Identity, Incarnation};
 use crate::net::Way;
 use crate::proto;
 use crate::proto::peer_client::PeerClient;
+use crate::protocols::Protocols;
 use bytes::Bytes;
 use quorate_machine::{GroupId, NodeId};
 use quorate_tls::HandshakeError;
@@ -150,6 +151,7 @@ impl From<Status> for FetchError {
 pub struct Witness {
     client: PeerClient<Channel>,
     introduction: proto::Introduction,
+    protocols: Protocols,
 }
 
 impl Witness {
@@ -185,7 +187,9 @@ impl Witness {
                 listed: config.peers.keys().map(|id| id.0).collect(),
                 address: None,
                 joins: false,
+                protocols: Protocols::empty().into(),
             },
+            protocols: Protocols::empty(),
         })
     }
 
@@ -197,8 +201,15 @@ impl Witness {
     pub async fn fetch_identity(&mut self) -> Result<Identity, FetchError> {
         let answer = self.client.meet(self.introduction.clone());
         let answer = timeout(PART_TIMEOUT, answer).await.map_err(silent)??;
-        let sender = answer.into_inner().sender.unwrap_or_default();
+        let answer = answer.into_inner();
+        self.protocols = answer.protocols.into();
+        let sender = answer.sender.unwrap_or_default();
         Identity::try_from(sender).map_err(|error| refused(error.to_string()))
+    }
+
+    /// The consensus protocol by which the peer runs `group`, as of [`Witness::fetch_identity`].
+    pub fn protocol(&self, group: GroupId) -> Option<&str> {
+        self.protocols.of(group)
     }
 
     /// Asks the peer to readmit this member, which ends its connections to the previous incarnation.

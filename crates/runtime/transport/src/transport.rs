@@ -6,6 +6,7 @@ use crate::identity::{Identity, Incarnation, Joiner, Origin, Roster, RosterEntry
 use crate::link::{DELAYED, Link, Links, PeerStats, SLOW_LINK};
 use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
 use crate::pieces::Pieces;
+use crate::protocols::Protocols;
 use crate::restore::RestoreSource;
 use crate::versions::{Announced, PROTOCOL_VERSIONS};
 use crate::{Malformed, dial, discovery, proto, serve};
@@ -244,6 +245,14 @@ impl Transport {
         self.0.announced.below(version, self.0.peers())
     }
 
+    /// Announces that this member runs `group` by the consensus protocol `name`. From now on, peers that announce
+    /// another protocol for that group are refused. Has no effect on a transport without a [`Membership`].
+    pub fn announce_protocol(&self, group: GroupId, name: &str) {
+        if let Some(members) = &self.0.members {
+            members.protocols.lock().insert(group, name);
+        }
+    }
+
     /// Founds the cluster without `members`, which then count as members that have lost their data directories.
     /// Changes nothing once the cluster is founded.
     pub fn found_without(&self, members: impl IntoIterator<Item = NodeId>) {
@@ -388,6 +397,10 @@ impl Shared {
             from: self.config.me,
             to: peer,
             versions: PROTOCOL_VERSIONS,
+            protocols: match &self.members {
+                Some(members) => members.protocols.lock().clone(),
+                None => Protocols::empty(),
+            },
             incarnation: identity.as_ref().map(|own| own.incarnation),
             start: identity.as_ref().map(Identity::start).unwrap_or_default(),
             cluster_id: identity.and_then(|own| Some(own.stage.roster()?.cluster_id)),

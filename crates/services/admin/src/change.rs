@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate::Unsupported;
 use quorate_kv::proto::{Applicant, ChangeMembersRequest};
 use quorate_kv::{Client, ClientError, ClientOptions};
 use tokio::time::{Instant, sleep};
@@ -61,6 +62,9 @@ pub enum ChangeError {
     /// The new member with this id stopped answering before it had caught up.
     #[error("member {0} does not answer, and the change was given up. Start it again, with --join")]
     GivenUp(u32),
+    /// The consensus protocol of the cluster has fixed members.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
 }
 
 impl MembershipChange {
@@ -191,6 +195,9 @@ impl MembershipChange {
         let deadline = Instant::now() + timeout;
         loop {
             let survey = Survey::take(cluster, timeout.min(STATUS_TIMEOUT)).await?;
+            if let Some(consensus) = survey.consensus() {
+                Unsupported::check(consensus, Unsupported::MEMBERSHIP_CHANGES)?;
+            }
             let mut missing = None;
             let mut found = Vec::new();
             for id in &self.add {

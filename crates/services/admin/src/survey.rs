@@ -42,7 +42,28 @@ pub struct MemberStatus {
     details: StatusDetails,
 }
 
+impl MemberStatus {
+    /// The name of the member's consensus protocol; `None` if the member did not answer.
+    pub fn consensus(&self) -> Option<&str> {
+        self.answer
+            .is_ok()
+            .then_some(match self.details.consensus.as_str() {
+                // Releases 0.1 and 0.2 report none.
+                "" => "raft",
+                name => name,
+            })
+    }
+}
+
 impl Survey {
+    /// The consensus protocol of the members that answer; `None` if none does, or if they differ.
+    pub fn consensus(&self) -> Option<&str> {
+        let mut names = self.members.iter().filter_map(MemberStatus::consensus);
+        names
+            .next()
+            .filter(|first| names.all(|name| name == *first))
+    }
+
     /// Asks `members`, and then those that they name.
     pub async fn take(members: &Cluster, max_wait: Duration) -> Result<Self, ClientError> {
         let mut survey = Survey::default();

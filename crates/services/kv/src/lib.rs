@@ -26,6 +26,7 @@ mod extension;
 mod item;
 mod member;
 mod pages;
+mod protocol;
 mod recent;
 mod revisions;
 mod service;
@@ -43,6 +44,7 @@ pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, 
 pub use compat::Terms;
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use member::{routes, start};
+pub use protocol::{Protocol, UnknownProtocol};
 pub use service::{Admission, KvService, PipelineFilter};
 pub use state::{
     Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, WriteOptions,

@@ -4,7 +4,7 @@ use crate::{KvService, Map};
 use quorate::{GroupId, Node, Reads, Replica, StartError, Tuning};
 use tonic::service::Routes;
 
-/// Starts this member's replica of the store.
+/// Starts this member's replica of the store on Raft. [`Protocol::start`](crate::Protocol::start) offers the other protocols.
 ///
 /// # Errors
 ///

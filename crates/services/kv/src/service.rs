@@ -375,6 +375,8 @@ impl Kv for KvService {
         request: Request<proto::HandOverRequest>,
     ) -> Result<Response<proto::HandOverResponse>, Status> {
         let proto::HandOverRequest { from, to } = request.into_inner();
+        quorate::Unsupported::check(self.replica.consensus(), quorate::Unsupported::HAND_OVER)
+            .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let members = self.replica.node().members();
         if to > 0 && !members.contains_key(&NodeId(to)) {
             return Err(Status::invalid_argument(format!("there is no member {to}")));

@@ -1,11 +1,12 @@
 //! The file `identity` of a data directory: which member of which cluster the directory belongs to.
 //!
 //! ```text
-//! format   8 bytes   "qmember1"
+//! format   8 bytes   "qmember1", or "qmember2" if the directory has the file `consensus`
 //! identity           protobuf, as members introduce themselves, and the field of [`Beside`]
 //! checksum 4 bytes   CRC-32 of all before it, little-endian
 //! ```
 
+use super::protocols;
 use crate::NodeOptions;
 use prost::Message;
 use quorate_storage::OpenError;
@@ -16,6 +17,8 @@ use std::path::Path;
 
 const FILE: &str = "identity";
 const FORMAT: &[u8; 8] = b"qmember1";
+/// Keeps earlier releases from reading the records of another protocol as Raft's.
+const FORMAT_WITH_PROTOCOLS: &[u8; 8] = b"qmember2";
 const CHECKSUM_BYTES: usize = 4;
 
 /// Made by the record log, in release 0.1 as well, which knew no identities.
@@ -46,6 +49,13 @@ pub(super) fn open(options: &NodeOptions) -> Result<Identity, OpenError> {
         source,
     };
     let (identity, beside) = match read(dir).map_err(|error| failed("reading", error))? {
+        Some(bytes) if bytes.starts_with(FORMAT_WITH_PROTOCOLS) && !has_protocols(dir) => {
+            return Err(OpenError::Damaged {
+                file: dir.join(protocols::FILE),
+                offset: 0,
+                problem: "the file that names the consensus protocol is missing".to_owned(),
+            });
+        }
         Some(bytes) => parse(&bytes).map_err(|problem| OpenError::Identity {
             dir: dir.clone(),
             problem,
@@ -147,7 +157,10 @@ fn parse(bytes: &[u8]) -> Result<(Identity, Beside), String> {
     if checksum != crc32fast::hash(content).to_le_bytes() {
         return Err(damaged());
     }
-    let content = content.strip_prefix(FORMAT).unwrap_or_default();
+    let content = content
+        .strip_prefix(FORMAT)
+        .or(content.strip_prefix(FORMAT_WITH_PROTOCOLS));
+    let content = content.unwrap_or_default();
     match (Identity::decode(content), Beside::decode(content)) {
         (Ok(identity), Ok(beside)) => Ok((identity, beside)),
         _ => {
@@ -231,8 +244,20 @@ pub(super) fn write(dir: &Path, identity: &Identity) -> io::Result<()> {
     )
 }
 
+/// Writes the recorded identity again, in the format that the directory needs now.
+pub(super) fn rewrite(options: &NodeOptions) -> io::Result<()> {
+    recorded(options).map_or(Ok(()), |identity| write(&options.data, &identity))
+}
+
+fn has_protocols(dir: &Path) -> bool {
+    dir.join(protocols::FILE).exists()
+}
+
 fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<()> {
-    let mut bytes = FORMAT.to_vec();
+    let mut bytes = match has_protocols(dir) {
+        true => FORMAT_WITH_PROTOCOLS.to_vec(),
+        false => FORMAT.to_vec(),
+    };
     bytes.extend(identity.encode());
     let log = log_id(dir)?.unwrap_or_default();
     bytes.extend(Beside { log }.encode_to_vec());

@@ -1,7 +1,7 @@
 //! Recovery of a member that has lost its data directory, see [`Node::restore`].
 
 use super::{Groups, Network, Node, NodeError, PeerTls, failed, identity};
-use crate::{GroupError, GroupId, NodeId, NodeOptions};
+use crate::{ConsensusError, GroupError, GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, Handle, StartError};
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog};
 use quorate_transport::{
@@ -71,6 +71,27 @@ pub(super) struct Returning {
     identity: Identity,
     /// Of each group the records of each other member that has any.
     memories: BTreeMap<GroupId, Vec<Vec<Bytes>>>,
+    /// The consensus protocols that wrote those records.
+    protocols: Vec<(GroupId, NodeId, String)>,
+}
+
+impl Returning {
+    /// Checks that the records received for `group` were written by the protocol `configured`.
+    pub(super) fn check_protocol(
+        &self,
+        group: GroupId,
+        configured: &'static str,
+    ) -> Result<(), ConsensusError> {
+        let mut protocols = self.protocols.iter();
+        match protocols.find(|(of, _, name)| *of == group && name != configured) {
+            None => Ok(()),
+            Some((_, member, theirs)) => Err(ConsensusError::Peer {
+                member: *member,
+                theirs: theirs.clone(),
+                configured,
+            }),
+        }
+    }
 }
 
 /// Why a group does not run on a member that was restored.
@@ -257,7 +278,7 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
         let no_answer = |reason| RestoreError::NoAnswer { member, reason };
         witness.readmit().await.map_err(no_answer)?;
     }
-    let mut incarnations = Vec::new();
+    let (mut incarnations, mut protocols) = (Vec::new(), Vec::new());
     let mut memories: BTreeMap<GroupId, Vec<Vec<Bytes>>> = BTreeMap::new();
     let mut known: Option<(NodeId, Roster)> = None;
     for (member, mut witness) in witnesses {
@@ -269,6 +290,11 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
         let peer = answer.await.map_err(no_answer)?;
         for (group, records) in told.into_iter().filter(|(_, records)| !records.is_empty()) {
             memories.entry(group).or_default().push(records);
+            protocols.extend(
+                witness
+                    .protocol(group)
+                    .map(|name| (group, member, name.to_owned())),
+            );
         }
         incarnations.push((member, peer.incarnation));
         let Stage::Founded(roster) = peer.stage else {
@@ -302,7 +328,11 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
     }
     let stage = Stage::Founded(roster);
     let identity = Identity { stage, ..own };
-    Ok(Returning { identity, memories })
+    Ok(Returning {
+        identity,
+        memories,
+        protocols,
+    })
 }
 
 /// Connects to all other members. The configuration may list some that have left, and lack some that have come: those who answer

@@ -1,11 +1,11 @@
 //! Commands and queries that any member takes, whichever of them leads.
 
+use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::Answer;
 use crate::replica::relay::Relay;
 use crate::replica::{Replica, RequestError, SubmitError, length};
 use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
-use quorate_driver::Handle;
-use quorate_raft::{Command, Raft};
+use quorate_raft::Command;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -167,7 +167,7 @@ where
 /// answered together, so what they cost the leader does not grow with their number.
 pub(crate) async fn answer_queries<S>(
     relay: Relay<S>,
-    handle: Handle<Raft<S>>,
+    engine: EngineHandle<S>,
     mut queries: mpsc::Receiver<Query<S>>,
 ) where
     S: StateMachine<Command: Wire, Query: Wire>,
@@ -178,7 +178,7 @@ pub(crate) async fn answer_queries<S>(
         let Some(first) = batch.first() else {
             continue;
         };
-        let answered = answer(&relay, &handle, first.query.clone(), &mut batch).await;
+        let answered = answer(&relay, &engine, first.query.clone(), &mut batch).await;
         if let Err(error) = answered {
             for waits in batch.drain(..) {
                 // An error means that the caller has gone.
@@ -194,7 +194,7 @@ pub(crate) async fn answer_queries<S>(
 /// Answers all queries in `batch` from a state that reflects what any read reflects that begins now: `any` will do.
 async fn answer<S>(
     relay: &Relay<S>,
-    handle: &Handle<Raft<S>>,
+    engine: &EngineHandle<S>,
     any: S::Query,
     batch: &mut Vec<Query<S>>,
 ) -> Result<(), SubmitError>
@@ -211,14 +211,14 @@ where
     };
     loop {
         let waiting = std::mem::take(batch);
-        let looked = handle.look(move |raft| {
-            if raft.commit() < reflected {
+        let looked = engine.look(move |machine| {
+            if machine.commit < reflected {
                 return waiting;
             }
             for waits in waiting {
-                let response = raft.replicated().state.query(&waits.query);
+                let response = machine.replicated.state.query(&waits.query);
                 // An error means that the caller has gone.
-                let _ = waits.answer.send(Ok((response, raft.commit())));
+                let _ = waits.answer.send(Ok((response, machine.commit)));
             }
             Vec::new()
         });

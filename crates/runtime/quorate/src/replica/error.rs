@@ -1,7 +1,9 @@
 //! Errors of a replica, one enum per boundary.
 
+use crate::node::RAFT;
 use crate::{GroupError, NodeId, NotReady, Rejected};
 use quorate_raft::{ConfigError, Refusal};
+use std::path::PathBuf;
 
 /// Why a replica did not start.
 #[derive(Debug, thiserror::Error)]
@@ -12,6 +14,88 @@ pub enum StartError {
     /// The node does not take part in the group.
     #[error(transparent)]
     Group(#[from] GroupError),
+}
+
+/// The error of [`Replica::start_on`](crate::Replica::start_on).
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConsensusError {
+    /// The options are invalid, or the log cannot be read.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The replica was to use leases, or to join a running cluster.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
+    /// Another protocol has written the group's records.
+    #[error(
+        "{} was written by the consensus protocol {stored}, but this member is configured for {configured}. To change \
+         the protocol, take a backup and restore it into a new cluster", data.display()
+    )]
+    Directory {
+        /// The data directory.
+        data: PathBuf,
+        /// The protocol of its records.
+        stored: String,
+        /// The protocol that was to be started.
+        configured: &'static str,
+    },
+    /// This member is being [restored](crate::Node::restore) from members of another protocol.
+    #[error("member {} uses the consensus protocol {theirs}, but this member is configured for {configured}", member.0)]
+    Peer {
+        /// The other member.
+        member: NodeId,
+        /// The other member's protocol.
+        theirs: String,
+        /// The protocol that was to be started.
+        configured: &'static str,
+    },
+}
+
+/// A feature that only Raft has was requested from another consensus protocol.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the consensus protocol {consensus} does not support {feature}; only raft does")]
+#[non_exhaustive]
+pub struct Unsupported {
+    /// The name of the protocol.
+    pub consensus: String,
+    /// The feature: one of this type's constants.
+    pub feature: &'static str,
+}
+
+impl Unsupported {
+    /// Adding and removing members.
+    pub const MEMBERSHIP_CHANGES: &str = "membership changes";
+    /// [`Reads::Leased`](crate::Reads::Leased).
+    pub const LEASES: &str = "lease reads";
+    /// Leadership transfer.
+    pub const HAND_OVER: &str = "leadership hand-over";
+    /// Reading the state from the data directory of a stopped member.
+    pub const SALVAGE: &str = "salvaging a data directory";
+
+    /// Checks that the protocol with the name `consensus` has `feature`.
+    ///
+    /// # Errors
+    ///
+    /// If the protocol is not Raft.
+    pub fn check(consensus: &str, feature: &'static str) -> Result<(), Self> {
+        if consensus == RAFT {
+            return Ok(());
+        }
+        let consensus = consensus.to_owned();
+        Err(Unsupported { consensus, feature })
+    }
+}
+
+/// The error of [`Replica::try_hand_over`](crate::Replica::try_hand_over).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum HandOverError {
+    /// The protocol cannot transfer leadership.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
+    /// This member does not lead, or no other member could take over in time.
+    #[error(transparent)]
+    Submit(#[from] SubmitError),
 }
 
 /// Why a request was not answered.

@@ -26,7 +26,7 @@ where
     /// `other` then ends only when this replica has changed too.
     ///
     /// Call it on every member, before [`Node::connect`](crate::Node::connect). `other` must run on the same node, and
-    /// must not follow a third replica.
+    /// must not follow a third replica. If this replica does not use Raft, `other` refuses all changes.
     pub fn follow_members_of<T: StateMachine>(&self, other: &Replica<T>) {
         let own = self.0.shared.members();
         let (progress, watched) = watch::channel(own.borrow().clone());
@@ -35,6 +35,12 @@ where
         let (group, shared) = (self.0.relay.group(), self.0.shared.clone());
         let status = Box::new(move || shared.status());
         other.0.roster.statuses.lock().push((group, status));
+        other
+            .0
+            .roster
+            .follower_protocols
+            .lock()
+            .push(self.consensus());
         let (target, roster) = (other.0.shared.members(), other.0.roster.clone());
         tokio::spawn(follow(self.0.relay.clone(), target, roster, progress));
     }

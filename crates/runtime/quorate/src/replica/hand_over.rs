@@ -1,6 +1,6 @@
 //! Leadership transfer: on request, and before a member stops.
 
-use super::{Relay, Replica, SubmitError};
+use super::{HandOverError, Relay, Replica, SubmitError, Unsupported};
 use crate::{NodeId, RoleName, StateMachine, Wire};
 use quorate_raft::Command;
 
@@ -17,7 +17,7 @@ where
     /// # Errors
     ///
     /// [`SubmitError::NotLeader`] if this member does not lead, and [`SubmitError::Busy`] if it still does: no other member
-    /// could take over in time, or some still run release 0.1.
+    /// could take over in time, some still run release 0.1, or the protocol is not Raft.
     pub async fn hand_over(&self, to: Option<NodeId>) -> Result<(), SubmitError> {
         self.0.relay.hand_over(to).await?;
         match self.status().role {
@@ -25,6 +25,16 @@ where
             RoleName::Leader => Err(SubmitError::Stopped),
             _ => Ok(()),
         }
+    }
+
+    /// [`Replica::hand_over`] with an error of its own for protocols that cannot transfer leadership.
+    ///
+    /// # Errors
+    ///
+    /// See [`HandOverError`].
+    pub async fn try_hand_over(&self, to: Option<NodeId>) -> Result<(), HandOverError> {
+        Unsupported::check(self.consensus(), Unsupported::HAND_OVER)?;
+        Ok(self.hand_over(to).await?)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Membership of a replica's group: the members according to its log, and membership changes.
 
-use super::{Relay, Replica, SubmitError};
+use super::{Relay, Replica, SubmitError, Unsupported};
 use crate::{Bytes, Index, MembershipStatus, NodeId, RoleName, StateMachine, View, Wire, majority};
 use quorate_raft::{Command, Members};
 use quorate_transport::{Joiner, Roster, RosterEntry};
@@ -60,6 +60,9 @@ pub enum ChangeError {
         "a new member does not answer, and the change was given up. Start the new one again, with --join"
     )]
     GivenUp,
+    /// The protocol of this replica, or of one that follows it, has fixed members.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
 }
 
 /// The members as of an entry of the log.
@@ -192,6 +195,10 @@ where
         change: &MembersChange,
         mut has_begun: bool,
     ) -> Result<Vec<NodeId>, ChangeError> {
+        let following = self.0.roster.follower_protocols.lock().clone();
+        for consensus in following.into_iter().chain([self.consensus()]) {
+            Unsupported::check(consensus, Unsupported::MEMBERSHIP_CHANGES)?;
+        }
         if self.0.roster.is_of_follower() {
             return Err(ChangeError::Follows);
         }

@@ -37,7 +37,7 @@ impl Reads {
     }
 }
 
-/// Raft's options. See [`Config`] for what each means; durations are in ticks.
+/// The options of a consensus protocol. See [`Config`] for what each means; durations are in ticks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tuning {
     /// A follower forgets a leader that is silent for the shortest of these, and stands for election

@@ -20,7 +20,7 @@ use tokio_stream::wrappers::errors::BroadcastStreamRecvError;
 /// How many changes a subscriber may be behind. Their bytes are shared with the log.
 const CHANGES_BEHIND: usize = 4096;
 
-/// The Raft status of a member.
+/// The status of a member in its consensus protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This member.

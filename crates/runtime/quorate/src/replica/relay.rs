@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! follower                                         leader
-//! apply ──► waits ──── the command ──────────────► waits ──► Raft ──► log
+//! apply ──► waits ──── the command ──────────────► waits ───────────► log
 //!             ▲                                                        │
 //!             └─────── outputs of its own replica ◄────────────────────┘
 //!
@@ -20,13 +20,14 @@
 mod format;
 
 use crate::replica::SubmitError;
+use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
 use crate::{
     Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, StateMachine,
     Wire,
 };
-use quorate_driver::{Handle, TrySubmitError};
-use quorate_raft::{Command, Flow, Raft, Refusal, Request, Role, Timer};
+use quorate_driver::TrySubmitError;
+use quorate_raft::{Command, Refusal, Request};
 use quorate_transport::{Inbound, Transport};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,7 +77,7 @@ struct Inner<S: StateMachine> {
     group: GroupId,
     transport: Transport,
     shared: Arc<Shared<S>>,
-    handle: Handle<Raft<S>>,
+    engine: EngineHandle<S>,
     /// The time after which a request that was handed to another member is handed over again: it may have got lost.
     attempt_timeout: Duration,
     /// Whether a heartbeat will come that has not been waited for.
@@ -97,14 +98,14 @@ where
         group: GroupId,
         transport: Transport,
         shared: Arc<Shared<S>>,
-        handle: Handle<Raft<S>>,
+        engine: EngineHandle<S>,
         attempt_timeout: Duration,
     ) -> Self {
         let relay = Relay(Arc::new(Inner {
             group: GroupId(group.0 ^ RELAYED),
             transport,
             shared,
-            handle,
+            engine,
             attempt_timeout,
             announced: Arc::default(),
         }));
@@ -261,7 +262,7 @@ where
     }
 
     fn submit(&self, command: Command<S>) -> Result<(), SubmitError> {
-        let submitted = self.0.handle.try_submit(command);
+        let submitted = self.0.engine.try_submit(command);
         submitted.map_err(|error| match error {
             TrySubmitError::Full => SubmitError::Busy,
             TrySubmitError::Closed(_) => SubmitError::Stopped,
@@ -341,24 +342,14 @@ where
         self.send(to, &Message::Refused(request, refusal));
     }
 
-    /// Tells followers at once what is committed. Raft does so with the next entries, or else with the next heartbeat: a
+    /// Tells followers at once what is committed. A leader does so with the next entries, or else with the next heartbeat: a
     /// follower's caller would wait for that.
     fn announce_commit(&self) {
         let announced = self.0.announced.clone();
         if announced.swap(true, Ordering::Relaxed) {
             return;
         }
-        let asked = self.0.handle.hasten(move |raft| {
-            announced.store(false, Ordering::Relaxed);
-            let Role::Leader(leader) = raft.role() else {
-                return None;
-            };
-            // By heartbeats a leader measures how long its disk takes, and the receiver of a snapshot.
-            let receives = |flow| matches!(flow, Flow::Snapshot { .. });
-            let receives = leader.progress().iter().any(|of| receives(of.flow));
-            (!receives && !leader.is_timing_its_disk()).then_some(Timer::Heartbeat)
-        });
-        if asked.is_err() {
+        if self.0.engine.announce_commit(announced).is_err() {
             self.0.announced.store(false, Ordering::Relaxed);
         }
     }

@@ -17,6 +17,8 @@ pub(super) struct RosterUpdates {
     state: Mutex<State>,
     /// The group of each following replica, and a function that returns its status.
     pub(super) statuses: Mutex<Vec<(GroupId, StatusOf)>>,
+    /// The consensus protocol of each following replica.
+    pub(super) follower_protocols: Mutex<Vec<&'static str>>,
 }
 
 type StatusOf = Box<dyn Fn() -> Status + Send>;
@@ -37,6 +39,7 @@ impl RosterUpdates {
             transport: node.transport().clone(),
             state: Mutex::default(),
             statuses: Mutex::default(),
+            follower_protocols: Mutex::default(),
         });
         let connecting = updates.clone();
         node.on_connect(move || {

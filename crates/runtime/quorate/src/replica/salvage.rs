@@ -1,6 +1,7 @@
 //! The state in the data directory of a member whose cluster is lost.
 
-use crate::replica::Replica;
+use crate::node::stored_protocol;
+use crate::replica::{Replica, Unsupported};
 use crate::{GroupId, Index, Machine, StateMachine, Wire};
 use quorate_raft::Raft;
 use quorate_storage::{Disk, OpenError, Options, ReadError, RecordLog};
@@ -27,6 +28,9 @@ pub enum SalvageError {
     /// Another version has written the snapshot.
     #[error("the snapshot of {0} cannot be read: another version has written it")]
     Unreadable(GroupId),
+    /// The records were written by another protocol than Raft.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
 }
 
 impl<S> Replica<S>
@@ -51,6 +55,12 @@ where
         if !data.is_dir() {
             return Err(nothing());
         }
+        let protocol = stored_protocol(data, group).map_err(|source| OpenError::Io {
+            action: "reading",
+            path: data.to_owned(),
+            source,
+        })?;
+        Unsupported::check(&protocol, Unsupported::SALVAGE)?;
         let log = RecordLog::open(data, Options::default(), Disk::real())?;
         let mut durable = <Raft<S> as Machine>::Durable::default();
         let records = log.replay(group, &mut |bytes| {

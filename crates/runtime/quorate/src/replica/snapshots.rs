@@ -8,9 +8,10 @@
 //! Output::Saved ◄────────  Command::Save, part by part ◄─────┘
 //! ```
 
+use super::engine::{EngineHandle, MachineView};
 use crate::{MembershipStatus, StateMachine};
-use quorate_driver::{Closed, Handle};
-use quorate_raft::{Command, Position, Raft, Snapshot, StateCopy};
+use quorate_driver::Closed;
+use quorate_raft::{Command, Position, Snapshot, StateCopy};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -140,17 +141,13 @@ fn due_after(state_bytes: u64) -> u64 {
     LOG_BYTES_MIN.max(LOG_PER_STATE * state_bytes)
 }
 
-fn bytes(snapshot: &Snapshot) -> u64 {
-    snapshot.parts.iter().map(|part| part.len() as u64).sum()
-}
-
 /// Bytes of the latest snapshot.
-fn saved_bytes<S: StateMachine>(raft: &Raft<S>) -> u64 {
-    raft.snapshot().map_or(0, |latest| bytes(latest))
+fn saved_bytes<S: StateMachine>(machine: MachineView<'_, S>) -> u64 {
+    machine.snapshot.map_or(0, Snapshot::size_bytes) as u64
 }
 
-fn uncommitted<S: StateMachine>(raft: &Raft<S>) -> u64 {
-    raft.log().last().index.0 - raft.commit().0
+fn uncommitted<S: StateMachine>(machine: MachineView<'_, S>) -> u64 {
+    machine.last_index.0.saturating_sub(machine.commit.0)
 }
 
 impl<S: StateMachine> Snapshots<S> {
@@ -158,19 +155,19 @@ impl<S: StateMachine> Snapshots<S> {
     /// group, `is_short` whether the process has little memory left.
     pub(crate) async fn run(
         mut self,
-        raft: Handle<Raft<S>>,
+        engine: EngineHandle<S>,
         status: watch::Receiver<MembershipStatus>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
     ) {
         // An error means that the driver has stopped.
-        let _ = self.take(&raft, status, held_back, is_short).await;
+        let _ = self.take(&engine, status, held_back, is_short).await;
     }
 
     /// The next event; `None` once the driver has stopped.
     async fn next(
         &mut self,
-        raft: &Handle<Raft<S>>,
+        engine: &EngineHandle<S>,
         looks: &mut Interval,
         held_back: &impl Fn() -> u64,
         is_short: &impl Fn() -> bool,
@@ -187,7 +184,7 @@ impl<S: StateMachine> Snapshots<S> {
             if held_back < HELD_BACK_BYTES_MIN {
                 continue;
             }
-            let state_bytes = raft.look(saved_bytes).await.ok()?;
+            let state_bytes = engine.look(saved_bytes).await.ok()?;
             if held_back >= HELD_BACK_PER_STATE * state_bytes && is_next(&self.due_bytes) {
                 return Some(Told::Due);
             }
@@ -207,20 +204,20 @@ impl<S: StateMachine> Snapshots<S> {
 
     async fn take(
         &mut self,
-        raft: &Handle<Raft<S>>,
+        engine: &EngineHandle<S>,
         mut status: watch::Receiver<MembershipStatus>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
     ) -> Result<(), Closed> {
         // A start applies the log since the last snapshot again.
-        let mut due = due_after(raft.look(saved_bytes).await?);
+        let mut due = due_after(engine.look(saved_bytes).await?);
         let order = Ordering::Relaxed;
         let later = |first| (first != u64::MAX).then_some(due);
         // An error means that there are no snapshots, or that one is due already.
         let _ = self.due_bytes.fetch_update(order, order, later);
         let mut saving = (Snapshot::default(), 0);
         let mut looks = interval(LOOK_EVERY);
-        while let Some(told) = self.next(raft, &mut looks, &held_back, &is_short).await {
+        while let Some(told) = self.next(engine, &mut looks, &held_back, &is_short).await {
             match told {
                 Told::Due => {
                     // Members of release 0.1 need the whole log: they cannot read a snapshot.
@@ -229,10 +226,10 @@ impl<S: StateMachine> Snapshots<S> {
                         return Ok(()); // the node has gone
                     }
                     // After a start all that came after the last snapshot is yet to be committed.
-                    while raft.look(uncommitted).await? > UNCOMMITTED_MAX {
+                    while engine.look(uncommitted).await? > UNCOMMITTED_MAX {
                         sleep(LOOK_AGAIN).await;
                     }
-                    raft.submit(Command::Snapshot).await?;
+                    engine.submit(Command::Snapshot).await?;
                     continue;
                 }
                 Told::Copied(at, state) => {
@@ -240,21 +237,21 @@ impl<S: StateMachine> Snapshots<S> {
                     // An error means that the application's format panicked, which was reported where it happened.
                     let parts = parts.await.unwrap_or_default();
                     let snapshot = Snapshot { at, parts };
-                    due = due_after(bytes(&snapshot));
+                    due = due_after(snapshot.size_bytes() as u64);
                     saving = (snapshot, 0);
                 }
                 Told::Saved => saving.1 += 1,
                 Told::Refused => saving = Default::default(),
                 Told::Unreadable(at) => {
                     tracing::error!(%at.index, "the snapshot is of another version: the replica stops");
-                    raft.clone().shutdown().await;
+                    engine.shutdown().await;
                     return Ok(());
                 }
             }
             let (snapshot, number) = &saving;
             match snapshot.part(*number) {
                 // One part at a time, so that other records do not wait for long.
-                Some(part) => raft.submit(Command::Save(Box::new(part))).await?,
+                Some(part) => engine.submit(Command::Save(Box::new(part))).await?,
                 None => {
                     saving = Default::default();
                     self.due_bytes.store(due, Ordering::Relaxed);

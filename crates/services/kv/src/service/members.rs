@@ -81,6 +81,7 @@ impl KvService {
     ) -> Response<proto::StatusResponse> {
         let mut details = StatusDetails::default();
         details.cluster_id = self.replica.node().cluster_id();
+        details.consensus = self.replica.consensus().to_owned();
         details.voters = self.replica.voters().into_iter().map(|id| id.0).collect();
         for (group, status) in self.replica.following_replicas() {
             let leader = status.leader.map_or(0, |leader| leader.0);

@@ -5,7 +5,6 @@ use crate::{
     Bytes, GroupId, Index, Node, NodeError, NodeId, NodeOptions, Replica, SnapshotFormat,
     StateMachine, Tuning,
 };
-use quorate_raft::Raft;
 use quorate_storage::OpenError;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -67,8 +66,11 @@ async fn start(data: &Path, address: &str) -> Replica<Book> {
 
 /// Where the latest snapshot ends, and the log.
 async fn positions(replica: &Replica<Book>) -> [u64; 2] {
-    let look = |raft: &Raft<Book>| [raft.log().base(), raft.log().last()].map(|at| at.index.0);
-    replica.0.handle.look(look).await.unwrap()
+    let look = replica.0.engine.look(|machine| {
+        let base = machine.snapshot.map_or(0, |snapshot| snapshot.at.index.0);
+        [base, machine.last_index.0]
+    });
+    look.await.unwrap()
 }
 
 /// The log is applied again at a start, and would be long enough for a snapshot of a smaller state.

@@ -1,0 +1,108 @@
+//! The file `consensus` of a data directory: the protocol that wrote the records of each replicated group.
+//!
+//! Records do not name their protocol, and one protocol's bytes can decode as another's. The file has one line, such as
+//! `1 zab`, for each group that does not use Raft. So a directory that has only ever run Raft has no such file.
+
+use super::{Node, identity};
+use crate::{ConsensusError, GroupError, GroupId, StartError};
+use quorate_storage::ReadError;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+pub(super) const FILE: &str = "consensus";
+
+/// The protocol of every group that the file does not list.
+pub(crate) const RAFT: &str = "raft";
+
+fn read(dir: &Path) -> io::Result<BTreeMap<GroupId, String>> {
+    let path = dir.join(FILE);
+    let lines = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        lines => lines?,
+    };
+    let entry = |line: &str| {
+        let (group, name) = line.split_once(' ')?;
+        Some((GroupId(group.parse().ok()?), name.to_owned()))
+    };
+    let entries: Option<_> = lines.lines().map(entry).collect();
+    entries.ok_or_else(|| {
+        let why = format!(
+            "{}: each line must have a group and a protocol",
+            path.display()
+        );
+        io::Error::new(ErrorKind::InvalidData, why)
+    })
+}
+
+/// The protocol that wrote the records of `group` in `dir`.
+pub(crate) fn stored(dir: &Path, group: GroupId) -> io::Result<String> {
+    Ok(read(dir)?.remove(&group).unwrap_or_else(|| RAFT.to_owned()))
+}
+
+fn store(dir: &Path, group: GroupId, name: &str) -> io::Result<()> {
+    let mut groups = read(dir)?;
+    groups.insert(group, name.to_owned());
+    let listed = groups.iter().filter(|(_, name)| *name != RAFT);
+    let lines: String = listed
+        .map(|(group, name)| format!("{} {name}\n", group.0))
+        .collect();
+    quorate_process::disk::replace(&dir.join(FILE), lines.as_bytes())
+}
+
+impl Node {
+    /// Binds `group` to the protocol `name`, in the data directory and towards peers. A group without records may still
+    /// change its protocol, so that a mistake in a new member's configuration can be corrected.
+    pub(crate) fn bind_protocol(
+        &self,
+        group: GroupId,
+        name: &'static str,
+    ) -> Result<(), ConsensusError> {
+        let groups = self.0.groups.lock();
+        if groups.stopped || groups.stops.contains_key(&group) {
+            // Starting the group fails with the reason.
+            return Ok(());
+        }
+        if let Some(returning) = &*self.0.returning.lock() {
+            returning.check_protocol(group, name)?;
+        }
+        let dir = &self.0.options.data;
+        let stored = stored(dir, group).map_err(StartError::unreadable)?;
+        if stored != name {
+            if self.has_records(group).map_err(StartError::unreadable)? {
+                return Err(ConsensusError::Directory {
+                    data: dir.clone(),
+                    stored,
+                    configured: name,
+                });
+            }
+            store(dir, group, name).map_err(StartError::unreadable)?;
+            // Once the node is connected, only the transport may write the identity.
+            if groups.peers.is_none() {
+                identity::rewrite(&self.0.options).map_err(StartError::unreadable)?;
+            }
+        }
+        self.0.transport.announce_protocol(group, name);
+        Ok(())
+    }
+
+    fn has_records(&self, group: GroupId) -> Result<bool, ReadError> {
+        match self
+            .0
+            .log
+            .replay(group, &mut |_| Err("one record is enough".into()))
+        {
+            Ok(_) => Ok(false),
+            Err(ReadError::Refused { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl StartError {
+    /// The data directory cannot be used for a group.
+    pub(crate) fn unreadable(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        GroupError::Driver(quorate_driver::StartError::Replay(error.into())).into()
+    }
+}

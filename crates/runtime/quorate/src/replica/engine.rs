@@ -1,0 +1,96 @@
+//! A running consensus machine with its protocol erased, so that the rest of a replica is compiled once for all protocols.
+
+use crate::{Index, StateMachine};
+use quorate_driver::{Closed, Handle, TrySubmitError};
+use quorate_raft::{Command, Consensus, Replicated, Snapshot};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::oneshot;
+
+/// The part of a machine's state that every protocol has. See [`Consensus`].
+pub(crate) struct MachineView<'a, S: StateMachine> {
+    pub(crate) replicated: &'a Replicated<S>,
+    pub(crate) commit: Index,
+    pub(crate) last_index: Index,
+    pub(crate) snapshot: Option<&'a Snapshot>,
+}
+
+type Look<S> = Box<dyn FnOnce(MachineView<'_, S>) + Send>;
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The methods of [`Handle`] that a replica uses.
+pub(crate) trait Engine<S: StateMachine>: Send + Sync {
+    /// [`Consensus::NAME`].
+    fn name(&self) -> &'static str;
+
+    fn submit(&self, command: Command<S>) -> BoxFuture<'_, Result<(), Closed>>;
+
+    fn try_submit(&self, command: Command<S>) -> Result<(), TrySubmitError>;
+
+    fn inspect(&self, look: Look<S>) -> BoxFuture<'_, Result<(), Closed>>;
+
+    /// Fires [`Consensus::commit_timer`] early, and clears `is_queued` just before.
+    fn announce_commit(&self, is_queued: Arc<AtomicBool>) -> Result<(), TrySubmitError>;
+
+    fn shutdown(&self) -> BoxFuture<'_, ()>;
+
+    fn stopped(&self) -> BoxFuture<'_, ()>;
+}
+
+/// A shared [`Engine`].
+pub(crate) type EngineHandle<S> = Arc<dyn Engine<S>>;
+
+impl<S: StateMachine> dyn Engine<S> {
+    /// See [`Handle::look`].
+    pub(crate) async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(MachineView<'_, S>) -> T + Send + 'static,
+    ) -> Result<T, Closed> {
+        let (sender, seen) = oneshot::channel();
+        // An error means that the caller has gone.
+        let look: Look<S> = Box::new(move |machine| drop(sender.send(look(machine))));
+        self.inspect(look).await?;
+        seen.await.map_err(|_| Closed)
+    }
+}
+
+impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {
+    fn name(&self) -> &'static str {
+        M::NAME
+    }
+
+    fn submit(&self, command: Command<S>) -> BoxFuture<'_, Result<(), Closed>> {
+        Box::pin(Handle::submit(self, command))
+    }
+
+    fn try_submit(&self, command: Command<S>) -> Result<(), TrySubmitError> {
+        Handle::try_submit(self, command)
+    }
+
+    fn inspect(&self, look: Look<S>) -> BoxFuture<'_, Result<(), Closed>> {
+        Box::pin(Handle::look(self, move |machine: &M| {
+            look(MachineView {
+                replicated: machine.replicated(),
+                commit: machine.commit(),
+                last_index: machine.last_index(),
+                snapshot: machine.snapshot().map(Arc::as_ref),
+            });
+        }))
+    }
+
+    fn announce_commit(&self, is_queued: Arc<AtomicBool>) -> Result<(), TrySubmitError> {
+        self.hasten(move |machine| {
+            is_queued.store(false, Ordering::Relaxed);
+            machine.commit_timer()
+        })
+    }
+
+    fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Handle::shutdown(self.clone()))
+    }
+
+    fn stopped(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Handle::stopped(self))
+    }
+}

@@ -1,0 +1,184 @@
+//! Starting a replica: the machine of its protocol, and the tasks around it.
+
+use super::engine::EngineHandle;
+use super::members::Known;
+use super::outputs::{Outputs, Shared};
+use super::relay::Relay;
+use super::roster::RosterUpdates;
+use super::sessions::Sessions;
+use super::snapshots::{Growth, Snapshots};
+use super::{
+    ConsensusError, Inner, Reads, Replica, StartError, Tuning, Unsupported, anywhere, data_loss,
+    first_election, length, promises,
+};
+use crate::node::RAFT;
+use crate::{Consensus, GroupId, Node, StateMachine, Wire};
+use parking_lot::Mutex;
+use quorate_driver::{DrivenMachine, Handle};
+use quorate_raft::Raft;
+use std::any::Any;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Once};
+use tokio::sync::mpsc;
+
+/// The members that a cluster may grow to before each has too large a share of the sessions.
+const GROWN: usize = 5;
+
+impl<S> Replica<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// Takes part in `group` on `node`, with all of its members, by Raft.
+    ///
+    /// `genesis` is the state before the first command, the same on every member. Reads the group's whole
+    /// log, so it may block for a while; must be called within a tokio runtime, and before
+    /// [`Node::connect`].
+    ///
+    /// # Errors
+    ///
+    /// If the options are invalid, or the log cannot be read.
+    pub fn start(
+        node: &Node,
+        group: GroupId,
+        tuning: Tuning,
+        genesis: S,
+    ) -> Result<Self, StartError> {
+        Self::start_with(node, group, tuning, Reads::Confirmed, genesis)
+    }
+
+    /// [`Replica::start`] with a choice of how the leader [makes sure](Reads) that it still leads when it answers queries.
+    ///
+    /// # Errors
+    ///
+    /// If the options are invalid, or the log cannot be read.
+    pub fn start_with(
+        node: &Node,
+        group: GroupId,
+        tuning: Tuning,
+        reads: Reads,
+        genesis: S,
+    ) -> Result<Self, StartError> {
+        Self::start_on::<Raft<S>>(node, group, tuning, reads, genesis).map_err(
+            |error| match error {
+                ConsensusError::Start(error) => error,
+                error => StartError::unreadable(error),
+            },
+        )
+    }
+
+    /// [`Replica::start_with`] on the protocol `M`: `quorate_multi_paxos::MultiPaxos<S>`, `quorate_zab::Zab<S>`, or your own
+    /// implementation of [`Consensus`]. All members must use the same protocol for `group`, and refuse each other's
+    /// connections otherwise.
+    ///
+    /// Membership changes, [leases](Reads::Leased), [hand-over](Replica::try_hand_over) and [salvage](Replica::salvage)
+    /// need Raft; with another protocol they fail with [`Unsupported`].
+    ///
+    /// # Errors
+    ///
+    /// See [`ConsensusError`].
+    pub fn start_on<M: Consensus<S> + DrivenMachine>(
+        node: &Node,
+        group: GroupId,
+        tuning: Tuning,
+        reads: Reads,
+        genesis: S,
+    ) -> Result<Self, ConsensusError> {
+        if reads == Reads::Leased {
+            Unsupported::check(M::NAME, Unsupported::LEASES)?;
+        }
+        let mut config = if node.has_joined() {
+            Unsupported::check(M::NAME, Unsupported::MEMBERSHIP_CHANGES)?;
+            tuning.joining(node.id(), genesis)
+        } else {
+            tuning.config(node.id(), node.founders(), genesis)
+        };
+        reads.configure(node.options().tick, &mut config);
+        config.validate().map_err(StartError::from)?;
+        node.bind_protocol(group, M::NAME)?;
+        promises::remember(&node.options().data, group, reads).map_err(StartError::unreadable)?;
+        let (growth, snapshots) = Growth::new();
+        let founders = Known::founders(config.members.clone());
+        let roster = RosterUpdates::new(node);
+        let updates = roster.clone();
+        let update_roster = Box::new(move |known| updates.update(known));
+        let mut outputs = Outputs::new(node.id(), &tuning, growth, founders, update_roster);
+        outputs.measure(length::<_, S>);
+        let shared = outputs.shared();
+        let handle = node.spawn::<M>(group, config, move |output| outputs.take(output));
+        let handle = handle.map_err(StartError::from)?;
+        if M::NAME == RAFT
+            && let Some(raft) = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>()
+        {
+            data_loss::watch(node, group, raft).map_err(StartError::unreadable)?;
+        }
+        let timeout = node.options().tick * *tuning.election_ticks.start();
+        tokio::spawn(first_election::hasten(
+            handle.clone(),
+            node.id(),
+            shared.members(),
+            timeout,
+        ));
+        let engine = Arc::new(handle);
+        Ok(Self::around(
+            node, group, &tuning, engine, shared, snapshots, roster,
+        ))
+    }
+
+    /// Starts the tasks that are the same for every protocol.
+    fn around(
+        node: &Node,
+        group: GroupId,
+        tuning: &Tuning,
+        engine: EngineHandle<S>,
+        shared: Arc<Shared<S>>,
+        snapshots: Snapshots<S>,
+        roster: Arc<RosterUpdates>,
+    ) -> Self {
+        tokio::spawn(snapshots.run(
+            engine.clone(),
+            node.membership_status(),
+            node.held_back_bytes(group),
+            node.is_short_of_memory(),
+        ));
+        let tick = node.options().tick;
+        let relay = Relay::start(
+            group,
+            node.transport().clone(),
+            shared.clone(),
+            engine.clone(),
+            tick * *tuning.election_ticks.start(),
+        );
+        let (queries, waiting) = mpsc::channel(tuning.max_waiting);
+        tokio::spawn(anywhere::answer_queries(
+            relay.clone(),
+            engine.clone(),
+            waiting,
+        ));
+        let finishing = (shared.clone(), relay.clone());
+        node.finish_first(move || {
+            let (shared, relay) = finishing.clone();
+            Box::pin(async move {
+                // An error means that this member does not lead, or that nobody can take over.
+                let _ = relay.hand_over(None).await;
+                shared.waiting.finish().await;
+            })
+        });
+        // Members open sessions without regard to each other, and none of them may expire another's.
+        let sessions = tuning.max_sessions as usize / node.members().len().max(GROWN);
+        Replica(Arc::new(Inner {
+            shared,
+            engine,
+            relay,
+            sessions: Sessions::new(sessions.min(tuning.max_waiting)),
+            queries,
+            caught_up: AtomicBool::new(false),
+            election_timeout: tick * *tuning.election_ticks.end(),
+            max_sessions: tuning.max_sessions as usize,
+            many_sessions: Once::new(),
+            followers: Mutex::default(),
+            following_replicas: Mutex::default(),
+            roster,
+            node: node.clone(),
+        }))
+    }
+}

@@ -1,0 +1,88 @@
+//! The consensus protocol of each replicated group. Members that disagree about one must not exchange packets: messages
+//! do not name their protocol, and one protocol's bytes can decode as another's.
+
+use crate::proto;
+use quorate_machine::GroupId;
+use std::collections::BTreeMap;
+
+/// The only protocol of the releases that announce none.
+const EARLIER: &str = "raft";
+
+/// The protocols that a member announces, by group. `None` for a member of release 0.2 or earlier.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Protocols(Option<BTreeMap<GroupId, String>>);
+
+impl Protocols {
+    /// The announcement of a member that runs no replicated group yet.
+    pub(crate) fn empty() -> Self {
+        Protocols(Some(BTreeMap::new()))
+    }
+
+    pub(crate) fn insert(&mut self, group: GroupId, name: &str) {
+        self.0.get_or_insert_default().insert(group, name.into());
+    }
+
+    /// The protocol of `group`; `None` if the member does not run that group.
+    pub(crate) fn of(&self, group: GroupId) -> Option<&str> {
+        match &self.0 {
+            Some(groups) => groups.get(&group).map(String::as_str),
+            None => Some(EARLIER),
+        }
+    }
+
+    /// The first group that both members run by different protocols, with this member's and the peer's.
+    pub(crate) fn conflict<'a>(&'a self, peer: &'a Self) -> Option<(GroupId, &'a str, &'a str)> {
+        self.0.iter().flatten().find_map(|(group, ours)| {
+            let theirs = peer.of(*group).filter(|theirs| theirs != ours)?;
+            Some((*group, ours.as_str(), theirs))
+        })
+    }
+}
+
+impl From<Option<proto::Protocols>> for Protocols {
+    fn from(protocols: Option<proto::Protocols>) -> Self {
+        Protocols(protocols.map(|protocols| {
+            let groups = protocols.groups.into_iter();
+            groups.map(|(group, name)| (GroupId(group), name)).collect()
+        }))
+    }
+}
+
+impl From<Protocols> for Option<proto::Protocols> {
+    fn from(protocols: Protocols) -> Self {
+        let groups = protocols.0?.into_iter();
+        let groups = groups.map(|(group, name)| (group.0, name)).collect();
+        Some(proto::Protocols { groups })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn running(groups: &[(u64, &str)]) -> Protocols {
+        let mut protocols = Protocols::empty();
+        for (group, name) in groups {
+            protocols.insert(GroupId(*group), name);
+        }
+        Option::<proto::Protocols>::from(protocols).into()
+    }
+
+    #[test]
+    fn only_groups_that_both_members_run_can_conflict() {
+        let ours = running(&[(1, "raft"), (7, "zab")]);
+        assert_eq!(ours.conflict(&running(&[])), None);
+        assert_eq!(ours.conflict(&running(&[(1, "raft"), (8, "zab")])), None);
+        let theirs = running(&[(1, "raft"), (7, "multi-paxos")]);
+        let expected = (GroupId(7), "zab", "multi-paxos");
+        assert_eq!(ours.conflict(&theirs), Some(expected));
+    }
+
+    #[test]
+    fn a_member_of_an_earlier_release_runs_raft() {
+        let earlier = Protocols::from(None);
+        assert_eq!(running(&[(1, "raft")]).conflict(&earlier), None);
+        let expected = (GroupId(1), "zab", "raft");
+        assert_eq!(running(&[(1, "zab")]).conflict(&earlier), Some(expected));
+    }
+}

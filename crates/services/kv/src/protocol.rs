@@ -1,0 +1,95 @@
+//! The consensus protocols that the store runs on. Each is instantiated here, so it is compiled once, in this crate.
+
+use crate::Map;
+use quorate::driver::{Divergence, ReplayReport, replay};
+use quorate::{Consensus, ConsensusError, GroupId, Node, Reads, Replica, Tuning};
+use quorate_raft::{Config, Raft};
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+/// A consensus protocol. Parses from, and displays as, its [name](Consensus::NAME).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Protocol {
+    /// Raft, the only one with membership changes, lease reads and hand-over.
+    #[default]
+    Raft,
+}
+
+/// Evaluates `$body` with `$machine` as the type of the protocol's machine.
+macro_rules! with_machine {
+    ($protocol:expr, $machine:ident => $body:expr) => {
+        match $protocol {
+            Protocol::Raft => {
+                type $machine = Raft<Map>;
+                $body
+            }
+        }
+    };
+}
+
+impl Protocol {
+    /// All protocols.
+    pub const ALL: &[Protocol] = &[Protocol::Raft];
+
+    /// The name in configurations and data directories.
+    pub fn name(self) -> &'static str {
+        with_machine!(self, M => M::NAME)
+    }
+
+    /// Starts this member's replica of the store on this protocol.
+    ///
+    /// # Errors
+    ///
+    /// As [`Replica::start_on`].
+    pub fn start(
+        self,
+        node: &Node,
+        group: GroupId,
+        tuning: Tuning,
+        reads: Reads,
+    ) -> Result<Replica<Map>, ConsensusError> {
+        with_machine!(self, M => Replica::start_on::<M>(node, group, tuning, reads, Map::new()))
+    }
+
+    /// Runs a member's event logs through this protocol's machine again.
+    ///
+    /// # Errors
+    ///
+    /// As [`replay`].
+    pub fn replay(
+        self,
+        config: &Config<Map>,
+        logs: &[PathBuf],
+    ) -> Result<ReplayReport, Divergence> {
+        with_machine!(self, M => replay::<M>(config, logs))
+    }
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// A name that is not that of a [`Protocol`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a consensus protocol; use one of {names}", names = names())]
+pub struct UnknownProtocol(String);
+
+fn names() -> String {
+    let names: Vec<_> = Protocol::ALL.iter().map(|one| one.name()).collect();
+    names.join(", ")
+}
+
+impl FromStr for Protocol {
+    type Err = UnknownProtocol;
+
+    fn from_str(name: &str) -> Result<Self, UnknownProtocol> {
+        let found = Protocol::ALL.iter().find(|one| one.name() == name);
+        found
+            .copied()
+            .ok_or_else(|| UnknownProtocol(name.to_owned()))
+    }
+}
