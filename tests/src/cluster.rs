@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -34,6 +34,8 @@ pub struct Setup {
     pub event_log: bool,
     /// The range of election timeouts, in ticks of ten milliseconds.
     pub election_ticks: [u32; 2],
+    /// The value of the key `consensus`; `None` leaves the key out.
+    pub consensus: Option<&'static str>,
 }
 
 impl Default for Setup {
@@ -42,6 +44,7 @@ impl Default for Setup {
         Setup {
             event_log: false,
             election_ticks: [40, 80],
+            consensus: None,
         }
     }
 }
@@ -182,11 +185,15 @@ impl Cluster {
         let Setup {
             event_log,
             election_ticks,
+            consensus,
         } = self.setup;
         let mut text = format!(
             "cluster = \"test\"\nid = {id}\ndata = {}\n",
             path(self.data(id))
         );
+        if let Some(consensus) = consensus {
+            text += &format!("consensus = {consensus:?}\n");
+        }
         if event_log {
             text += &format!("event_log = {}\n", path(self.events(id)));
         }
@@ -251,6 +258,15 @@ impl Cluster {
             None => Cluster::quorate(),
             Some(network) => network.command(id, &Cluster::quorate()),
         }
+    }
+
+    /// Runs `quorate member restore` for member `id`.
+    pub fn restore(&self, id: u32) -> Output {
+        let mut command = self.quorate_at(id);
+        command
+            .args(["member", "restore", "--config"])
+            .arg(self.config(id));
+        command.output().expect("the program can be run")
     }
 
     /// The process id of member `id`, if it runs.

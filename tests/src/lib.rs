@@ -6,6 +6,7 @@
 //!
 //! - [`cluster`]: members as processes that end with the test, whatever becomes of it, and whose logs are
 //!   printed when it fails.
+//! - [`consensus`]: the tests that every consensus protocol must pass, also one of your own.
 //! - [`load`]: writers that remember what was acknowledged, and [`history`]: clients that record
 //!   what they asked and were answered.
 //! - [`registers`]: the same of write-once registers, where that is easily told.
@@ -26,6 +27,7 @@ pub mod chance;
 pub mod cluster;
 pub mod collector;
 pub mod collector_cluster;
+pub mod consensus;
 pub mod console;
 pub mod disks;
 pub mod feed;

@@ -100,11 +100,16 @@ pub struct Nemesis {
 impl Nemesis {
     /// Starts the members.
     pub fn start() -> Self {
+        Self::start_with(Setup::default())
+    }
+
+    /// Starts the members with `setup`.
+    pub fn start_with(setup: Setup) -> Self {
         let mut cluster = match Namespaces::create() {
-            Ok(network) => Cluster::create_in(Setup::default(), network),
+            Ok(network) => Cluster::create_in(setup, network),
             Err(why) => {
                 eprintln!("SKIPPED: partitions, as namespaces are not possible here: {why}");
-                Cluster::create(Setup::default())
+                Cluster::create(setup)
             }
         };
         let mut clocks = Vec::new();
@@ -139,6 +144,11 @@ impl Nemesis {
         };
         self.injected += 1;
         eprintln!("{fault:?} of member {id}; the leader is {leader}");
+        self.during(fault, id, progress).await;
+    }
+
+    /// Runs `progress` while member `id` has `fault`, and then waits until the member has caught up.
+    pub async fn during(&mut self, fault: Fault, id: u32, progress: impl Future<Output = ()>) {
         self.set(fault, id, true);
         if fault == Fault::ClockJump {
             tokio::time::sleep(JUMP_DELAY).await;

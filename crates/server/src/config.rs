@@ -457,6 +457,29 @@ mod tests {
     }
 
     #[test]
+    fn only_raft_has_lease_reads() {
+        for protocol in Protocol::ALL {
+            let text = EXAMPLE.replace(
+                "consensus = \"raft\"",
+                &format!("consensus = \"{protocol}\""),
+            );
+            assert_eq!(parse(&text).unwrap().consensus, *protocol);
+            let leased = parse(&text.replace("lease_reads = false", "lease_reads = true"));
+            let expected = format!(
+                "raft.lease_reads: the consensus protocol {protocol} does not support lease reads; only raft does"
+            );
+            assert_eq!(
+                leased.err(),
+                (*protocol != Protocol::Raft).then_some(expected)
+            );
+        }
+        assert_eq!(
+            refused("consensus = \"raft\"", "consensus = \"paxos\""),
+            "consensus: \"paxos\" is not a consensus protocol; use one of raft, multi-paxos, zab"
+        );
+    }
+
+    #[test]
     fn an_unknown_key_is_named() {
         for (old, new) in [
             ("threads = 1", "thread = 1"),

@@ -4,7 +4,8 @@ use quorate::driver::DrivenMachine;
 use quorate::node::Tls;
 use quorate::raft::Raft;
 use quorate::{
-    Consensus, GroupId, Node, NodeId, Replica, RestoreError, StateMachine, Unsupported, Wire,
+    Consensus, ConsensusError, GroupId, Node, NodeId, Replica, RestoreError, StateMachine,
+    Unsupported, Wire,
 };
 use quorate_access::{Access, warn_if_reachable};
 use quorate_coordination::saga::Worker;
@@ -81,8 +82,58 @@ impl Server {
     ///
     /// As [`Server::open`], and [`Error::Restore`].
     pub async fn open_with(config: Config, start: Start) -> Result<Self, Error> {
+        let name = config.consensus.name();
+        Self::open_by(config, start, name, |node, config| {
+            config
+                .consensus
+                .start(node, KV, config.raft.clone(), config.reads)
+        })
+        .await
+    }
+
+    /// Like [`Server::open_with`], with the key-value store on your own consensus protocol `M`. The key `consensus` of
+    /// the configuration is ignored.
+    ///
+    /// This program takes the two command lines that the process tests of `quorate_tests::consensus` use:
+    ///
+    /// ```no_run
+    /// use quorate_server::{Config, Error, Server, Start};
+    /// # type Mine<S> = quorate::raft::Raft<S>;
+    ///
+    /// #[tokio::main(flavor = "current_thread")]
+    /// async fn main() -> Result<(), Error> {
+    ///     let words: Vec<String> = std::env::args().skip(1).collect();
+    ///     let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    ///     let open = Server::open_on::<Mine<quorate_kv::Map>>;
+    ///     match words[..] {
+    ///         ["node", "--config", file] => open(Config::read(file)?, Start::Normal).await?.run().await,
+    ///         ["member", "restore", "--config", file] => open(Config::read(file)?, Start::Restore).await?.close().await,
+    ///         _ => panic!("usage: (node | member restore) --config FILE"),
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Server::open_with`].
+    pub async fn open_on<M: Consensus<Map> + DrivenMachine>(
+        config: Config,
+        start: Start,
+    ) -> Result<Self, Error> {
+        Self::open_by(config, start, M::NAME, |node, config| {
+            Replica::start_on::<M>(node, KV, config.raft.clone(), config.reads, Map::new())
+        })
+        .await
+    }
+
+    async fn open_by(
+        config: Config,
+        start: Start,
+        consensus: &str,
+        start_store: fn(&Node, &Config) -> Result<Replica<Map>, ConsensusError>,
+    ) -> Result<Self, Error> {
         if start == Start::Join {
-            Unsupported::check(config.consensus.name(), Unsupported::MEMBERSHIP_CHANGES)
+            Unsupported::check(consensus, Unsupported::MEMBERSHIP_CHANGES)
                 .map_err(|error| Error::Config(format!("cannot join a cluster: {error}")))?;
         }
         // Ports and certificates come first, so that a mistake in them is found before anything is written.
@@ -123,9 +174,7 @@ impl Server {
         if let Some(bytes) = config.memory_bytes {
             node.limit_memory(bytes);
         }
-        let kv = config
-            .consensus
-            .start(&node, KV, config.raft.clone(), config.reads);
+        let kv = start_store(&node, &config);
         let kv = kv.map_err(Error::replica(KV_NAME))?;
         let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv));
         let mut services: Vec<_> = services.collect::<Result<_, _>>()?;

@@ -1,7 +1,6 @@
 //! Locks, elections, barriers and counters, from the library and from the command line.
 
 mod clocks;
-mod hand_overs;
 mod programs;
 mod recipes;
 mod terminal;

@@ -3,17 +3,8 @@
 use quorate_feed::From;
 use quorate_register::{self as register, Held};
 use quorate_tests::cluster::{Cluster, Setup};
-use quorate_tests::load::{Load, all_there};
 use quorate_tests::wait::eventually;
 use std::fs;
-use std::process::Output;
-
-fn restore(cluster: &Cluster, id: u32) -> Output {
-    let mut command = Cluster::quorate();
-    command.args(["member", "restore", "--config"]);
-    command.arg(cluster.config(id));
-    command.output().unwrap()
-}
 
 fn registers(cluster: &Cluster) -> register::Client {
     let options = register::ClientOptions {
@@ -53,7 +44,7 @@ async fn what_a_lost_directory_had_acknowledged_is_there_again() {
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();
 
-    let refused = restore(&cluster, 2);
+    let refused = cluster.restore(2);
     let said = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(3), "{said}");
     assert!(
@@ -63,7 +54,7 @@ async fn what_a_lost_directory_had_acknowledged_is_there_again() {
 
     cluster.start_member(3);
     let restored = eventually("member 3 answers", || async {
-        let restored = restore(&cluster, 2);
+        let restored = cluster.restore(2);
         (restored.status.code() != Some(3)).then_some(restored)
     })
     .await;
@@ -99,29 +90,7 @@ async fn what_a_lost_directory_had_acknowledged_is_there_again() {
     })
     .await;
 
-    let again = restore(&cluster, 2);
+    let again = cluster.restore(2);
     assert_eq!(again.status.code(), Some(2), "it runs");
-    cluster.finish().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_is_restored_under_load() {
-    let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.retrying_client();
-    let load = Load::start(&client, "load", 4);
-    load.more(100).await;
-    let leader = cluster.leader().await;
-    cluster.kill(leader.id);
-    fs::remove_dir_all(cluster.data(leader.id)).unwrap();
-    load.more(100).await;
-    let restored = restore(&cluster, leader.id);
-    let said = String::from_utf8_lossy(&restored.stderr);
-    assert!(restored.status.success(), "{said}");
-    cluster.start_member(leader.id);
-    load.more(100).await;
-    // Now it is needed for a majority.
-    cluster.kill(cluster.others(leader.id)[0]);
-    load.more(100).await;
-    all_there(&client, &load.stop().await).await;
     cluster.finish().await;
 }

@@ -6,27 +6,9 @@ use quorate_kv::{Client, ClientOptions};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::history::{Recording, key, value};
 use quorate_tests::linearizability::{Answer, Operation, Recorded, check};
-use quorate_tests::load::{Load, all_there};
 use rustix::process::Signal;
 use std::time::Duration;
 use tonic::transport::Channel;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_terminated_under_load_ends_in_good_order() {
-    let mut cluster = Cluster::start(Setup::default());
-    let client = cluster.retrying_client();
-    let leader = cluster.leader().await;
-    let load = Load::start(&client, "load", 8);
-    load.more(300).await;
-    cluster.signal(leader.id, Signal::TERM);
-    assert_eq!(cluster.ended(leader.id).await.code, Some(0));
-    load.more(300).await;
-    cluster.start_member(leader.id);
-    load.more(100).await;
-    let acknowledged = load.stop().await;
-    all_there(&client, &acknowledged).await;
-    cluster.finish().await;
-}
 
 /// Clients that give an attempt up soon, as the leader may not answer for a while.
 fn clients(cluster: &Cluster, count: usize) -> Vec<Client> {

@@ -162,8 +162,11 @@ fn line(seen: &MemberStatus, applied: u64) -> String {
                 why => format!("  {why}"),
             };
             format!(
-                "{}  term {}  applied {}{behind}{full}",
-                status.role, status.term, status.applied
+                "{}  term {}  applied {}  {}{behind}{full}",
+                status.role,
+                status.term,
+                status.applied,
+                seen.consensus().unwrap_or_default()
             )
         }
         Err(why) => why.clone(),

@@ -169,8 +169,16 @@ impl ConformArgs {
     }
 }
 
+/// The checks know only Raft's specification and invariants.
+fn check_raft(config: &Config) -> Result<(), Failure> {
+    quorate::Unsupported::check(config.consensus().name(), "quorate conform").map_err(|error| {
+        Failure::usage(format!("{error}. quorate replay works with every protocol"))
+    })
+}
+
 /// A member's event logs of the key-value store.
 fn life(recording: Recording) -> Result<MemberLogs<Raft<Map>>, Failure> {
+    check_raft(&recording.member)?;
     let id = recording.member.node_options().id;
     let logs = recording.logs(KV).to_vec();
     if logs.is_empty() {
@@ -185,6 +193,7 @@ fn life(recording: Recording) -> Result<MemberLogs<Raft<Map>>, Failure> {
 
 /// The logs by the members whose they are, in the order of the starts.
 fn assigned(configs: &[Config], logs: &[PathBuf]) -> Result<Vec<MemberLogs<Raft<Map>>>, Failure> {
+    configs.iter().try_for_each(check_raft)?;
     let mut of_members: BTreeMap<NodeId, BTreeMap<u64, PathBuf>> = BTreeMap::new();
     for log in logs {
         let shown = log.display();

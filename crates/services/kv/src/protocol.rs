@@ -3,7 +3,9 @@
 use crate::Map;
 use quorate::driver::{Divergence, ReplayReport, replay};
 use quorate::{Consensus, ConsensusError, GroupId, Node, Reads, Replica, Tuning};
+use quorate_multi_paxos::MultiPaxos;
 use quorate_raft::{Config, Raft};
+use quorate_zab::Zab;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -15,6 +17,10 @@ pub enum Protocol {
     /// Raft, the only one with membership changes, lease reads and hand-over.
     #[default]
     Raft,
+    /// Multi-Paxos.
+    MultiPaxos,
+    /// ZooKeeper's atomic broadcast.
+    Zab,
 }
 
 /// Evaluates `$body` with `$machine` as the type of the protocol's machine.
@@ -25,13 +31,21 @@ macro_rules! with_machine {
                 type $machine = Raft<Map>;
                 $body
             }
+            Protocol::MultiPaxos => {
+                type $machine = MultiPaxos<Map>;
+                $body
+            }
+            Protocol::Zab => {
+                type $machine = Zab<Map>;
+                $body
+            }
         }
     };
 }
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: &[Protocol] = &[Protocol::Raft];
+    pub const ALL: &[Protocol] = &[Protocol::Raft, Protocol::MultiPaxos, Protocol::Zab];
 
     /// The name in configurations and data directories.
     pub fn name(self) -> &'static str {

@@ -11,6 +11,7 @@
 //! CPU is counted beside time because on one machine the members and the clients share its cores: a rate
 //! depends on how many cores there are, CPU seconds per put much less.
 
+mod consensus;
 mod cpu;
 mod endpoint;
 mod etcd;
@@ -33,7 +34,7 @@ use serde::Serialize;
 
 use self::cpu::CpuMeter;
 use self::endpoint::parse_endpoint;
-use self::load::{KvClient, KvTarget, Limit, Workload};
+use self::load::{Connected, KvClient, KvTarget, Limit, Workload};
 use self::report::{Level, Report};
 
 /// Keys are written with twelve digits.
@@ -47,6 +48,8 @@ const FILLING_CLIENTS: u16 = 256;
 pub enum Bench {
     /// Put random keys in a closed loop and report rate, latency and CPU.
     Kv(KvArgs),
+    /// Compare Raft, Multi-Paxos and ZAB on this machine: rate, latency, CPU, messages, syncs and failover.
+    Consensus(consensus::ConsensusArgs),
     /// Propose values for write-once registers in a closed loop and report rate, latency and CPU.
     Paxos(PaxosArgs),
     /// Run transactions between two members in a closed loop and report rate, latency, syncs and messages.
@@ -65,6 +68,7 @@ impl Bench {
         match self {
             Bench::Kv(args) => args.load.run(args.target, args.requests),
             Bench::Paxos(args) => args.load.run(Target::Registers, Requests::default()),
+            Bench::Consensus(args) => args.run(),
             Bench::Txn(args) => args.run(),
             Bench::Lock(args) => args.run(),
             Bench::Broadcast(args) => args.run(),
@@ -133,6 +137,17 @@ struct LoadArgs {
     #[command(flatten)]
     tls: TlsArgs,
 
+    /// Process ids of all members on this machine, to count the CPU time that they use.
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
+    pids: Vec<u32>,
+
+    #[command(flatten)]
+    shape: Shape,
+}
+
+/// The shape and the length of a load.
+#[derive(Debug, Args)]
+struct Shape {
     /// Numbers of clients, each with one put outstanding; measured one after another.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256",
           value_parser = clap::value_parser!(u16).range(1..=4096))]
@@ -166,10 +181,6 @@ struct LoadArgs {
     /// A put that takes longer counts as an error.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=60))]
     timeout_seconds: u64,
-
-    /// Process ids of all members on this machine, to count the CPU time that they use.
-    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
-    pids: Vec<u32>,
 
     /// Threads of the load generator.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
@@ -207,7 +218,7 @@ impl LoadArgs {
     fn run(self, target: Target, requests: Requests) -> Result<Outcome, Failure> {
         let endpoints = endpoint::open(&self.endpoints, &self.tls)?;
         let (runtime, mut report) = (
-            Runtime::with_threads(self.threads)?,
+            Runtime::with_threads(self.shape.threads)?,
             Report::new(target, &endpoints, &self),
         );
         report.requests = requests;
@@ -225,7 +236,7 @@ impl LoadArgs {
                 runtime.block_on(self.measure(&registers, report))?
             }
         };
-        if let Some(path) = &self.json {
+        if let Some(path) = &self.shape.json {
             report.write_json(path)?;
         }
         match report.first_error() {
@@ -252,37 +263,56 @@ impl LoadArgs {
             "puts/s"
         }))?;
         if gets {
-            let writers = target.connect(FILLING_CLIENTS, 1).await?;
-            load::fill(writers.clients, &self.workload(false)).await?;
+            self.shape.fill(target).await?;
         }
-        for &clients in &self.clients {
-            let level = self.measure_level(target, clients, gets).await?;
+        for &clients in &self.shape.clients {
+            let connected = self.shape.warm_up(target, clients, gets).await?;
+            let level = self.shape.measure(connected, &self.pids, gets).await?;
             print(&level.table_row())?;
             report.levels.push(level);
         }
         Ok(report)
     }
+}
 
-    async fn measure_level<T: KvTarget>(
+impl Shape {
+    /// Writes every key once.
+    async fn fill<T: KvTarget>(&self, target: &T) -> Result<(), Failure> {
+        let writers = target.connect(FILLING_CLIENTS, 1).await?;
+        load::fill(writers.clients, &self.workload(false)).await
+    }
+
+    /// Connects the clients of one level, and runs them unmeasured.
+    async fn warm_up<T: KvTarget>(
         &self,
         target: &T,
         clients: u16,
         gets: bool,
-    ) -> Result<Level, Failure> {
+    ) -> Result<Connected<T::Client>, Failure> {
         let connections = self.connections.min(clients);
         let mut connected = target.connect(clients, connections).await?;
         tracing::info!(leader = %connected.leader, clients, connections, "connected");
         if let Some(client) = connected.clients.first_mut() {
             prove_round_trip(client, self.seed).await?;
         }
+        let limit = Limit::Time(Duration::from_secs(self.warmup_seconds));
+        connected.clients = load::run(connected.clients, &self.workload(gets), limit)
+            .await?
+            .clients;
+        Ok(connected)
+    }
 
-        let workload = self.workload(gets);
-        let warm_up = Limit::Time(Duration::from_secs(self.warmup_seconds));
-        let warm = load::run(connected.clients, &workload, warm_up).await?;
-
-        let meter = CpuMeter::start(&self.pids)?;
-        let run = load::run(warm.clients, &workload, self.limit()).await?;
+    /// Measures one level, with the CPU time of the processes `pids`.
+    async fn measure<C: KvClient>(
+        &self,
+        connected: Connected<C>,
+        pids: &[u32],
+        gets: bool,
+    ) -> Result<Level, Failure> {
+        let meter = CpuMeter::start(pids)?;
+        let run = load::run(connected.clients, &self.workload(gets), self.limit()).await?;
         let used = meter.stop()?;
+        let clients = run.clients.len() as u16;
         Ok(Level::new(
             clients,
             connected.leader,

@@ -36,18 +36,18 @@ pub(crate) struct Report {
 /// The figures at one number of clients.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Level {
-    clients: u16,
+    pub(crate) clients: u16,
     leader: String,
-    puts: u64,
+    pub(crate) puts: u64,
     seconds: f64,
-    puts_per_second: f64,
-    p50_ms: f64,
-    p99_ms: f64,
+    pub(crate) puts_per_second: f64,
+    pub(crate) p50_ms: f64,
+    pub(crate) p99_ms: f64,
     p999_ms: f64,
     max_ms: f64,
-    errors: u64,
-    first_error: Option<String>,
-    members_cpu_seconds_per_10000_puts: Option<f64>,
+    pub(crate) errors: u64,
+    pub(crate) first_error: Option<String>,
+    pub(crate) members_cpu_seconds_per_10000_puts: Option<f64>,
     client_cpu_seconds_per_10000_puts: Option<f64>,
 }
 
@@ -108,13 +108,13 @@ impl Report {
             target,
             requests: Requests::default(),
             endpoints: endpoints.iter().map(ToString::to_string).collect(),
-            connections: args.connections,
-            threads: args.threads,
-            keys: args.keys,
-            value_bytes: args.value_bytes,
-            warmup_seconds: args.warmup_seconds,
-            seed: args.seed,
-            levels: Vec::with_capacity(args.clients.len()),
+            connections: args.shape.connections,
+            threads: args.shape.threads,
+            keys: args.shape.keys,
+            value_bytes: args.shape.value_bytes,
+            warmup_seconds: args.shape.warmup_seconds,
+            seed: args.shape.seed,
+            levels: Vec::with_capacity(args.shape.clients.len()),
         }
     }
 

@@ -26,7 +26,7 @@ fn complaint(words: &str) -> String {
 fn the_defaults_are_the_published_measurement() {
     let args = parse("--target etcd --endpoints 127.0.0.1:2379").unwrap();
     assert_eq!(args.target, Target::Etcd);
-    let load = args.load;
+    let load = args.load.shape;
     assert_eq!(load.clients, [1, 16, 64, 256]);
     assert_eq!(load.value_bytes, 256);
     assert!(matches!(load.limit(), Limit::Time(length) if length == Duration::from_secs(10)));
@@ -42,9 +42,9 @@ fn lists_are_separated_by_commas() {
     let endpoints = endpoint::open(&args.endpoints, &args.tls).unwrap();
     let endpoints: Vec<_> = endpoints.iter().map(ToString::to_string).collect();
     assert_eq!(endpoints, ["http://127.0.0.1:1/", "http://localhost:2/"]);
-    assert_eq!(args.clients, [1, 8]);
+    assert_eq!(args.shape.clients, [1, 8]);
     assert_eq!(args.pids, [10, 11, 12]);
-    assert!(matches!(args.limit(), Limit::Operations(5)));
+    assert!(matches!(args.shape.limit(), Limit::Operations(5)));
 }
 
 #[test]

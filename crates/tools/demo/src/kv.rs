@@ -1,9 +1,9 @@
-//! A key-value store on Raft: the leader killed in the middle of its work, and nothing lost.
+//! A key-value store on any consensus protocol: the leader killed in the middle of its work, and nothing lost.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_kv::{Client, ClientOptions};
+use quorate_kv::{Client, ClientOptions, Protocol};
 use quorate_server::KV;
 use quorate_tool_support::{Failure, Outcome};
 use tokio::time::sleep;
@@ -50,7 +50,8 @@ pub(super) fn client(members: &Members) -> Result<Client, Failure> {
 /// Three members start and choose a leader.
 pub(super) async fn founding(story: &Story, members: &mut Members) -> Result<Leader, Failure> {
     story.line(format_args!(
-        "a key-value store of three members, on this machine: {}",
+        "a key-value store of three members on {}, on this machine: {}",
+        members.consensus(),
         members.dir().display()
     ))?;
     for id in members.ids() {
@@ -60,10 +61,19 @@ pub(super) async fn founding(story: &Story, members: &mut Members) -> Result<Lea
     }
     let leader = members.leader_after(0, STEP_TIMEOUT).await?;
     story.line(format_args!(
-        "member {} is elected (term {}): it orders all writes, and has each on two disks before it answers",
-        leader.id, leader.term
+        "member {} is elected ({} {}): it orders all writes, and has each on two disks before it answers",
+        leader.id, term_name(members), leader.term
     ))?;
     Ok(leader)
+}
+
+/// The protocol's own word for a period with one leader.
+fn term_name(members: &Members) -> &'static str {
+    match members.consensus() {
+        Protocol::MultiPaxos => "ballot",
+        Protocol::Zab => "epoch",
+        _ => "term",
+    }
 }
 
 /// A key is written and read.
@@ -106,8 +116,9 @@ async fn takeover(
     let elected = millis(killed.elapsed());
     load.resumed(killed, STEP_TIMEOUT).await?;
     story.line(format_args!(
-        "member {} has taken over after {elected} (term {}): members {} are a majority",
+        "member {} has taken over after {elected} ({} {}): members {} are a majority",
         next.id,
+        term_name(members),
         next.term,
         members.running()
     ))?;

@@ -10,6 +10,7 @@ mod kv;
 mod load;
 mod local;
 mod lock;
+mod measure;
 mod members;
 mod paxos;
 mod process;
@@ -24,7 +25,8 @@ use quorate::GroupId;
 use quorate_process::signals::Signals;
 
 pub use self::local::LocalArgs;
-use self::members::Members;
+pub use self::measure::Counters;
+pub use self::members::{Members, Setup};
 use quorate_server::Recording;
 use quorate_tool_support::Failure;
 use quorate_tool_support::Outcome;
@@ -47,7 +49,12 @@ pub struct DemoArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Protocol {
     /// A key-value store on Raft: its leader is killed, and nothing is lost.
+    #[value(alias = "raft")]
     Kv,
+    /// The same store and the same fault on Multi-Paxos.
+    MultiPaxos,
+    /// The same store and the same fault on ZAB, the protocol of ZooKeeper.
+    Zab,
     /// A chat over causal broadcast: a member is killed, and no answer comes before its question.
     Broadcast,
     /// Write-once registers decided by Paxos: two clients compete, a member is killed, and all members agree.
@@ -104,9 +111,19 @@ impl Story {
 
 async fn tell(protocol: Protocol, keep: bool) -> Result<Outcome, Failure> {
     let story = Story(Instant::now());
-    let mut members = Members::create()?;
+    let consensus = match protocol {
+        Protocol::MultiPaxos => quorate_kv::Protocol::MultiPaxos,
+        Protocol::Zab => quorate_kv::Protocol::Zab,
+        _ => quorate_kv::Protocol::Raft,
+    };
+    let mut members = Members::create_with(Setup {
+        consensus,
+        ..Setup::default()
+    })?;
     let (told, talk) = match protocol {
-        Protocol::Kv => (kv::acts(&story, &mut members).await, kv::TALK),
+        Protocol::Kv | Protocol::MultiPaxos | Protocol::Zab => {
+            (kv::acts(&story, &mut members).await, kv::TALK)
+        }
         Protocol::Broadcast => (broadcast::acts(&story, &mut members).await, broadcast::TALK),
         Protocol::Paxos => (paxos::acts(&story, &mut members).await, paxos::TALK),
         Protocol::Lock => (lock::acts(&story, &mut members).await, lock::TALK),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_admin::{Cluster, Survey};
+use quorate_kv::Protocol;
 use quorate_process::signals::Signals;
 use quorate_server::Config;
 use quorate_tool_support::{Failure, Outcome, print, runtime};
@@ -47,6 +48,10 @@ pub struct LocalArgs {
     /// Member N listens at PORT+N for peers, PORT+100+N for clients and PORT+200+N for metrics [default: 7100].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..=65_300))]
     base_port: Option<u16>,
+
+    /// The consensus protocol of the key-value store: raft, multi-paxos or zab [default: raft].
+    #[arg(long, value_name = "PROTOCOL")]
+    consensus: Option<Protocol>,
 }
 
 const HELP: &str = "\
@@ -55,6 +60,7 @@ commands find the cluster without --endpoints.
 
 Examples:
   quorate cluster local
+  quorate cluster local --consensus zab
   quorate cluster local --members 5 --data cluster --base-port 8100";
 
 impl LocalArgs {
@@ -116,11 +122,24 @@ impl LocalArgs {
             // Member 1 comes last, because its file marks the directory as complete.
             for id in (1..=members).rev() {
                 let path = config_path(dir, id);
-                fs::write(&path, config(dir, id, members, base))
-                    .map_err(Failure::local(format!("writing {}", path.display())))?;
+                fs::write(
+                    &path,
+                    config(dir, id, members, base, self.consensus.unwrap_or_default()),
+                )
+                .map_err(Failure::local(format!("writing {}", path.display())))?;
             }
         }
         let config = Config::read(first)?;
+        if self
+            .consensus
+            .is_some_and(|asked| asked != config.consensus())
+        {
+            return Err(Failure::usage(format!(
+                "{} has a cluster that uses {}: omit --consensus, or use another directory",
+                dir.display(),
+                config.consensus()
+            )));
+        }
         let listed = config.node_options().members.iter();
         let endpoints: BTreeMap<_, _> = listed
             .map(|(id, member)| (id.0, member.client.clone()))
@@ -280,11 +299,12 @@ fn addresses(base_port: u16, id: u32) -> [String; 3] {
     [0, 1, 2].map(|kind| format!("127.0.0.1:{}", u32::from(base_port) + kind * PORT_STEP + id))
 }
 
-fn config(dir: &Path, id: u32, members: u32, base_port: u16) -> String {
+fn config(dir: &Path, id: u32, members: u32, base_port: u16, consensus: Protocol) -> String {
     let data = toml::Value::from(dir.join(format!("n{id}")).to_string_lossy().into_owned());
     let [_, _, metrics] = addresses(base_port, id);
-    let mut text =
-        format!("cluster = \"local\"\nid = {id}\ndata = {data}\nmetrics = \"{metrics}\"\n");
+    let mut text = format!(
+        "cluster = \"local\"\nid = {id}\ndata = {data}\nconsensus = \"{consensus}\"\nmetrics = \"{metrics}\"\n"
+    );
     for id in 1..=members {
         let [peer, client, _] = addresses(base_port, id);
         text += &format!("\n[members.{id}]\npeer = \"{peer}\"\nclient = \"{client}\"\n");

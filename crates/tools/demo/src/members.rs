@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorate_kv::{Client, ClientOptions};
+use quorate_kv::{Client, ClientOptions, Protocol};
 use quorate_tool_support::Failure;
 use rand::Rng;
 use tempfile::TempDir;
@@ -33,40 +33,64 @@ pub(super) struct Leader {
 
 /// The members, and the directory of all that they write. Dropped, the processes end and the directory is
 /// removed.
-pub(super) struct Members {
+pub struct Members {
     // Before the directory, so that they have ended when it is removed.
     members: BTreeMap<u32, Member>,
     dir: TempDir,
+    setup: Setup,
+}
+
+/// The configuration that all members share.
+#[derive(Clone, Debug, Default)]
+pub struct Setup {
+    /// The protocol of the key-value store.
+    pub consensus: Protocol,
+    /// Whether the members are to be measured: they then serve metrics, and record no event logs.
+    pub is_measured: bool,
+    /// The parent of the temporary directory; by default the system's.
+    pub parent: Option<PathBuf>,
 }
 
 struct Member {
     client: String,
+    metrics: String,
     process: Option<Process>,
 }
 
 impl Members {
-    /// Members with configurations, none of them started.
-    pub(super) fn create() -> Result<Self, Failure> {
+    /// Members with the configuration `setup`, none of them started.
+    pub fn create_with(setup: Setup) -> Result<Self, Failure> {
         let dir = tempfile::Builder::new()
             .prefix("quorate-demo-")
-            .tempdir()
+            .tempdir_in(setup.parent.clone().unwrap_or_else(std::env::temp_dir))
             .map_err(Failure::local("creating a temporary directory"))?;
-        let ports = free_ports(2 * MEMBERS as usize)
+        let ports = free_ports(3 * MEMBERS as usize)
             .map_err(Failure::local("looking for free ports on 127.0.0.1"))?;
-        let addresses: Vec<[String; 2]> = ports
-            .chunks_exact(2)
-            .map(|pair| [pair[0], pair[1]].map(|port| format!("127.0.0.1:{port}")))
+        let addresses: Vec<[String; 3]> = ports
+            .chunks_exact(3)
+            .map(|own| [own[0], own[1], own[2]].map(|port| format!("127.0.0.1:{port}")))
             .collect();
         let mut members = BTreeMap::new();
-        for (id, [_, client]) in (1..).zip(&addresses) {
-            let text = config(dir.path(), id, &addresses);
+        for (id, [_, client, metrics]) in (1..).zip(&addresses) {
+            let text = config(dir.path(), id, &addresses, &setup);
             let path = config_path(dir.path(), id);
             fs::write(&path, text)
                 .map_err(Failure::local(format!("writing {}", path.display())))?;
-            let (client, process) = (client.clone(), None);
-            members.insert(id, Member { client, process });
+            let (client, metrics, process) = (client.clone(), metrics.clone(), None);
+            members.insert(
+                id,
+                Member {
+                    client,
+                    metrics,
+                    process,
+                },
+            );
         }
-        Ok(Members { members, dir })
+        Ok(Members {
+            members,
+            dir,
+            setup,
+        })
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -83,11 +107,30 @@ impl Members {
     }
 
     /// The client addresses of all members.
-    pub(super) fn endpoints(&self) -> Vec<String> {
+    pub fn endpoints(&self) -> Vec<String> {
         self.members
             .values()
             .map(|member| member.client.clone())
             .collect()
+    }
+
+    /// The protocol of the key-value store.
+    pub(super) fn consensus(&self) -> Protocol {
+        self.setup.consensus
+    }
+
+    /// The addresses at which measured members serve their metrics.
+    pub(super) fn metrics_addresses(&self) -> impl Iterator<Item = &str> {
+        self.members.values().map(|member| member.metrics.as_str())
+    }
+
+    /// The process ids of the members that run.
+    pub fn pids(&self) -> Vec<u32> {
+        let processes = self
+            .members
+            .values()
+            .filter_map(|member| member.process.as_ref());
+        processes.map(|process| process.0.id()).collect()
     }
 
     /// The ids of the members that run, for reading.
@@ -221,7 +264,7 @@ impl Members {
     }
 
     /// The failure with what the members said last, as their logs are about to be removed.
-    pub(super) fn explain(&self, failure: Failure) -> Failure {
+    pub fn explain(&self, failure: Failure) -> Failure {
         let mut text = match failure {
             Failure::Cluster(text) => text,
             Failure::Client(error) => error.to_string(),
@@ -277,17 +320,21 @@ fn config_path(dir: &Path, id: u32) -> PathBuf {
 }
 
 /// The configuration of member `id`, as anybody would write it.
-fn config(dir: &Path, id: u32, addresses: &[[String; 2]]) -> String {
+fn config(dir: &Path, id: u32, addresses: &[[String; 3]], setup: &Setup) -> String {
     let path = |name: &str| {
         let path = dir.join(format!("{name}{id}"));
         toml::Value::from(path.to_string_lossy().into_owned())
     };
     let mut text = format!(
-        "cluster = \"demo\"\nid = {id}\ndata = {}\nevent_log = {}\n",
+        "cluster = \"demo\"\nid = {id}\ndata = {}\nconsensus = \"{}\"\n",
         path("data"),
-        path("events")
+        setup.consensus
     );
-    for (id, [peer, client]) in (1..).zip(addresses) {
+    text += &match setup.is_measured {
+        true => format!("metrics = \"{}\"\n", addresses[id as usize - 1][2]),
+        false => format!("event_log = {}\n", path("events")),
+    };
+    for (id, [peer, client, _]) in (1..).zip(addresses) {
         text += &format!("\n[members.{id}]\npeer = \"{peer}\"\nclient = \"{client}\"\n");
     }
     text
@@ -330,7 +377,12 @@ mod tests {
     #[test]
     fn a_path_with_quotes_stays_one_path() {
         let address = |port| format!("127.0.0.1:{port}");
-        let text = config(Path::new("/tmp/a \"b\""), 1, &[[address(1), address(2)]]);
+        let text = config(
+            Path::new("/tmp/a \"b\""),
+            1,
+            &[[1, 2, 3].map(address)],
+            &Setup::default(),
+        );
         let table: toml::Table = text.parse().unwrap();
         assert_eq!(table["data"].as_str(), Some("/tmp/a \"b\"/data1"));
     }

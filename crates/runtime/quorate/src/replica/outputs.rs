@@ -259,7 +259,8 @@ impl<S: StateMachine> Outputs<S> {
                 ..
             } => self.growth.tell(Told::Refused),
             Output::Unreadable { at } => self.growth.tell(Told::Unreadable(at)),
-            Output::Installed { applied, .. } => {
+            Output::Installed { at, applied } => {
+                tracing::info!(node = %shared.id, index = %at.index, "snapshot loaded");
                 let before = shared.applied.swap(applied.0, Ordering::Relaxed);
                 let skipped = applied.0.saturating_sub(before);
                 // An error means that there are no subscribers.

@@ -240,7 +240,13 @@ impl<S: StateMachine> Snapshots<S> {
                     due = due_after(snapshot.size_bytes() as u64);
                     saving = (snapshot, 0);
                 }
-                Told::Saved => saving.1 += 1,
+                Told::Saved => {
+                    saving.1 += 1;
+                    if saving.1 == saving.0.parts.len() as u64 {
+                        let (index, bytes) = (saving.0.at.index, saving.0.size_bytes());
+                        tracing::info!(%index, bytes, "snapshot saved");
+                    }
+                }
                 Told::Refused => saving = Default::default(),
                 Told::Unreadable(at) => {
                     tracing::error!(%at.index, "the snapshot is of another version: the replica stops");

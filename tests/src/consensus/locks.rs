@@ -3,14 +3,15 @@
 //! Each holder reads a number, and writes its successor with its token. The revisions of the store say in which order it accepted
 //! these writes. `QUORATE_TEST_SCALE=200` makes more than 10 000 hand-overs.
 
+use crate::chance;
+use crate::cluster::Setup;
+use crate::nemesis::{FAULTS, Nemesis};
+use crate::process::Process;
+use crate::wait::{DEADLINE, eventually, until};
 use bytes::Bytes;
 use quorate_coordination::{Counter, Error, Session};
 use quorate_kv::client::{is_not_held, key_after};
 use quorate_kv::{Client, ClientOptions, Step, Transaction};
-use quorate_tests::chance;
-use quorate_tests::nemesis::{FAULTS, Nemesis};
-use quorate_tests::process::Process;
-use quorate_tests::wait::{DEADLINE, eventually, until};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
@@ -29,9 +30,8 @@ const TTL: Duration = Duration::from_secs(2);
 /// has content, and removes the file after the write. The test stops that holder in the meantime.
 const MARKER: &str = "QUORATE_TEST_MARKER";
 
-#[tokio::test]
-#[ignore = "the client process of another test"]
-async fn holder() {
+/// The client process of [`hand_over_under_faults`]. Returns at once in any other process.
+pub async fn holder() {
     let Some(marker) = env::var_os(MARKER).map(PathBuf::from) else {
         return;
     };
@@ -113,10 +113,14 @@ async fn check_history(store: &Client) -> usize {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_store_accepts_no_older_token_after_a_newer_one() {
+/// The store accepts no older token after a newer one. `module` is the path of a module of the running test program that
+/// has an ignored test `holder`, which calls [`holder`].
+pub async fn hand_over_under_faults(setup: Setup, module: &str) {
+    // The names of tests do not include their crate.
+    let (_, module) = module.split_once("::").expect("the suite is a module");
+    let holder_test = format!("{module}::holder");
     let mut dice = StdRng::seed_from_u64(chance::seed());
-    let mut nemesis = Nemesis::start();
+    let mut nemesis = Nemesis::start_with(setup);
     let (dir, endpoints) = (
         nemesis.cluster.dir().to_owned(),
         nemesis.cluster.endpoints().join(","),
@@ -127,12 +131,7 @@ async fn the_store_accepts_no_older_token_after_a_newer_one() {
     let log = || fs::read_to_string(dir.join("holders.log")).unwrap();
     let start = |holder| {
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args([
-            "coordination::hand_overs::holder",
-            "--exact",
-            "--ignored",
-            "--nocapture",
-        ]);
+        command.args([holder_test.as_str(), "--exact", "--ignored", "--nocapture"]);
         command
             .env(MARKER, marker(holder))
             .env("QUORATE_ENDPOINTS", &endpoints);
