@@ -236,7 +236,16 @@ impl Cluster {
         let mut states = self.0.replica.node().peer_states();
         states.insert(self.id(), PeerState::Alive);
         let members = table.members().iter();
-        let status = members.map(|(node, member)| {
+        let mut members: BTreeMap<NodeId, _> = members
+            .map(|(node, it)| (*node, (it.health, it.is_leaving)))
+            .collect();
+        // A node that starts without a majority has an old table, or an empty one, but it knows the roster.
+        if *self.0.stage.borrow() == Stage::Starting {
+            for node in addresses.keys() {
+                members.entry(*node).or_insert((Health::Down, false));
+            }
+        }
+        let status = members.iter().map(|(node, (health, is_leaving))| {
             let answer = self.0.monitor.observation(*node).map(|it| it.answer);
             let report = answer.clone().and_then(Result::ok);
             let load = report.map(|report| report.load).unwrap_or_default();
@@ -246,9 +255,9 @@ impl Cluster {
             NodeStatus {
                 id: node.0,
                 peer: addresses.get(node).map(|it| it.peer.clone()).unwrap_or_default(),
-                health: member.health,
+                health: *health,
                 state: states.get(node).map(PeerState::to_string),
-                leaving: member.is_leaving,
+                leaving: *is_leaving,
                 problem: match answer {
                     None => Some("it has not been reached yet".to_owned()),
                     Some(Err(Silence::Failed(reason))) => Some(reason),
