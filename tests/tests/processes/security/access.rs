@@ -9,6 +9,7 @@ use quorate_kv::proto::{self, claiming, command};
 use quorate_kv::{Client, ClientOptions, Credentials, Token};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
+use quorate_tests::collector_cluster::SHORT_WINDOWS;
 use quorate_tests::spans;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use rustix::process::Signal;
@@ -520,4 +521,60 @@ async fn every_method_and_route_has_a_rule() {
             assert!(!refuses_strangers(address, path).await, "{path}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_region_takes_traces_by_tls_only_from_a_peer_that_may_send_spans() {
+    let dir = TempDir::new().unwrap();
+    let authority = Authority::new(dir.path(), "ca");
+    let ca = authority.cert();
+    authority.issue("us", &["127.0.0.1"]);
+    authority.issue("eu", &["eu"]);
+    let pair = |name: &str| {
+        let path = |extension: &str| dir.path().join(format!("{name}.{extension}"));
+        format!(
+            "ca = {ca:?}\ncert = {:?}\nkey = {:?}\n",
+            path("crt"),
+            path("key")
+        )
+    };
+    let rules =
+        listed("reader", "roles = ['query-traces']") + &listed("eu", "roles = ['send-spans']");
+    let access = write_rules(dir.path(), &rules);
+    let mut us = Collector::create(&format!(
+        "{SHORT_WINDOWS}{access}[region]\nname = 'us'\n[tls.query]\n{}",
+        pair("us")
+    ));
+    us.launch();
+
+    let token_file = dir.path().join("token");
+    fs::write(&token_file, "reader-secret").unwrap();
+    let eu = Collector::with(&format!(
+        "{SHORT_WINDOWS}[region]\nname = 'eu'\n[[region.peer]]\nname = 'us'\n\
+         endpoints = ['https://{}']\ntoken_file = {token_file:?}\n{}",
+        us.query,
+        pair("eu")
+    ))
+    .await;
+    let request = spans::request("shop", vec![spans::span(1, 1, 0)]);
+    assert_eq!(eu.send(&request).unwrap(), 200);
+    until("the sender reports the refusal", || {
+        let status = eu.json("/api/quorate/regions").unwrap_or_default();
+        status["nodes"][0]["outboxBytes"].as_u64() > Some(0)
+            && status.to_string().contains("send-spans")
+    })
+    .await;
+
+    let file = |name: &str| dir.path().join(name).display().to_string();
+    let show = format!(
+        "trace show {} --from https://{} --tls-ca {} --tls-cert {} --tls-key {}",
+        spans::hex(1),
+        us.query,
+        file("ca.crt"),
+        file("eu.crt"),
+        file("eu.key")
+    );
+    assert!(!run_as("reader", &show, &[]).0);
+    fs::write(&token_file, "eu-secret").unwrap();
+    until("the trace has arrived", || run_as("reader", &show, &[]).0).await;
 }
