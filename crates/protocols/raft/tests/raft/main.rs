@@ -11,4 +11,3 @@ mod nothing;
 mod random;
 mod released;
 mod slow_disks;
-mod transcript;

@@ -1,12 +1,14 @@
 //! Random schedules, random lies, and the log against a naive one.
 
-use crate::cluster::{Cluster, Op, Register, Result, render};
+use crate::cluster::{Cluster, render};
 use proptest::prelude::*;
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_raft::{
     Command, Config, Durable, Entry, Index, Log, Members, Message, Part, Payload, Position, Raft,
     Replicated, SessionId, Term, Timer, invariants,
 };
+use quorate_scripts::Result;
+use quorate_scripts::consensus::{Op, Register, Replicas};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -87,7 +89,7 @@ fn action() -> impl Strategy<Value = Action> {
 fn perform(cluster: &mut Cluster, action: Action) -> Result {
     let ids: Vec<NodeId> = cluster.nodes().keys().copied().collect();
     let node = |pick: usize| ids[pick % ids.len()];
-    let is_up = |cluster: &Cluster, id: NodeId| cluster.raft(id).is_ok();
+    let is_up = |cluster: &Cluster, id: NodeId| cluster.machine(id).is_ok();
     let wires = cluster.wires().iter().filter(|(_, wire)| !wire.is_empty());
     let wires: Vec<_> = wires.map(|(link, wire)| (*link, wire.len())).collect();
     let wire = |pick: usize| wires.get(pick.checked_rem(wires.len())?).copied();
@@ -116,7 +118,7 @@ fn perform(cluster: &mut Cluster, action: Action) -> Result {
         Action::Run => cluster.run(true).map(drop),
         Action::Ask(pick, mut command) if is_up(cluster, node(pick)) => {
             if let Command::ChangeMembers { after, voters, .. } = &mut command {
-                *after = cluster.raft(node(pick))?.members_at().0;
+                *after = cluster.machine(node(pick))?.members_at().0;
                 voters.retain(|voter| ids.contains(voter));
             }
             cluster.command(node(pick), command)
@@ -132,7 +134,7 @@ fn converge(cluster: &mut Cluster) -> Result {
     cluster.partition(Vec::new());
     let ids: Vec<NodeId> = cluster.nodes().keys().copied().collect();
     for id in &ids {
-        if cluster.raft(*id).is_err() {
+        if cluster.machine(*id).is_err() {
             cluster.recover(*id)?;
         }
     }
@@ -150,7 +152,7 @@ fn converge(cluster: &mut Cluster) -> Result {
         }
         // Nobody hears a leader for a while, and one stands.
         for id in &ids {
-            if cluster.raft(*id)?.leader().is_some() {
+            if cluster.machine(*id)?.leader().is_some() {
                 cluster.fire(*id, Timer::Election)?;
             }
         }
@@ -158,14 +160,14 @@ fn converge(cluster: &mut Cluster) -> Result {
     }
     let logs = ids
         .iter()
-        .map(|id| cluster.raft(*id).map(|raft| raft.log().entries()));
+        .map(|id| cluster.machine(*id).map(|raft| raft.log().entries()));
     let logs: Vec<_> = logs.map(|log| log.map(render::terms)).collect();
-    Err(format!("the group does not come to one log: {logs:?}"))
+    Err(format!("the group does not come to one log: {logs:?}").into())
 }
 
 /// Whether all members follow one leader and have committed one log.
 fn agree(cluster: &Cluster) -> Result<bool> {
-    let running = cluster.nodes().values().filter_map(|node| node.raft());
+    let running = cluster.nodes().values().filter_map(|node| node.machine());
     let leader = running
         .filter(|raft| raft.is_leader())
         .max_by_key(|raft| raft.term());
@@ -177,7 +179,7 @@ fn agree(cluster: &Cluster) -> Result<bool> {
     }
     let mut views = BTreeSet::new();
     for id in &members.voters {
-        let raft = cluster.raft(*id)?;
+        let raft = cluster.machine(*id)?;
         let last = raft.log().last();
         if raft.leader().is_none() || raft.commit() != last.index || raft.commit() == Index(0) {
             return Ok(false);
@@ -294,15 +296,17 @@ proptest! {
         limit in 1..4usize,
         actions in prop::collection::vec(action(), 1..400),
     ) {
-        let cluster = Cluster::new(size, |config| {
-            config.pre_vote = pre_vote;
-            config.check_quorum = check_quorum;
-            config.batch_entries = limit;
-            config.window_entries = 2 * limit;
-            config.max_waiting = 4;
-            config.max_sessions = 2;
-        });
-        let mut cluster = cluster.map_err(TestCaseError::fail)?;
+        let members = Vec::from_iter((1..=size).map(NodeId));
+        let config = Config {
+            pre_vote,
+            check_quorum,
+            batch_entries: limit,
+            window_entries: 2 * limit,
+            max_waiting: 4,
+            max_sessions: 2,
+            ..Config::new(NodeId(1), members.clone(), Register::default())
+        };
+        let mut cluster = Cluster::new(Replicas::with_config(config), &members)?;
         let mut performed = || {
             actions.iter().try_for_each(|action| perform(&mut cluster, action.clone()))?;
             converge(&mut cluster)

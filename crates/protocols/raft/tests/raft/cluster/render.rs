@@ -1,8 +1,8 @@
-//! What happens, in few words.
+//! Raft's records and nodes in a transcript.
 
-use super::{Member, Op, Register};
-use quorate_machine::{NodeId, Promise};
-use quorate_raft::{Entry, Outcome, Output, Record, Refusal, Request, RoleName, Term};
+use super::Cluster;
+use quorate_raft::{Entry, Flow, Index, Record, Role};
+use quorate_scripts::consensus::Op;
 
 pub(crate) fn record(record: &Record<Op>) -> String {
     match record {
@@ -23,76 +23,53 @@ pub(crate) fn record(record: &Record<Op>) -> String {
     }
 }
 
-pub(crate) fn promise(own: NodeId, promise: &Promise<Member>) -> String {
-    match promise {
-        Promise::Send { to, message } if *to == own => format!("-> itself {message:?}"),
-        Promise::Send { to, message } => format!("-> {to} {message:?}"),
-        Promise::Output(said) => format!("says {}", output(said)),
-    }
-}
-
-pub(crate) fn output(output: &Output<Register>) -> String {
-    match output {
-        Output::Opened { nonce, session } => format!("opened {nonce} as {session}"),
-        Output::Applied {
-            index,
-            session,
-            sequence,
-            command,
-            outcome,
-        } => {
-            let outcome = match outcome {
-                Outcome::Applied(value) => format!("applied, {value}"),
-                Outcome::Repeated(value) => format!("repeated, {value}"),
-                Outcome::Superseded => "superseded".into(),
-                Outcome::Expired => "expired".into(),
+pub(crate) fn status(cluster: &Cluster) -> Vec<String> {
+    let lines = cluster.nodes().iter().map(|(id, node)| {
+        let Some(raft) = node.machine() else {
+            return format!("{id} down");
+        };
+        let role = match raft.role() {
+            Role::Leader(_) => "leader".into(),
+            Role::Candidate(votes) => format!("candidate with {votes:?}"),
+            Role::PreCandidate(votes) => format!("pre-candidate with {votes:?}"),
+            Role::Follower => match raft.leader() {
+                Some(leader) => format!("follower of {leader}"),
+                None => "follower".into(),
+            },
+        };
+        let (term, commit) = (raft.term(), raft.commit());
+        let log = match raft.log().base().index {
+            Index(0) => terms(raft.log().entries()),
+            base => format!("{} after {base}", terms(raft.log().entries())),
+        };
+        let value = raft.replicated().state.0;
+        let unsynced = match node.unsynced() {
+            0 => String::new(),
+            writes => format!(", {writes} writes not on disk"),
+        };
+        format!("{id} {role} in {term}, log {log}, commit {commit}, value {value}{unsynced}")
+    });
+    let mut lines: Vec<String> = lines.collect();
+    for (id, node) in cluster.nodes() {
+        let Some(Role::Leader(leader)) = node.machine().map(|raft| raft.role()) else {
+            continue;
+        };
+        for progress in leader.progress() {
+            let member = &progress.member;
+            let flow = match progress.flow {
+                Flow::Probe { .. } => "probed",
+                Flow::Stream => "streamed to",
+                Flow::Snapshot { .. } => "sent the snapshot",
             };
-            format!("{index} {session}#{sequence} {command:?}: {outcome}")
-        }
-        Output::Answered { id, response } => format!("read {id}: {response}"),
-        Output::Refused { request, refusal } => {
-            let request = match request {
-                Request::Open { nonce } => format!("open {nonce}"),
-                Request::Write { session, sequence } => format!("{session}#{sequence}"),
-                Request::Read { id } => format!("read {id}"),
-                Request::Snapshot => "snapshot".into(),
-                Request::HandOver => "handing over".into(),
-                Request::ChangeMembers => "changing members".into(),
-            };
-            match refusal {
-                Refusal::NotLeader { leader: None } => {
-                    format!("{request}: refused, no leader known")
-                }
-                Refusal::NotLeader {
-                    leader: Some(leader),
-                } => format!("{request}: refused, ask {leader}"),
-                Refusal::Busy => format!("{request}: refused, busy"),
+            if member != id {
+                let (matched, next) = (progress.matched, progress.next);
+                lines.push(format!(
+                    "{id} knows {member} to match {matched}, {flow} from {next}"
+                ));
             }
         }
-        Output::Became { term, role, leader } => became(*term, *role, *leader),
-        Output::Copied { at, .. } => format!("has copied its state at {at:?}"),
-        Output::Saved { at, number } => format!("has saved part {number} of {at:?}"),
-        Output::Installed { at, .. } => format!("has the state of {at:?}"),
-        Output::Members {
-            index,
-            members,
-            is_committed,
-        } => {
-            let committed = if *is_committed { ", committed" } else { "" };
-            format!("members are {members:?} by {index}{committed}")
-        }
-        Output::Unreadable { at } => format!("cannot read the state of {at:?}"),
     }
-}
-
-fn became(term: Term, role: RoleName, leader: Option<NodeId>) -> String {
-    match (role, leader) {
-        (RoleName::Leader, _) => format!("leads {term}"),
-        (RoleName::Candidate, _) => format!("stands for {term}"),
-        (RoleName::PreCandidate, _) => format!("asks whether to stand, in {term}"),
-        (RoleName::Follower, Some(leader)) => format!("follows {leader} in {term}"),
-        (RoleName::Follower, None) => format!("knows no leader in {term}"),
-    }
+    lines
 }
 
 /// The terms of a log, as the paper draws them.

@@ -1,18 +1,36 @@
 //! The application under test: one number.
 
+use crate::{Error, parse};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use quorate_raft::{Index, SnapshotFormat, StateMachine};
+use quorate_replicated::{Index, SnapshotFormat, StateMachine};
 use std::fmt;
+use std::str::FromStr;
 
 /// A number that is set and added to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Register(pub(crate) u64);
+pub struct Register(pub u64);
 
-/// What is done to it. Adding twice is not adding once, so a command applied again shows.
+/// A command of the register.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Op {
+#[non_exhaustive]
+pub enum Op {
+    /// Sets the number.
     Put(u64),
+    /// Adds to the number. This is not idempotent, so a command that is applied twice shows.
     Add(u64),
+}
+
+/// Parses `put=7` or `add=7`.
+impl FromStr for Op {
+    type Err = Error;
+
+    fn from_str(word: &str) -> Result<Op, Error> {
+        match word.split_once('=') {
+            Some(("put", value)) => Ok(Op::Put(parse::number(value)?)),
+            Some(("add", value)) => Ok(Op::Add(parse::number(value)?)),
+            _ => Err(format!("`{word}` is not a command, such as put=7 or add=7").into()),
+        }
+    }
 }
 
 impl fmt::Debug for Op {
