@@ -1,89 +1,107 @@
 //! Scenarios of two-phase commit as scripts with their transcripts, one file each in `scripts/`.
 //!
-//! A script is prose (`#`), commands (`>`) and, indented below each command, what it led to. The transcript must
-//! come out again to the letter. After a change that is meant, `UPDATE_GOLDEN=1 cargo test -p quorate-commit --test
-//! golden` writes the transcripts anew, to be read in the diff.
+//! The commands are those of `quorate_scripts`, and these:
 //!
-//! ```text
-//! nodes 3                          start a group
-//! begin n1 r1 n2 n3                a caller asks n1 to commit something at n2 and n3; `agreed` by consensus
-//! ask n1 r2 n1.1.1                 a caller asks what has become of it
-//! yes n2 n1.1.1 | no ... | done ...    the resource of n2 says so
-//! sync n1                          all that n1 has written becomes durable
-//! deliver n1 n2                    all that n1 has sent to n2 arrives; `all`: everything, until nothing is left
-//! repeat n1 n2                     the same, and it will arrive once more
-//! lose n1 n2                       what n1 has sent to n2 is lost
-//! votes n1 n1.1.1 | waiting n2 n1.1.1  a timer fires
-//! crash n1 | recover n1
-//! ```
+//! | command | effect |
+//! |---|---|
+//! | `begin n1 r1 n2 n3 [agreed]` | asks `n1` to commit work at `n2` and `n3`; with `agreed`, by consensus |
+//! | `ask n1 r2 n1.1.1` | asks for the outcome of a transaction |
+//! | `yes n2 n1.1.1`, `no n2 n1.1.1` | the resource of `n2` votes |
+//! | `done n2 n1.1.1` | the resource of `n2` has carried out the decision |
+//! | `timeout n1 votes n1.1.1`, `timeout n2 waiting n1.1.1` | the timer of a coordinator or of a participant fires |
 
-mod group;
+use quorate_commit::{Command, Commit, Config, Mode, RequestId, TxnId, Vote, invariants};
+use quorate_machine::NodeId;
+use quorate_scripts::parse::{node, number};
+use quorate_scripts::{Cluster, Handled, Node, Nodes, Options, Result, Scripted};
 
-use group::Group;
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::PathBuf;
+type Member = Commit<()>;
 
-fn directory() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/scripts")
+struct CommitScript {
+    members: Vec<NodeId>,
 }
 
-/// The script with the transcript that comes of it.
-fn played(script: &str) -> Result<String, String> {
-    let mut group = Group::default();
-    let mut played = String::new();
-    for (number, line) in script.lines().enumerate() {
-        if line.starts_with("  ") {
-            continue; // what happened the last time
-        }
-        played.push_str(line);
-        played.push('\n');
-        if let Some(command) = line.strip_prefix("> ") {
-            let happened = group.direct(command);
-            let happened =
-                happened.map_err(|why| format!("line {}, {command}: {why}", number + 1))?;
-            for line in happened {
-                played.push_str("  ");
-                played.push_str(&line);
-                played.push('\n');
+impl Scripted for CommitScript {
+    type Machine = Member;
+
+    fn new(members: &[NodeId], _: &mut Options<'_>) -> Result<Self> {
+        let members = members.to_vec();
+        Ok(CommitScript { members })
+    }
+
+    fn config(&self, id: NodeId) -> Result<Config> {
+        Ok(Config {
+            remembered: 1,
+            ..Config::new(id, self.members.iter().copied())
+        })
+    }
+
+    fn command(cluster: &mut Cluster<Self>, words: &[&str]) -> Result<Handled> {
+        let command = match words {
+            ["begin", _, id, rest @ ..] => {
+                let (mode, participants) = match rest {
+                    [participants @ .., "agreed"] => (Mode::NonBlocking, participants),
+                    participants => (Mode::Blocking, participants),
+                };
+                let work = participants.iter().map(|word| Ok((node(word)?, ())));
+                Command::Begin {
+                    request: request(id)?,
+                    mode,
+                    work: work.collect::<Result<_>>()?,
+                }
             }
+            ["ask", _, id, txn] => Command::Ask {
+                request: request(id)?,
+                txn: transaction(txn)?,
+            },
+            [vote @ ("yes" | "no"), _, txn] => Command::Prepared {
+                txn: transaction(txn)?,
+                vote: if *vote == "yes" { Vote::Yes } else { Vote::No },
+            },
+            ["done", _, txn] => Command::Done {
+                txn: transaction(txn)?,
+            },
+            _ => return Ok(Handled::No),
+        };
+        cluster.command(node(words[1])?, command)?;
+        Ok(Handled::Yes)
+    }
+
+    fn stepped(&mut self, before: &Member, node: &Node<Member>) -> Result {
+        let after = node.machine().ok_or("the node is down")?;
+        invariants::step(before, after)?;
+        Ok(invariants::node(after)?)
+    }
+
+    fn check(&mut self, nodes: &Nodes<Member>) -> Result {
+        match invariants::agreement(nodes.values().map(Node::durable)) {
+            true => Ok(()),
+            false => Err("two disks have different decisions on a transaction".into()),
         }
     }
-    Ok(played)
 }
 
-fn play(name: &str) {
-    let path = directory().join(name).with_extension("txt");
-    let script = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
-    let played = played(&script).unwrap_or_else(|why| panic!("{path:?}: {why}"));
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&path, played).unwrap_or_else(|error| panic!("{path:?}: {error}"));
-    } else {
-        assert_eq!(script, played, "{path:?}");
-    }
+/// Parses `r1`.
+fn request(word: &str) -> Result<RequestId> {
+    let id = word.strip_prefix('r');
+    let id = id.ok_or_else(|| format!("`{word}` is not a request, such as r1"))?;
+    Ok(RequestId(number(id)?))
 }
 
-macro_rules! scenarios {
-    ($($name:ident)*) => {
-        $(#[test]
-        fn $name() {
-            play(stringify!($name));
-        })*
-
-        #[test]
-        fn every_script_is_played() {
-            let files = fs::read_dir(directory()).expect("the scripts are there");
-            let files = files.map(|file| file.expect("a directory entry").path());
-            let files: BTreeSet<_> = files
-                .filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()))
-                .collect();
-            let played = BTreeSet::from([$(stringify!($name).to_owned()),*]);
-            assert_eq!(files, played);
-        }
+/// Parses `n1.2.3`, which is transaction 3 in epoch 2 of the coordinator `n1`.
+fn transaction(word: &str) -> Result<TxnId> {
+    let [coordinator, epoch, count] = Vec::from_iter(word.split('.'))[..] else {
+        return Err(format!("`{word}` is not a transaction, such as n1.1.1").into());
     };
+    Ok(TxnId {
+        coordinator: node(coordinator)?,
+        epoch: number(epoch)?,
+        number: number(count)?,
+    })
 }
 
-scenarios! {
+quorate_scripts::scripts! {
+    CommitScript:
     commit
     vote_against
     coordinator_crashes_before_it_has_decided

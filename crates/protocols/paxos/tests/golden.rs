@@ -1,76 +1,140 @@
 //! Scenarios of Paxos as scripts with their transcripts, one file each in `scripts/`.
 //!
-//! A script is prose (`#`), commands (`>`) and, indented below each command, what it led to; the commands are
-//! those of [`group::Group::direct`]. The transcript must come out again to the letter. After a change that is
-//! meant, `UPDATE_GOLDEN=1 cargo test -p quorate-paxos --test golden` writes the transcripts anew, to be read in
-//! the diff. What a scenario is about is stated with `expect`, which fails whether or not transcripts are being
-//! written; so does any violated invariant.
+//! The commands are those of `quorate_scripts`, and these:
+//!
+//! | command | effect |
+//! |---|---|
+//! | `nodes 3 open=1 waiting=1 keys=1` | starts a group with these limits |
+//! | `propose n1 7 k v`, `read n1 8 k` | submits request 7 or 8 for the key `k` |
+//! | `release n1 k` | releases the keys below `k` |
+//! | `inject n2->n1 prepare k 5.2` | also `promised`, `accept k 5.2 v`, `accepted`, `refused k 5.2 6.3` and `decided k v` |
+//! | `expect n1 decided.k=v attempts=1` | the value that the node has learned, or `none`; its open attempts |
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
+use quorate_machine::NodeId;
+use quorate_paxos::{Ballot, Command, Config, Message, Paxos, invariants};
+use quorate_scripts::parse::{node, number};
+use quorate_scripts::{Cluster, Handled, Node, Nodes, Options, Result, Scripted};
 
-mod group;
+type Member = Paxos<String, String>;
 
-use group::Group;
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::PathBuf;
+/// The configuration of all nodes, except for their ids.
+struct PaxosScript(Config);
 
-fn directory() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/scripts")
-}
+impl Scripted for PaxosScript {
+    type Machine = Member;
 
-/// The script with what its commands lead to now.
-fn transcript(script: &str) -> Result<String, String> {
-    let mut group = Group::default();
-    let mut lines = Vec::new();
-    for (number, line) in (1..).zip(script.lines()) {
-        if line.starts_with("  ") {
-            continue; // what it led to before
+    fn new(members: &[NodeId], options: &mut Options<'_>) -> Result<Self> {
+        let usual = Config::new(NodeId(1), members.iter().copied());
+        Ok(PaxosScript(Config {
+            open_max: options.number("open", usual.open_max)?,
+            waiting_max: options.number("waiting", usual.waiting_max)?,
+            keys_max: options.number("keys", usual.keys_max)?,
+            ..usual
+        }))
+    }
+
+    fn config(&self, id: NodeId) -> Result<Config> {
+        let mut config = self.0.clone();
+        config.id = id;
+        config.validate().map_err(|error| error.to_string())?;
+        Ok(config)
+    }
+
+    fn command(cluster: &mut Cluster<Self>, words: &[&str]) -> Result<Handled> {
+        let command = match *words {
+            ["propose", _, request, key, value] => Command::Propose {
+                request: number(request)?,
+                key: key.into(),
+                value: value.into(),
+            },
+            ["read", _, request, key] => Command::Read {
+                request: number(request)?,
+                key: key.into(),
+            },
+            ["release", _, below] => Command::Release {
+                below: below.into(),
+            },
+            _ => return Ok(Handled::No),
+        };
+        cluster.command(node(words[1])?, command)?;
+        Ok(Handled::Yes)
+    }
+
+    fn field(cluster: &Cluster<Self>, id: NodeId, key: &str) -> Result<Option<String>> {
+        let paxos = cluster.machine(id)?;
+        if let Some(key) = key.strip_prefix("decided.") {
+            let value = paxos.decided(&key.to_owned());
+            return Ok(Some(value.map_or("none".into(), String::clone)));
         }
-        lines.push(line.to_owned());
-        if let Some(command) = line.strip_prefix("> ") {
-            let happened = group.direct(command);
-            let happened = happened.map_err(|error| format!("line {number}: {error}"))?;
-            lines.extend(happened.into_iter().map(|line| format!("  {line}")));
+        Ok((key == "attempts").then(|| paxos.attempts().len().to_string()))
+    }
+
+    fn message(words: &[&str]) -> Result<Message<String, String>> {
+        let [kind, key, ref rest @ ..] = *words else {
+            return Err("a message has a kind and a key".into());
+        };
+        let key = key.to_owned();
+        let ballot = |at: usize| parse_ballot(rest[at]);
+        Ok(match (kind, rest.len()) {
+            ("prepare", 1) => Message::Prepare {
+                key,
+                ballot: ballot(0)?,
+            },
+            ("promised", 1) => Message::Promised {
+                key,
+                ballot: ballot(0)?,
+                accepted: None,
+            },
+            ("accept", 2) => Message::Accept {
+                key,
+                ballot: ballot(0)?,
+                value: rest[1].into(),
+            },
+            ("accepted", 1) => Message::Accepted {
+                key,
+                ballot: ballot(0)?,
+            },
+            ("refused", 2) => Message::Refused {
+                key,
+                ballot: ballot(0)?,
+                promised: ballot(1)?,
+            },
+            ("decided", 1) => Message::Decided {
+                key,
+                value: rest[0].into(),
+            },
+            _ => return Err("there is no such message".into()),
+        })
+    }
+
+    fn stepped(&mut self, before: &Member, node: &Node<Member>) -> Result {
+        let after = node.machine().ok_or("the node is down")?;
+        invariants::step(before, after)?;
+        Ok(invariants::node(node.config(), after)?)
+    }
+
+    fn check(&mut self, nodes: &Nodes<Member>) -> Result {
+        let running = || nodes.values().filter_map(Node::machine);
+        let mut keys = running().flat_map(|paxos| paxos.state().instances.keys());
+        match keys.find(|key| !invariants::agreement(running(), key)) {
+            Some(key) => Err(format!("two values are decided for {key}").into()),
+            None => Ok(()),
         }
     }
-    Ok(lines.join("\n") + "\n")
 }
 
-fn play(name: &str) {
-    let path = directory().join(name).with_extension("txt");
-    let script = fs::read_to_string(&path).unwrap();
-    let played = match transcript(&script) {
-        Ok(played) => played,
-        Err(failure) => panic!("{path:?}: {failure}"),
-    };
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&path, played).unwrap();
-        return;
-    }
-    assert_eq!(played, script, "{path:?}");
+/// Parses `5.2`, which is round 5 of node 2.
+fn parse_ballot(word: &str) -> Result<Ballot> {
+    let parts = word.split_once('.');
+    let (round, id) = parts.ok_or_else(|| format!("`{word}` is not a ballot, such as 5.2"))?;
+    Ok(Ballot {
+        round: number(round)?,
+        node: NodeId(number(id)?),
+    })
 }
 
-macro_rules! scenarios {
-    ($($name:ident)*) => {
-        $(#[test]
-        fn $name() {
-            play(stringify!($name));
-        })*
-
-        #[test]
-        fn every_script_is_played() {
-            let files = fs::read_dir(directory()).unwrap().map(|file| file.unwrap().path());
-            let files: BTreeSet<_> = files
-                .filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()))
-                .collect();
-            let played = BTreeSet::from([$(stringify!($name).to_owned()),*]);
-            assert_eq!(files, played);
-        }
-    };
-}
-
-scenarios! {
+quorate_scripts::scripts! {
+    PaxosScript:
     a_ballot_is_not_used_again_after_a_crash
     a_decision
     a_promise_outlives_a_crash

@@ -1,342 +1,149 @@
-//! Three members, their disks, a network that does as a random number says, and applications that remember
-//! what they have seen. What happens is written down, for scripts.
+//! The applications of a scripted group, which check what is delivered to them.
+//!
+//! | command | effect |
+//! |---|---|
+//! | `nodes 3 batch=4 window=8` | starts a group with these limits |
+//! | `broadcast n1 10 11` | the application broadcasts these messages together |
+//! | `consume n1 2` | the application has consumed the messages up to this position |
+//! | `expect n3 seen=n1#1,n2#1 kept=0` | the messages delivered to the application, in order; the number on the disk |
 
-use quorate_broadcast::{Broadcast, Command, Config, Ledger, Message, Output, Timer, invariants};
-use quorate_clocks::{Causality, VectorClock};
-use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};
+use quorate_broadcast::{Broadcast, Command, Config, Output, invariants};
+use quorate_clocks::VectorClock;
+use quorate_machine::NodeId;
+use quorate_scripts::parse::{node, number};
+use quorate_scripts::{Cluster, Handled, Node, Nodes, Options, Result, Scripted};
 use std::collections::BTreeMap;
 
-pub(crate) const MEMBERS: usize = 3;
+pub(crate) type Member = Broadcast<u64>;
+pub(crate) type Group = Cluster<Applications>;
 
 /// A message by sender and number.
-type Name = (NodeId, u64);
+pub(crate) type Name = (NodeId, u64);
 
-/// What an application knows; it survives crashes of its node.
-#[derive(Default)]
-struct Application {
-    /// By position, from 1.
-    seen: Vec<Name>,
-}
-
-struct Member {
+/// The history of the applications, which survives the crashes of their nodes.
+pub(crate) struct Applications {
+    /// The configuration of all nodes, except for their ids.
     config: Config,
-    disk: Ledger<u64>,
-    /// Absent while it is down.
-    host: Option<Host<Broadcast<u64>>>,
-    env: ManualEnvironment<Broadcast<u64>>,
-    application: Application,
-}
-
-pub(crate) struct Group {
-    members: Vec<Member>,
-    network: Vec<(NodeId, NodeId, Message<u64>)>,
-    commands: u64,
-    /// What the sender's application had seen when it asked for this payload.
+    pub(crate) commands: u64,
+    /// The messages that were delivered to each application, in order.
+    pub(crate) seen: BTreeMap<NodeId, Vec<Name>>,
+    /// For each payload, the messages that its application had seen when it broadcast it.
     causes: BTreeMap<u64, Vec<Name>>,
     payloads: BTreeMap<Name, u64>,
-    clocks: BTreeMap<Name, VectorClock<NodeId>>,
-    /// What was written, sent and told since it was last taken.
-    pub(crate) happened: Vec<String>,
+    pub(crate) clocks: BTreeMap<Name, VectorClock<NodeId>>,
 }
 
-impl Group {
-    pub(crate) fn new(batch: usize, window: usize) -> Self {
-        let ids = (1..=MEMBERS as u32).map(NodeId);
-        let members = ids.clone().map(|id| Member {
+impl Applications {
+    pub(crate) fn with_limits(members: &[NodeId], batch: usize, window: usize) -> Self {
+        Applications {
             config: Config {
                 batch_messages: batch,
                 window_messages: window,
-                ..Config::new(id, ids.clone())
+                ..Config::new(NodeId(1), members.iter().copied())
             },
-            disk: Ledger::default(),
-            host: None,
-            env: ManualEnvironment::default(),
-            application: Application::default(),
-        });
-        let mut group = Group {
-            members: members.collect(),
-            network: Vec::new(),
             commands: 0,
+            seen: members.iter().map(|id| (*id, Vec::new())).collect(),
             causes: BTreeMap::new(),
             payloads: BTreeMap::new(),
             clocks: BTreeMap::new(),
-            happened: Vec::new(),
-        };
-        (0..MEMBERS).for_each(|member| group.start(member));
-        group
-    }
-
-    pub(crate) fn random_step(&mut self, choice: u32) {
-        let member = choice as usize / 16 % MEMBERS;
-        let rest = choice as usize / 64;
-        match choice % 16 {
-            0..=2 => {
-                let first = self.commands * 8;
-                self.broadcast(member, (first..=first + rest as u64 % 3).collect());
-            }
-            3..=7 => self.deliver(rest, false),
-            8 => self.deliver(rest, true),
-            9 if !self.network.is_empty() => {
-                self.network.swap_remove(rest % self.network.len());
-            }
-            10 | 11 => self.fire(member, Timer::Flush),
-            12 => self.fire(member, Timer::Repair),
-            13 => self.sync(member),
-            14 => self.consume(member, rest),
-            _ if rest.is_multiple_of(4) => self.crash_or_start(member),
-            _ => self.sync(member),
         }
     }
 
-    /// Everybody is up, nothing is lost any more, and applications consume.
-    pub(crate) fn heal(&mut self) {
-        for member in 0..MEMBERS {
-            if self.members[member].host.is_none() {
-                self.start(member);
-            }
+    fn delivered(&mut self, id: NodeId, position: u64, name: Name, payload: u64) -> Result {
+        if *self.payloads.entry(name).or_insert(payload) != payload {
+            return Err(format!("two messages have the number {name:?}").into());
         }
-        for _ in 0..200 {
-            for member in 0..MEMBERS {
-                self.fire(member, Timer::Repair);
-            }
-            while !self.network.is_empty() {
-                self.deliver(0, false);
-                for member in 0..MEMBERS {
-                    self.fire(member, Timer::Flush);
-                    self.sync(member);
-                }
-            }
-            for member in 0..MEMBERS {
-                self.sync(member);
-                self.consume(member, usize::MAX);
-            }
-        }
-    }
-
-    /// Whether the records that a member would write anew come to what it has, with those before them and without.
-    pub(crate) fn check_compacted(&self, member: usize) {
-        let this = &self.members[member];
-        let Some(host) = &this.host else {
-            return;
-        };
-        let mut all = this.disk.clone();
-        for record in this.env.unsynced.iter().flatten() {
-            Broadcast::apply(&mut all, record);
-        }
-        for mut ledger in [Ledger::default(), all] {
-            #[allow(deprecated, reason = "the former name must give the same records")]
-            let former = host.machine.restate(&this.config, None);
-            assert_eq!(former, host.machine.compact(&this.config, None));
-            for record in host.machine.compact(&this.config, None) {
-                Broadcast::apply(&mut ledger, &record);
-            }
-            assert_eq!(ledger, *host.machine.ledger());
-        }
-    }
-
-    /// What has not reached everybody.
-    pub(crate) fn unsettled(&self) -> Vec<String> {
-        let holds = |member: &Member| member.disk.received().clone();
-        let first = holds(&self.members[0]);
-        let mut wrong = Vec::new();
-        for member in &self.members {
-            let id = member.config.id;
-            if holds(member) != first {
-                wrong.push(format!("{id} holds {:?}, not {first:?}", holds(member)));
-            }
-            if *member.disk.delivered() != first {
-                wrong.push(format!("{id} has delivered {:?}", member.disk.delivered()));
-            }
-            let total: u64 = first.iter().map(|(_, count)| count).sum();
-            if member.application.seen.len() as u64 != total {
-                wrong.push(format!(
-                    "{id} has told {} of {total}",
-                    member.application.seen.len()
-                ));
-            }
-        }
-        wrong
-    }
-
-    /// How many messages the disk of a member keeps.
-    pub(crate) fn kept(&self, member: usize) -> usize {
-        let disk = &self.members[member].disk;
-        let ids = self.members.iter().map(|member| member.config.id);
-        ids.map(|id| disk.kept(id).0).sum()
-    }
-
-    /// One message happened before another if it was delivered to the other's sender before that one was
-    /// broadcast: as its sender's own order has it, which is part of what is compared elsewhere.
-    pub(crate) fn compare_clocks(&self) {
-        for (one, clock) in &self.clocks {
-            for (other, later) in &self.clocks {
-                let before = |first: &Name, second: &Name| {
-                    let sender = self.members.iter().find(|m| m.config.id == second.0);
-                    let seen = sender.map(|member| &member.application.seen);
-                    let place = |name| seen.and_then(|seen| seen.iter().position(|n| n == name));
-                    place(first) < place(second)
-                };
-                let expected = match (before(one, other), before(other, one)) {
-                    _ if one == other => Causality::Equal,
-                    (true, true) => unreachable!("each before the other"),
-                    (true, false) => Causality::Before,
-                    (false, true) => Causality::After,
-                    (false, false) => Causality::Concurrent,
-                };
-                assert_eq!(clock.compare(later), expected, "{one:?} and {other:?}");
-            }
-        }
-    }
-
-    pub(crate) fn broadcast(&mut self, member: usize, payloads: Vec<u64>) {
-        let seen = self.members[member].application.seen.clone();
-        for payload in &payloads {
-            self.causes.insert(*payload, seen.clone());
-        }
-        let id = self.commands;
-        self.commands += 1;
-        self.step(member, Event::Command(Command::Broadcast { id, payloads }));
-    }
-
-    /// The place in the network of the oldest message between two members.
-    pub(crate) fn oldest(&self, from: u32, to: u32) -> Option<usize> {
-        let mut network = self.network.iter();
-        network.position(|(a, b, _)| (a.0, b.0) == (from, to))
-    }
-
-    pub(crate) fn lose(&mut self, at: usize) {
-        self.network.remove(at);
-    }
-
-    /// What the application of a member has seen, in words.
-    pub(crate) fn seen(&self, member: usize) -> String {
-        let seen = self.members[member].application.seen.iter();
-        let seen: Vec<String> = seen
-            .map(|(sender, number)| format!("{sender}#{number}"))
-            .collect();
-        seen.join(" ")
-    }
-
-    pub(crate) fn deliver(&mut self, at: usize, again: bool) {
-        if self.network.is_empty() {
-            return;
-        }
-        let at = at % self.network.len();
-        let (from, to, message) = match again {
-            true => self.network[at].clone(),
-            false => self.network.remove(at),
-        };
-        let to = to.0 as usize - 1;
-        self.step(to, Event::Receive { from, message });
-    }
-
-    pub(crate) fn fire(&mut self, member: usize, timer: Timer) {
-        if self.members[member].env.take_timer(timer) {
-            self.step(member, Event::Timeout(timer));
-        }
-    }
-
-    pub(crate) fn consume(&mut self, member: usize, position: usize) {
-        let seen = self.members[member].application.seen.len();
-        let position = position.min(seen) as u64;
-        self.step(member, Event::Command(Command::Consumed { position }));
-    }
-
-    fn step(&mut self, member: usize, event: Event<Broadcast<u64>>) {
-        let this = &mut self.members[member];
-        let Some(host) = &mut this.host else {
-            return;
-        };
-        let (before, written) = (host.machine.clone(), this.env.unsynced.len());
-        host.step(&this.config, event, &mut Effects::new(), &mut this.env);
-        invariants::step(&before, &host.machine).expect("nothing is taken back");
-        invariants::window(&this.config, &before, &host.machine).expect("there was room");
-        self.settle(member, written);
-    }
-
-    /// Notes what a step did; before it, the records of so many steps were not durable.
-    fn settle(&mut self, member: usize, unsynced: usize) {
-        let written = self.members[member].env.unsynced.iter().skip(unsynced);
-        let written = written.flatten().map(|record| format!("writes {record:?}"));
-        self.happened.extend(written);
-        self.release(member);
-    }
-
-    pub(crate) fn sync(&mut self, member: usize) {
-        let this = &mut self.members[member];
-        while let Some(records) = this.env.write_oldest(&mut this.disk) {
-            if let Some(host) = &mut this.host {
-                host.synced(records.len() as u64, &mut this.env);
-            }
-        }
-        self.release(member);
-    }
-
-    fn release(&mut self, member: usize) {
-        let from = self.members[member].config.id;
-        for promise in std::mem::take(&mut self.members[member].env.left) {
-            match promise {
-                Promise::Send { to, message } => {
-                    assert!(Broadcast::backed(to, &message, &self.members[member].disk));
-                    self.happened.push(format!("to {to}: {message:?}"));
-                    self.network.push((from, to, message));
-                }
-                Promise::Output(output) => {
-                    self.happened.push(format!("tells {output:?}"));
-                    self.told(member, output);
-                }
-            }
-        }
-    }
-
-    /// The properties, as an application sees them.
-    fn told(&mut self, member: usize, output: Output<u64>) {
-        match output {
-            Output::Delivered(delivery) => {
-                for message in delivery.messages() {
-                    let name = (message.sender, message.sequence);
-                    let payload = *self.payloads.entry(name).or_insert(*message.payload);
-                    assert_eq!(
-                        payload, *message.payload,
-                        "two messages have the number {name:?}"
-                    );
-                    self.clocks
-                        .insert(name, delivery.clock_of(message.sequence));
-                    self.delivered(member, message.position, name, payload);
-                }
-            }
-            Output::Stable { sequence } => {
-                let id = self.members[member].config.id;
-                let disks = self.members.iter().map(|one| (one.config.id, &one.disk));
-                assert_eq!(invariants::member_without(id, sequence, disks), None);
-            }
-            Output::Accepted { .. } | Output::Refused { .. } | Output::Lost { .. } => {}
-        }
-    }
-
-    fn delivered(&mut self, member: usize, position: u64, name: Name, payload: u64) {
-        let seen = &mut self.members[member].application.seen;
-        let at = position as usize - 1;
+        let seen = self.seen.entry(id).or_default();
         let earlier = (1..name.1).map(|number| (name.0, number));
         let causes = self.causes[&payload].iter().copied().chain(earlier);
         let is_later = |other: &Name| other.0 == name.0 && other.1 > name.1;
-        let violations = invariants::delivery(seen, at, name, causes, is_later);
-        assert_eq!(violations, [], "{name:?} at {position}");
-    }
-
-    pub(crate) fn crash_or_start(&mut self, member: usize) {
-        let this = &mut self.members[member];
-        if this.host.is_none() {
-            return self.start(member);
+        match &invariants::delivery(seen, position as usize - 1, name, causes, is_later)[..] {
+            [] => Ok(()),
+            violations => Err(format!("{name:?} at {position}: {violations:?}").into()),
         }
-        this.host = None;
-        this.env = ManualEnvironment::default();
+    }
+}
+
+pub(crate) fn broadcast(group: &mut Group, member: NodeId, payloads: Vec<u64>) -> Result {
+    let applications = &mut group.protocol;
+    let seen = applications.seen.entry(member).or_default();
+    let causes = payloads.iter().map(|payload| (*payload, seen.clone()));
+    applications.causes.extend(causes);
+    let id = applications.commands;
+    applications.commands += 1;
+    group.command(member, Command::Broadcast { id, payloads })
+}
+
+/// Consumes the messages up to `position`, or all that were delivered if those are fewer.
+pub(crate) fn consume(group: &mut Group, member: NodeId, position: usize) -> Result {
+    let seen = group.protocol.seen.get(&member).map_or(0, Vec::len);
+    let position = position.min(seen) as u64;
+    group.command(member, Command::Consumed { position })
+}
+
+/// The number of messages on a member's disk.
+pub(crate) fn kept(group: &Group, member: NodeId) -> Result<usize> {
+    let disk = group.node(member)?.durable();
+    Ok(group.ids().into_iter().map(|id| disk.kept(id).0).sum())
+}
+
+impl Scripted for Applications {
+    type Machine = Member;
+
+    fn new(members: &[NodeId], options: &mut Options<'_>) -> Result<Self> {
+        let (batch, window) = (options.number("batch", 4)?, options.number("window", 8)?);
+        Ok(Applications::with_limits(members, batch, window))
     }
 
-    fn start(&mut self, member: usize) {
-        let this = &mut self.members[member];
-        let id = this.config.id;
-        this.host = Some(Host::start(id, &this.config, &this.disk, &mut this.env));
-        self.settle(member, 0);
+    fn config(&self, id: NodeId) -> Result<Config> {
+        let mut config = self.config.clone();
+        config.id = id;
+        Ok(config)
+    }
+
+    fn command(group: &mut Group, words: &[&str]) -> Result<Handled> {
+        match words {
+            ["broadcast", member, payloads @ ..] => {
+                let payloads = payloads.iter().map(|word| number(word));
+                broadcast(group, node(member)?, payloads.collect::<Result<_>>()?)?;
+            }
+            ["consume", member, position] => consume(group, node(member)?, number(position)?)?,
+            _ => return Ok(Handled::No),
+        }
+        Ok(Handled::Yes)
+    }
+
+    fn field(group: &Group, id: NodeId, key: &str) -> Result<Option<String>> {
+        let seen = group.protocol.seen.get(&id).into_iter().flatten();
+        let seen = seen.map(|(sender, number)| format!("{sender}#{number}"));
+        Ok(match key {
+            "seen" => Some(Vec::from_iter(seen).join(",")),
+            "kept" => Some(kept(group, id)?.to_string()),
+            _ => None,
+        })
+    }
+
+    fn stepped(&mut self, before: &Member, node: &Node<Member>) -> Result {
+        let after = node.machine().ok_or("the node is down")?;
+        invariants::step(before, after)?;
+        Ok(invariants::window(node.config(), before, after)?)
+    }
+
+    fn output(&mut self, nodes: &Nodes<Member>, id: NodeId, output: &Output<u64>) -> Result {
+        match output {
+            Output::Delivered(delivery) => delivery.messages().try_for_each(|message| {
+                let name = (message.sender, message.sequence);
+                self.clocks.insert(name, delivery.clock_of(name.1));
+                self.delivered(id, message.position, name, *message.payload)
+            }),
+            Output::Stable { sequence } => {
+                let disks = nodes.iter().map(|(id, node)| (*id, node.durable()));
+                match invariants::member_without(id, *sequence, disks) {
+                    Some(member) => Err(format!("{member} lacks a stable message").into()),
+                    None => Ok(()),
+                }
+            }
+            Output::Accepted { .. } | Output::Refused { .. } | Output::Lost { .. } => Ok(()),
+        }
     }
 }

@@ -1,9 +1,96 @@
-//! Random executions: messages lost, repeated and reordered, members that crash with part of their writes,
-//! applications that are slow to consume. What is delivered is held against what every application had
-//! seen when it broadcast, which knows nothing of clocks.
+//! Random executions: messages are lost, repeated and reordered, members crash with unsynced writes, and applications
+//! are slow to consume. Deliveries are compared with what each application had seen when it broadcast, without clocks.
 
-use crate::group::{Group, MEMBERS};
+use crate::group::{Applications, Group, Member, Name, broadcast, consume, kept};
 use proptest::prelude::*;
+use quorate_broadcast::{Ledger, Timer};
+use quorate_clocks::Causality;
+use quorate_machine::{Machine, NodeId};
+use quorate_scripts::{Link, Node, Result};
+
+const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// Runs the steps that `choices` select, and then ends all faults and lets the group finish.
+fn run(window: usize, choices: &[u32]) -> Result<Group> {
+    let mut group = Group::new(Applications::with_limits(&MEMBERS, 3, window), &MEMBERS)?;
+    for choice in choices.iter().map(|choice| *choice as usize) {
+        random_step(&mut group, choice)?;
+        check_compacted(group.node(MEMBERS[choice % MEMBERS.len()])?);
+    }
+    heal(&mut group)?;
+    Ok(group)
+}
+
+fn random_step(group: &mut Group, choice: usize) -> Result {
+    let (member, rest) = (MEMBERS[choice / 16 % MEMBERS.len()], choice / 64);
+    let is_up = group.machine(member).is_ok();
+    match (choice % 16, in_flight(group, rest)) {
+        (0..=2, _) if is_up => {
+            let first = group.protocol.commands * 8;
+            broadcast(group, member, (first..=first + rest as u64 % 3).collect())
+        }
+        (kind @ 3..=8, Some((link, nth))) => group.deliver(link, nth, kind == 8),
+        (9, Some((link, nth))) => group.lose(link, nth),
+        (10 | 11, _) => group.fire(member, Timer::Flush).map(drop),
+        (12, _) => group.fire(member, Timer::Repair).map(drop),
+        (14, _) if is_up => consume(group, member, rest),
+        (15, _) if rest.is_multiple_of(4) && is_up => group.crash(member, 0),
+        (15, _) if rest.is_multiple_of(4) => group.recover(member),
+        (13 | 15, _) => group.sync(member, usize::MAX),
+        _ => Ok(()),
+    }
+}
+
+/// Selects one of the messages in flight, if there are any.
+fn in_flight(group: &Group, pick: usize) -> Option<(Link, usize)> {
+    let wires = group.wires().iter();
+    let all =
+        Vec::from_iter(wires.flat_map(|(link, wire)| (0..wire.len()).map(|nth| (*link, nth))));
+    Some(all[pick.checked_rem(all.len())?])
+}
+
+fn heal(group: &mut Group) -> Result {
+    for member in MEMBERS {
+        if group.machine(member).is_err() {
+            group.recover(member)?;
+        }
+    }
+    for _ in 0..200 {
+        for member in MEMBERS {
+            group.fire(member, Timer::Repair)?;
+            group.fire(member, Timer::Flush)?;
+        }
+        group.run(true)?;
+        for member in MEMBERS {
+            consume(group, member, usize::MAX)?;
+        }
+    }
+    Ok(())
+}
+
+/// The records of a compaction must give the member's state, with the earlier records and without them.
+fn check_compacted(node: &Node<Member>) {
+    let Some(member) = node.machine() else {
+        return;
+    };
+    let records = member.compact(node.config(), None);
+    #[allow(deprecated, reason = "the former name must give the same records")]
+    let former = member.restate(node.config(), None);
+    assert_eq!(former, records);
+    for mut ledger in [Ledger::default(), node.durable_once_synced()] {
+        for record in &records {
+            Member::apply(&mut ledger, record);
+        }
+        assert_eq!(ledger, *member.ledger());
+    }
+}
+
+/// Whether `first` was delivered to the sender of `second` before that one.
+fn happened_before(applications: &Applications, first: &Name, second: &Name) -> bool {
+    let seen = &applications.seen[&second.0];
+    let place = |name| seen.iter().position(|other| other == name);
+    place(first) < place(second)
+}
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
@@ -13,28 +100,36 @@ proptest! {
         choices in proptest::collection::vec(any::<u32>(), 0..600),
         window in 4_usize..12,
     ) {
-        let mut group = Group::new(3, window);
-        for choice in choices {
-            group.random_step(choice);
-            group.check_compacted(choice as usize % MEMBERS);
-        }
-        group.heal();
-        prop_assert_eq!(group.unsettled(), Vec::<String>::new());
-        for member in 0..MEMBERS {
-            prop_assert_eq!(group.kept(member), 0, "what everybody has consumed is let go");
+        let group = run(window, &choices)?;
+        let all = group.node(MEMBERS[0])?.durable().received();
+        let total: u64 = all.iter().map(|(_, count)| count).sum();
+        for member in MEMBERS {
+            let disk = group.node(member)?.durable();
+            prop_assert_eq!(disk.received(), all);
+            prop_assert_eq!(disk.delivered(), all);
+            prop_assert_eq!(group.protocol.seen[&member].len() as u64, total);
+            prop_assert_eq!(kept(&group, member)?, 0, "consumed messages are dropped");
         }
     }
 
-    /// Vector times of all messages against the definition of happens-before.
+    /// Compares the vector times of all messages with the definition of happens-before.
     #[test]
     fn clocks_are_ordered_exactly_as_messages_happened(
         choices in proptest::collection::vec(any::<u32>(), 0..300),
     ) {
-        let mut group = Group::new(3, 64);
-        for choice in choices {
-            group.random_step(choice);
+        let applications = run(64, &choices)?.protocol;
+        let before = |first, second| happened_before(&applications, first, second);
+        for (one, clock) in &applications.clocks {
+            for (other, later) in &applications.clocks {
+                let expected = match (before(one, other), before(other, one)) {
+                    _ if one == other => Causality::Equal,
+                    (true, true) => unreachable!("each happened before the other"),
+                    (true, false) => Causality::Before,
+                    (false, true) => Causality::After,
+                    (false, false) => Causality::Concurrent,
+                };
+                prop_assert_eq!(clock.compare(later), expected, "{:?} and {:?}", one, other);
+            }
         }
-        group.heal();
-        group.compare_clocks();
     }
 }
