@@ -61,11 +61,26 @@ fn tells(protocol: &str, events: &[&str]) {
 
 #[test]
 fn the_demo_tells_its_story_and_cleans_up() {
+    store_demo_tells("kv", "on raft", "is elected (term ");
+}
+
+#[test]
+fn the_demo_of_multi_paxos_tells_its_story_and_cleans_up() {
+    store_demo_tells("multi-paxos", "on multi-paxos", "is elected (ballot ");
+}
+
+#[test]
+fn the_demo_of_zab_tells_its_story_and_cleans_up() {
+    store_demo_tells("zab", "on zab", "is elected (epoch ");
+}
+
+fn store_demo_tells(demo: &str, protocol: &str, election: &str) {
     tells(
-        "kv",
+        demo,
         &[
+            protocol,
             "member 1 starts",
-            "is elected (term ",
+            election,
             "get greeting: hello",
             "kill -9 of member ",
             "has taken over after ",

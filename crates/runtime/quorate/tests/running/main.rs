@@ -8,6 +8,7 @@ mod founding;
 mod long_commands;
 #[cfg(feature = "check")]
 mod primary_backup;
+mod protocols;
 mod readme;
 mod replicated;
 #[cfg(feature = "check")]
