@@ -33,6 +33,7 @@ impl Collector {
 /// The state of a cluster as text for a terminal: a table of the nodes, and what is moving or missing.
 pub fn describe_cluster(status: &Status) -> String {
     let copies = match status.copies {
+        0 => "an unknown number of copies".to_owned(),
         1 => "1 copy".to_owned(),
         copies => format!("{copies} copies"),
     };

@@ -44,8 +44,8 @@ async fn spans_that_a_minority_has_accepted_complete_their_traces_afterwards() {
         let is_reported =
             || said(&cluster.command(2, &["status"])).contains("waiting in its outbox");
         until("the status shows the outbox", is_reported).await;
-        let answer = search(&cluster, 2);
-        assert!(answer.contains("cannot reach the majority"), "{answer}");
+        let (_, answer) = cluster.nodes[2].get("/api/quorate/search").unwrap();
+        assert!(answer.contains("majority"), "{answer}");
         cluster.nodes[2].kill();
     }
 

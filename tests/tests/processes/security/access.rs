@@ -567,7 +567,7 @@ async fn a_region_takes_traces_by_tls_only_from_a_peer_that_may_send_spans() {
 
     let file = |name: &str| dir.path().join(name).display().to_string();
     let show = format!(
-        "trace show {} --from https://{} --tls-ca {} --tls-cert {} --tls-key {}",
+        "trace get {} --from https://{} --tls-ca {} --tls-cert {} --tls-key {}",
         spans::hex(1),
         us.query,
         file("ca.crt"),

@@ -59,7 +59,10 @@ impl AllNodes {
         });
         let (mut total, mut warnings) = (T::default(), Vec::new());
         if !table.is_founded() {
-            warnings.push("This node has not joined its cluster yet.".to_owned());
+            warnings.push(
+                "This node has not reached the majority of its cluster since it started."
+                    .to_owned(),
+            );
         }
         for (node, reply) in self.runtime.block_on(join_all(asked)) {
             let counted = reply.and_then(|reply| match reply {
@@ -80,7 +83,7 @@ impl AllNodes {
 impl Source for AllNodes {
     fn evaluate(&self, request: &Request) -> Result<Partial, EngineError> {
         if !self.nodes.cluster.table().is_founded() {
-            let reason = "this node has not joined its cluster yet";
+            let reason = "this node has not reached the majority of its cluster since it started";
             return Err(EngineError::Unavailable(reason.to_owned()));
         }
         self.runtime.block_on(self.nodes.evaluate(request))
