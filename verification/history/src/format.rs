@@ -1,0 +1,195 @@
+//! The file formats of histories, and their detection.
+
+mod datum;
+mod jepsen;
+mod json;
+mod plain;
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::{History, Value};
+use datum::{Datum, Parser, Syntax};
+
+/// A file format for histories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Format {
+    /// The format of [`History::to_json`]: one object for each operation.
+    Json,
+    /// Jepsen's events in EDN, as in `history.edn`. Knossos, Elle and Porcupine use it.
+    JepsenEdn,
+    /// Jepsen's events in JSON, as elle-cli reads them.
+    JepsenJson,
+    /// Jepsen's events as lines of `jepsen.log` or `history.txt`. Other lines are skipped.
+    JepsenLog,
+    /// AWDIT's text: `r KEY VALUE` or `w KEY VALUE`. Dashes end a transaction, and equals signs a session.
+    Awdit,
+    /// Plume's text: `r(KEY,VALUE,SESSION,TRANSACTION)` or `w(…)`.
+    Plume,
+}
+
+impl Format {
+    /// Every format.
+    pub const ALL: &[Format] = &[
+        Format::Json,
+        Format::JepsenEdn,
+        Format::JepsenJson,
+        Format::JepsenLog,
+        Format::Awdit,
+        Format::Plume,
+    ];
+
+    /// Returns the name that [`FromStr`] accepts, such as `jepsen-edn`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Format::Json => "json",
+            Format::JepsenEdn => "jepsen-edn",
+            Format::JepsenJson => "jepsen-json",
+            Format::JepsenLog => "jepsen-log",
+            Format::Awdit => "awdit",
+            Format::Plume => "plume",
+        }
+    }
+
+    /// Recognises the format of `text` by its content.
+    pub fn detect(text: &str) -> Option<Format> {
+        let text = without_byte_order_mark(text);
+        let mut lines = text.lines().map(str::trim);
+        let first = lines.find(|line| !line.is_empty() && !line.starts_with(';'))?;
+        if first.starts_with("r(") || first.starts_with("w(") {
+            return Some(Format::Plume);
+        }
+        if first.starts_with("r ") || first.starts_with("w ") {
+            return Some(Format::Awdit);
+        }
+        let lines = std::iter::once(first).chain(lines.filter(|line| !line.starts_with(';')));
+        let mut characters = lines.flat_map(str::chars).filter(|c| !c.is_whitespace());
+        let opening = characters.find(|c| !"[(".contains(*c))?;
+        match (opening, characters.next()) {
+            ('{', Some('"' | '}')) | (']', None) => {
+                let first = Parser::new(text, Syntax::Json).records().next();
+                let is_event = matches!(first, Some(Ok((_, it))) if it.field("type").is_some());
+                Some(if is_event {
+                    Format::JepsenJson
+                } else {
+                    Format::Json
+                })
+            }
+            ('{', _) | (')', None) => Some(Format::JepsenEdn),
+            _ if text.lines().any(jepsen::is_log_event) => Some(Format::JepsenLog),
+            ('#', _) => Some(Format::JepsenEdn),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// The name is not that of a [`Format`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown format {0:?}; the formats are {all}", all = names())]
+pub struct UnknownFormat(String);
+
+fn names() -> String {
+    let names: Vec<_> = Format::ALL.iter().map(|format| format.name()).collect();
+    names.join(", ")
+}
+
+impl FromStr for Format {
+    type Err = UnknownFormat;
+
+    fn from_str(name: &str) -> Result<Self, UnknownFormat> {
+        let format = Format::ALL.iter().find(|format| format.name() == name);
+        format
+            .copied()
+            .ok_or_else(|| UnknownFormat(name.to_owned()))
+    }
+}
+
+/// Why a text is not a history. Lines are counted from 1.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the fields are described by the messages")]
+pub enum ParseError {
+    /// The text has nothing but white space.
+    #[error("the history is empty")]
+    Empty,
+    /// The text is in none of the formats.
+    #[error("the format is not recognised; the formats are {}", names())]
+    Unrecognised,
+    /// The text is malformed, or a field is missing or has the wrong type.
+    #[error("line {line}: expected {expected}")]
+    Expected { line: usize, expected: &'static str },
+    /// An object in the JSON format has a field that the format does not define.
+    #[error("line {line}: unknown field {name}")]
+    UnknownField { line: usize, name: Value },
+    /// The history is that of a data type that cannot be checked, such as a set or a bank.
+    #[error("line {line}: the operation {name} is not supported; the operations are {supported}")]
+    Unsupported {
+        line: usize,
+        name: Value,
+        supported: &'static str,
+    },
+}
+
+fn expected(line: usize, expected: &'static str) -> ParseError {
+    ParseError::Expected { line, expected }
+}
+
+fn without_byte_order_mark(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
+}
+
+impl History {
+    /// Reads a history in any [`Format`].
+    ///
+    /// # Errors
+    ///
+    /// Fails if the format is not recognised, or as [`History::parse_as`] does.
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
+        match Format::detect(text) {
+            Some(format) => Self::parse_as(text, format),
+            None if text.trim().is_empty() => Err(ParseError::Empty),
+            None => Err(ParseError::Unrecognised),
+        }
+    }
+
+    /// Reads a history in the given format.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the text is empty or malformed, nests deeper than 64 levels, or has an unsupported operation.
+    pub fn parse_as(text: &str, format: Format) -> Result<Self, ParseError> {
+        let text = without_byte_order_mark(text);
+        match format {
+            _ if text.trim().is_empty() => Err(ParseError::Empty),
+            Format::Json => json::parse(text),
+            Format::JepsenEdn => jepsen::parse_records(text, Syntax::Edn),
+            Format::JepsenJson => jepsen::parse_records(text, Syntax::Json),
+            Format::JepsenLog => jepsen::parse_log(text),
+            Format::Awdit => plain::parse_awdit(text),
+            Format::Plume => plain::parse_plume(text),
+        }
+    }
+
+    /// Returns the history in [`Format::Json`], with one operation on each line.
+    pub fn to_json(&self) -> String {
+        json::write(self)
+    }
+}
+
+impl FromStr for Value {
+    type Err = ParseError;
+
+    /// Parses a value in JSON.
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        Parser::new(text, Syntax::Json)
+            .only()
+            .map(Datum::into_value)
+    }
+}

@@ -1,0 +1,285 @@
+//! Jepsen's histories: events in which a process invokes an operation, or completes it as `ok`, `fail` or `info`.
+//!
+//! As in Knossos and Elle, the order of the events is their time, and `fail` means only that the operation had no
+//! effect.
+
+use std::collections::HashMap;
+
+use super::datum::{Datum, Parser, Syntax};
+use super::{ParseError, expected};
+use crate::{History, Operation, Outcome, Step, Value};
+
+const SUPPORTED: &str = "read, get, write, put, append, cas, delete, acquire, release and txn";
+
+/// The key of a history that names none.
+const REGISTER: &str = "register";
+
+struct Event {
+    line: usize,
+    process: Value,
+    /// `None` for an invocation.
+    outcome: Option<Outcome>,
+    function: Datum,
+    key: Option<Value>,
+    value: Datum,
+}
+
+/// Returns the outcome of the events of a type, or `None` if the type does not exist.
+fn outcome(kind: &str) -> Option<Option<Outcome>> {
+    match kind.strip_prefix(':').unwrap_or(kind) {
+        "invoke" => Some(None),
+        "ok" => Some(Some(Outcome::Ok)),
+        "fail" => Some(Some(Outcome::Failed)),
+        "info" => Some(Some(Outcome::Unknown)),
+        _ => None,
+    }
+}
+
+pub(super) fn parse_records(text: &str, syntax: Syntax) -> Result<History, ParseError> {
+    let mut events = Vec::new();
+    for record in Parser::new(text, syntax).records() {
+        let (line, record) = record?;
+        let kind = record.field("type").and_then(Datum::text).and_then(outcome);
+        let (Some(outcome), Datum::Map(fields)) = (kind, record) else {
+            return Err(expected(
+                line,
+                "an event whose type is invoke, ok, fail or info",
+            ));
+        };
+        let (function, value) = (Datum::Nil, Datum::Nil);
+        let mut event = Event {
+            line,
+            process: Value::Int(0),
+            outcome,
+            function,
+            key: None,
+            value,
+        };
+        for (name, datum) in fields {
+            match name.text() {
+                Some("process") => event.process = datum.into_value(),
+                Some("f") => event.function = datum,
+                Some("key") => event.key = Some(datum.into_value()),
+                Some("value") => event.value = datum,
+                _ => {}
+            }
+        }
+        events.push(event);
+    }
+    history(events)
+}
+
+/// Splits a line that ends in `PROCESS :TYPE :FUNCTION VALUE` into these four.
+fn split_log_line(line: &str) -> Option<(&str, Option<Outcome>, &str, &str)> {
+    fn word(text: &str) -> (&str, &str) {
+        let text = text.trim_start();
+        text.split_once(char::is_whitespace).unwrap_or((text, ""))
+    }
+    let (mut process, mut rest) = word(line);
+    while !rest.is_empty() {
+        let (kind, after) = word(rest);
+        let is_process = process == ":nemesis" || process.parse::<i128>().is_ok();
+        if let (true, Some(outcome)) = (is_process && kind.starts_with(':'), outcome(kind)) {
+            let (function, value) = word(after);
+            return Some((process, outcome, function.strip_prefix(':')?, value));
+        }
+        (process, rest) = (kind, after);
+    }
+    None
+}
+
+pub(super) fn is_log_event(line: &str) -> bool {
+    split_log_line(line).is_some()
+}
+
+pub(super) fn parse_log(text: &str) -> Result<History, ParseError> {
+    if !text.lines().any(is_log_event) {
+        return Err(expected(
+            1,
+            "lines that end in PROCESS :TYPE :FUNCTION VALUE",
+        ));
+    }
+    let mut events = Vec::new();
+    for (line, text) in (1..).zip(text.lines()) {
+        let Some((process, outcome, function, value)) = split_log_line(text) else {
+            continue;
+        };
+        // The nemesis logs free text, and so may a client that reports an error.
+        let Ok(process) = process.parse().map(Value::Int) else {
+            continue;
+        };
+        let value = match Parser::new(value, Syntax::Edn).first(line) {
+            Err(_) if matches!(outcome, Some(Outcome::Failed | Outcome::Unknown)) => Datum::Nil,
+            Err(_) if value.trim().is_empty() && function != "read" => Datum::Nil,
+            other => other?,
+        };
+        let function = Datum::Text(function.to_owned());
+        events.push(Event {
+            line,
+            process,
+            outcome,
+            function,
+            key: None,
+            value,
+        });
+    }
+    history(events)
+}
+
+/// Pairs invocations with completions.
+fn history(mut events: Vec<Event>) -> Result<History, ParseError> {
+    events.retain(|event| !matches!(&event.process, Value::Text(name) if name.contains("nemesis")));
+    let is_timed = events.iter().any(|event| event.outcome.is_none());
+    let has_key_in_value = has_key_in_value(&events);
+    let mut history = History::new();
+    // For each process, its operation without a completion, and the time after its last completion.
+    let mut processes: HashMap<&Value, (Option<usize>, u64)> = HashMap::new();
+    for (time, event) in (1..).map(|index: u64| 2 * index).zip(&events) {
+        let (pending, idle_since) = processes.entry(&event.process).or_default();
+        let mut begin = |start| {
+            let operation =
+                Operation::new(event.process.clone(), steps(event, has_key_in_value)?).unknown();
+            history.push(Operation {
+                start: is_timed.then_some(start),
+                line: Some(event.line),
+                ..operation
+            });
+            Ok::<_, ParseError>(history.operations.len() - 1)
+        };
+        let (index, outcome) = match (event.outcome, pending.take()) {
+            (None, _) => {
+                *pending = Some(begin(time)?);
+                continue;
+            }
+            (Some(outcome), Some(index)) => (index, outcome),
+            // An `info` event without an invocation is a remark.
+            (Some(Outcome::Unknown), None)
+                if is_timed || !matches!(event.process, Value::Int(_)) =>
+            {
+                continue;
+            }
+            // The file lacks the invocation, so the operation may have started at any time.
+            (Some(outcome), None) => (begin(*idle_since)?, outcome),
+        };
+        *idle_since = time + 1;
+        let operation = &mut history.operations[index];
+        operation.outcome = outcome;
+        operation.end = (is_timed && outcome != Outcome::Unknown).then_some(time);
+        let is_read = |step: &Step| matches!(step, Step::Read { .. });
+        if outcome == Outcome::Ok
+            && (operation.steps.is_empty() || operation.steps.iter().any(is_read))
+        {
+            operation.steps = steps(event, has_key_in_value)?;
+        }
+    }
+    treat_empty_as_absent(&mut history);
+    Ok(history)
+}
+
+/// Returns whether every value is a pair of a key and the actual value, as `jepsen.independent` writes them.
+fn has_key_in_value(events: &[Event]) -> bool {
+    let mut events = events
+        .iter()
+        .filter(|it| matches!(it.outcome, None | Some(Outcome::Ok)));
+    events.all(|event| match (event.function.text(), event.value.list()) {
+        _ if event.key.is_some() || is_transaction(&event.value) => false,
+        (Some("cas"), Some([_, arguments])) => arguments.list().is_some_and(|it| it.len() == 2),
+        (_, Some([_, _])) => true,
+        _ => false,
+    })
+}
+
+/// Returns whether `value` is a list of steps such as `[:r KEY VALUE]`.
+fn is_transaction(value: &Datum) -> bool {
+    let is_step = |step: &Datum| match step.list() {
+        Some([name, _, _]) => matches!(name.text(), Some("r" | "read" | "w" | "write" | "append")),
+        _ => false,
+    };
+    value
+        .list()
+        .is_some_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
+}
+
+fn steps(event: &Event, has_key_in_value: bool) -> Result<Vec<Step>, ParseError> {
+    let (key, value) = match event.value.list() {
+        Some([key, value]) if has_key_in_value => (Some(key.to_value()), value),
+        _ => (event.key.clone(), &event.value),
+    };
+    if !is_transaction(value)
+        && event.function != Datum::Nil
+        && event.function.text() != Some("txn")
+    {
+        let key = key.unwrap_or_else(|| REGISTER.into());
+        return Ok(vec![step(event.line, &event.function, key, value)?]);
+    }
+    let malformed = || {
+        expected(
+            event.line,
+            "a transaction such as [[:r KEY VALUE] [:w KEY VALUE]]",
+        )
+    };
+    let inner = |datum: &Datum| {
+        let Some([function, inner, value]) = datum.list() else {
+            return Err(malformed());
+        };
+        let key = key.clone().map_or_else(
+            || inner.to_value(),
+            |key| vec![key, inner.to_value()].into(),
+        );
+        step(event.line, function, key, value)
+    };
+    value
+        .list()
+        .ok_or_else(malformed)?
+        .iter()
+        .map(inner)
+        .collect()
+}
+
+fn step(line: usize, function: &Datum, key: Value, value: &Datum) -> Result<Step, ParseError> {
+    Ok(
+        match function.text().map(|name| name.trim_start_matches(':')) {
+            Some("r" | "read" | "get") => Step::read(key, value.to_value()),
+            Some("w" | "write" | "put") => Step::write(key, value.to_value()),
+            Some("append") => Step::append(key, value.to_value()),
+            Some("delete") => Step::write(key, Value::Nil),
+            Some("cas") => match value.list() {
+                Some([old, new]) => Step::cas(key, old.to_value(), new.to_value()),
+                _ => return Err(expected(line, "the value [EXPECTED NEW] for a cas")),
+            },
+            // A mutex is a register that is either absent or held.
+            Some("acquire") => Step::cas(key, Value::Nil, "held"),
+            Some("release") => Step::cas(key, "held", Value::Nil),
+            _ => {
+                return Err(ParseError::Unsupported {
+                    line,
+                    name: function.to_value(),
+                    supported: SUPPORTED,
+                });
+            }
+        },
+    )
+}
+
+/// Clients of strings and lists report an absent key as empty. That is unambiguous unless an empty value is written.
+fn treat_empty_as_absent(history: &mut History) {
+    let writes_empty = |step: &Step| match step {
+        Step::Write { value, .. } | Step::Cas { new: value, .. } => value.is_empty(),
+        _ => false,
+    };
+    if history
+        .operations
+        .iter()
+        .flat_map(|it| &it.steps)
+        .any(writes_empty)
+    {
+        return;
+    }
+    for step in history.operations.iter_mut().flat_map(|it| &mut it.steps) {
+        if let Step::Read { value, .. } = step
+            && value.is_empty()
+        {
+            *value = Value::Nil;
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of the public interface.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests may panic")]
+
+mod formats;
+mod large;
+mod levels;
+mod published;
