@@ -49,7 +49,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: KV,
         name: KV_NAME,
-        start: |name, kv| Ok(key_value_store(name, kv)),
+        start: |name, kv| crate::spaces::add_to(key_value_store(name, kv), kv),
         replay: |config, logs| {
             config
                 .consensus
@@ -88,13 +88,21 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
         start: crate::detector::start,
         replay: |config, logs| replay::<quorate::swim::Swim>(&config.node.detector_config(), logs),
     },
+    BuiltIn {
+        group: crate::AVAILABLE,
+        name: "AP key spaces",
+        // The key-value store starts this group, because they share their routes.
+        start: |name, _| Ok(Service::new(name)),
+        replay: |config, logs| {
+            let machine = quorate_kv::spaces::gossip_config(config.node.id);
+            replay::<quorate_kv::spaces::Gossip>(&machine, logs)
+        },
+    },
 ];
 
 fn key_value_store(name: &str, kv: &Replica<Map>) -> Service {
-    let routes = quorate_kv::routes(kv.clone()).into_axum_router();
     let (current, awaited) = (kv.clone(), kv.clone());
     Service::of_replica(name, kv)
-        .grpc_routes(quorate_kv::proto::kv_server::SERVICE_NAME, routes)
         .descriptors(quorate_kv::proto::FILE_DESCRIPTOR_SET)
         .metrics(move |metrics| leadership_metrics(&current, metrics))
         .metrics_async(move |metrics| log_metrics(awaited.clone(), metrics))

@@ -48,6 +48,7 @@ mod recording;
 mod run;
 mod server;
 mod service;
+mod spaces;
 
 pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};
 pub use config::Config;
@@ -58,3 +59,4 @@ pub use quorate_process::metrics::Metrics;
 pub use recording::{GroupReplay, Recording};
 pub use server::{FIRST_USER_GROUP, Server, Start};
 pub use service::Service;
+pub use spaces::AVAILABLE;

@@ -7,7 +7,7 @@ use protox::prost::Message;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
-    let descriptors = protox::compile(["kv.proto", "extensions.proto"], ["proto"])?;
+    let descriptors = protox::compile(["kv.proto", "extensions.proto", "levels.proto"], ["proto"])?;
     let encoded = Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin");
     std::fs::write(encoded, descriptors.encode_to_vec())?;
     tonic_prost_build::configure()

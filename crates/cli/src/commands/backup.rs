@@ -10,7 +10,7 @@ use quorate_admin::backup::{
     self, BackupError, Contents, Groups, Restore, Restored, Scope, Source,
 };
 use quorate_kv::{Client, ClientOptions};
-use quorate_server::{Config, FEED, KV, REGISTERS};
+use quorate_server::{AVAILABLE, Config, FEED, KV, REGISTERS};
 use quorate_tool_support::{Failure, Outcome, print, runtime};
 use serde_json::json;
 
@@ -28,7 +28,7 @@ pub(crate) struct BackupArgs {
 }
 
 const HELP: &str = "\
-A file has the key-value store, the registers and the messages that the feed retains. It lacks the stores for transactions,
+A file has the key-value store with its key spaces, the registers and the messages that the feed retains. It lacks the stores for transactions,
 locks, keys with a time to live or a lease, and state machines that a program has added.
 
 `restore` writes into a running cluster, usually a new one; stop its clients first. An interrupted restore continues when it is
@@ -129,6 +129,19 @@ impl BackupArgs {
             "messages": messages,
             "left_out": contents.scope.left_out(),
         });
+        if contents.spaces > 0 {
+            let (spaces, values) = (contents.spaces, contents.available_values);
+            line += &format!("; key spaces: {spaces}; values in AP spaces: {values}");
+            object["spaces"] = spaces.into();
+            object["available_values"] = values.into();
+            object["unreached_members"] = contents.unreached.into();
+        }
+        if contents.unreached > 0 {
+            eprintln!(
+                "quorate: members that were not reached: {}; their latest writes in AP spaces may be missing from the file",
+                contents.unreached
+            );
+        }
         if let Some(done) = restored {
             line += &format!(
                 "; keys written: {}, deleted: {}",
@@ -157,7 +170,7 @@ pub(super) async fn save(
     let source = member.as_ref().map_or(running, |member| {
         Source::Directory(
             &member.node_options().data,
-            Groups::new(KV, REGISTERS, FEED),
+            Groups::new(KV, REGISTERS, FEED).with_available(AVAILABLE),
         )
     });
     let bar = progress("saved");

@@ -3,8 +3,10 @@
 //! Keys and values are bytes. On the command line they are text; a value of `-` is read from standard input, byte for
 //! byte, and `get --raw` writes a value unchanged.
 
+mod levels;
 mod print;
 mod snapshot;
+mod space;
 mod transaction;
 
 use std::time::Duration;
@@ -13,11 +15,15 @@ use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use quorate_kv::client::{is_not_held, key_after};
-use quorate_kv::{Client, ClientOptions, Expected, Guard, VALUE_BYTES_MAX, WriteOptions};
+use quorate_kv::{
+    Client, ClientOptions, Context, Expected, Guard, Level, VALUE_BYTES_MAX, WriteOptions,
+};
 use quorate_tool_support::{Failure, Outcome, runtime, text};
 
+use self::levels::LevelArgs;
 use self::print::Printer;
 use self::snapshot::Snapshot;
+use self::space::SpaceRequest;
 use self::transaction::TransactionArgs;
 use super::client::{ClientArgs, Needs, explained, value_of};
 
@@ -30,6 +36,9 @@ pub(crate) struct KvArgs {
 
     #[command(flatten)]
     client: ClientArgs,
+
+    #[command(flatten)]
+    consistency: LevelArgs,
 
     /// Write only as long as this lock is held with --token. A program that `quorate lock` runs finds both in its environment.
     #[arg(long, global = true, env = super::held::LOCK, value_name = "NAME", requires = "token")]
@@ -48,6 +57,10 @@ can be reached.
 after it. A watch goes on at another member when its own is lost. Members keep the latest changes only: a watch from before
 them ends with an error that begins with `compacted`.
 
+Reads and writes are linearizable. With a weaker --level, the first endpoint that can answer does so, also without a
+leader; the guarantees hold among the commands that share a --session file. Keys of an AP space (see `space`) need such
+a level, and can be written in a minority.
+
 Examples:
   quorate kv put greeting hello
   quorate kv put photo - < photo.jpg
@@ -57,6 +70,7 @@ Examples:
   quorate kv txn --if-absent lock --then 'put lock anna' --else 'get lock'
   quorate kv range --prefix user/ --json --revision
   quorate kv delete --prefix user/
+  quorate kv get greeting --level causal --session my.session
   quorate kv watch
   quorate kv watch --prefix user/ --since 140 --json
   quorate kv snapshot save backup";
@@ -101,6 +115,9 @@ enum Request {
         /// Remove the key after this many seconds, at least 1, unless it is set again.
         #[arg(long, value_name = "SECONDS", value_parser = quorate_tool_support::parse_seconds)]
         ttl: Option<Duration>,
+        /// In an AP space: replace only the values of the read that printed this context.
+        #[arg(long)]
+        context: Option<Context>,
     },
     /// Remove a key, or all keys with a prefix.
     Delete {
@@ -110,6 +127,9 @@ enum Request {
         /// Remove all keys with this prefix atomically. It must not be empty.
         #[arg(long, conflicts_with = "key", value_parser = NonEmptyStringValueParser::new())]
         prefix: Option<String>,
+        /// In an AP space: replace only the values of the read that printed this context.
+        #[arg(long, conflicts_with = "prefix")]
+        context: Option<Context>,
     },
     /// Set a key if it is in the expected state (compare-and-swap).
     #[command(group = ArgGroup::new("expected").required(true))]
@@ -164,6 +184,9 @@ enum Request {
     /// Save all keys and values in a file, and restore them from there.
     #[command(subcommand, after_help = SNAPSHOT_HELP)]
     Snapshot(Snapshot),
+    /// Define, list and remove key spaces: CP, AP or single-site.
+    #[command(subcommand, after_help = space::HELP)]
+    Space(SpaceRequest),
     /// Print the status of every member.
     Status,
 }
@@ -247,37 +270,97 @@ impl KvArgs {
             let printer = Printer {
                 json: self.client.json,
             };
-            let made = match self
-                .request
-                .make(&members, &client, self.client.timeout, printer)
-                .await
-            {
+            let has_level = self.request.takes_level() && self.consistency.is_given();
+            if self.consistency.level.is_some() && !has_level {
+                let why = "--level applies only to get, range, put, delete, cas and txn";
+                return Err(Failure::usage(why.to_owned()));
+            }
+            let (client, session) = match has_level {
+                true => self.consistency.apply(&client)?,
+                false => (client, None),
+            };
+            let (key, is_write) = (self.request.key(), !self.request.only_reads());
+            let is_weak = self
+                .consistency
+                .level
+                .is_some_and(|it| it != Level::Linearizable);
+            let made =
+                self.request
+                    .make(&members, &client, self.client.timeout, printer, has_level);
+            let made = tokio::select! {
+                made = made => made,
+                failure = levels::exceeded(&client, key, is_write), if !has_level => Err(failure),
+            };
+            levels::save(session, &client)?;
+            let made = match made {
                 Err(Failure::Client(error)) if is_not_held(&error) => {
                     eprintln!("quorate: {error}");
                     Ok(Outcome::Refuted)
                 }
                 made => made,
             };
-            explained(made, &members, Needs::Leader).await
+            let needs = if is_weak {
+                Needs::Member
+            } else {
+                Needs::Leader
+            };
+            explained(made, &members, needs).await
         })
     }
 }
 
 impl Request {
+    fn takes_level(&self) -> bool {
+        use Request::{Snapshot, Space, Status, Watch};
+        !matches!(self, Watch { .. } | Snapshot(_) | Space(_) | Status)
+    }
+
+    fn only_reads(&self) -> bool {
+        matches!(self, Request::Get { .. })
+    }
+
+    /// The one key that the request reads or writes.
+    fn key(&self) -> Option<String> {
+        match self {
+            Request::Get { key, .. } | Request::Put { key, .. } | Request::Cas { key, .. } => {
+                Some(key.clone())
+            }
+            Request::Delete { key, .. } => key.clone(),
+            _ => None,
+        }
+    }
+
     async fn make(
         self,
         cluster: &quorate_admin::Cluster,
         client: &Client,
         timeout: Duration,
         printer: Printer,
+        has_level: bool,
     ) -> Result<Outcome, Failure> {
+        let replacing = |context: Option<Context>| match context {
+            Some(context) if has_level => Ok(client.replacing(context)),
+            Some(_) => Err(Failure::usage(
+                "--context needs a --level that an AP space offers".to_owned(),
+            )),
+            None => Ok(client.clone()),
+        };
         match self {
+            Request::Get { key, raw, readers } if has_level => {
+                printer.values(&readers.of(client).entry(key).await?, raw)
+            }
             Request::Get { key, raw, readers } => match readers.of(client).get(key).await? {
                 None => printer.missing(),
                 Some(item) if raw => printer.raw(&item.value),
                 Some(item) => printer.item(&item),
             },
-            Request::Put { key, value, ttl } => {
+            Request::Put {
+                key,
+                value,
+                ttl,
+                context,
+            } => {
+                let client = &replacing(context)?;
                 let client = match ttl {
                     Some(ttl) => &client.ending_after(ttl).await?,
                     None => client,
@@ -285,9 +368,13 @@ impl Request {
                 let written = client.put(key, value_of(value, VALUE_BYTES_MAX)?).await?;
                 printer.put(written)
             }
-            Request::Delete { key, prefix } => match prefix {
+            Request::Delete {
+                key,
+                prefix,
+                context,
+            } => match prefix {
                 Some(prefix) => printer.deleted_prefix(client.delete_prefix(prefix).await?),
-                None => printer.deleted(client.delete(key.unwrap_or_default()).await?),
+                None => printer.deleted(replacing(context)?.delete(key.unwrap_or_default()).await?),
             },
             Request::Cas {
                 key,
@@ -320,15 +407,22 @@ impl Request {
                 let client = &readers.of(client);
                 let (start, end) = range.bounds();
                 let start = after.map_or(start.clone(), |key| start.max(key_after(key.as_bytes())));
-                let read = print_range(client, printer, start, end, limit).await?;
+                let range = (start.clone(), end.clone());
+                let read = print_range(client, printer, range, limit, has_level).await?;
+                levels::name_left_out(client, &start, &end).await;
                 printer.revision(read, revision)
             }
             Request::Watch { range, since } => {
                 let (start, end) = range.bounds();
                 let mut watch = match since {
-                    Some(revision) => client.watch_after(start, end, revision).await?,
-                    None => client.watch(start, end).await?,
+                    Some(revision) => {
+                        client
+                            .watch_after(start.clone(), end.clone(), revision)
+                            .await?
+                    }
+                    None => client.watch(start.clone(), end.clone()).await?,
                 };
+                levels::name_left_out(client, &start, &end).await;
                 loop {
                     // Changes of one transaction together: whoever goes on after the last revision misses none.
                     let mut events = vec![watch.next().await?];
@@ -339,6 +433,7 @@ impl Request {
                 }
             }
             Request::Snapshot(snapshot) => snapshot.run(cluster, client, timeout, printer).await,
+            Request::Space(request) => request.run(client, printer.json).await,
             Request::Status => printer.statuses(&client.status().await),
         }
     }
@@ -348,24 +443,33 @@ impl Request {
 async fn print_range(
     client: &Client,
     printer: Printer,
-    mut start: Bytes,
-    end: Bytes,
+    (mut start, end): (Bytes, Bytes),
     limit: u32,
+    has_level: bool,
 ) -> Result<Option<u64>, Failure> {
     let mut left = limit;
     // Of the first page: whoever watches from there misses nothing that changed while the others were read.
     let mut revision = None;
     loop {
-        let page = client.page(start, end.clone(), left).await?;
-        printer.items(&page.items)?;
-        revision = revision.or(page.revision);
-        let count = u32::try_from(page.items.len()).unwrap_or(u32::MAX);
+        let (mut keys, more, read_at): (Vec<Bytes>, _, _) = if has_level {
+            let page = client.entries(start, end.clone(), left).await?;
+            printer.entries(&page)?;
+            let keys = page.entries.into_iter().map(|entry| entry.key);
+            (keys.collect(), page.more, page.revision)
+        } else {
+            let page = client.page(start, end.clone(), left).await?;
+            printer.items(&page.items)?;
+            let keys = page.items.into_iter().map(|item| item.key);
+            (keys.collect(), page.more, page.revision)
+        };
+        revision = revision.or(read_at);
+        let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
         left = left.saturating_sub(count);
         let limit_reached = limit > 0 && left == 0;
-        match page.items.last() {
-            Some(last) if page.more && !limit_reached => start = key_after(&last.key),
-            Some(last) if page.more => {
-                let last = text(&last.key);
+        match keys.pop() {
+            Some(last) if more && !limit_reached => start = key_after(&last),
+            Some(last) if more => {
+                let last = text(&last);
                 eprintln!("quorate: there are more keys: go on with --after '{last}'");
                 return Ok(revision);
             }

@@ -98,6 +98,9 @@ pub enum Command {
     Members(Vec<NodeId>),
     /// Replaces the list of peers that a failure detector suspects. A wrong hint only delays replication.
     Unreachable(Vec<NodeId>),
+    /// Repeats [`Config::disk_id`](crate::Config::disk_id) as the first event after a start, so that an event log can be
+    /// replayed without that random number. It has no effect once the disk has an actor.
+    DiskId(u64),
 }
 
 /// The answer to a request. It is released only when everything that it reflects is durable.

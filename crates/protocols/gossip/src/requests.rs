@@ -49,6 +49,10 @@ impl Gossip {
                     fx.output(Output::Refused { id, reason });
                 }
             }
+            Command::DiskId(disk_id) => {
+                let first = crate::Actor::new(config.id, disk_id);
+                self.actor = self.store.actor().unwrap_or(first);
+            }
             Command::Members(members) => self.set_members(config, &members, fx),
             Command::Unreachable(unreachable) => self.set_unreachable(unreachable, fx),
         }

@@ -380,6 +380,7 @@ enums! {
         4 => Cancel { id },
         5 => Members(members),
         6 => Unreachable(unreachable),
+        7 => DiskId(disk_id),
     }
     Timer {
         0 => Round,

@@ -190,6 +190,37 @@ impl<S: Clone> Members<S> {
         &self,
         deadline: Instant,
         attempt_timeout: Duration,
+        attempt: impl FnMut(S) -> F,
+    ) -> Result<T, Failed>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.retry(deadline, attempt_timeout, true, attempt).await
+    }
+
+    /// [`Members::call`] for a request that must not take effect twice: another member is asked only while all attempts
+    /// are known to have had no effect.
+    ///
+    /// # Errors
+    ///
+    /// As [`Members::call`], and after the first attempt whose outcome is unknown.
+    pub async fn call_at_most_once<T, F>(
+        &self,
+        deadline: Instant,
+        attempt: impl FnMut(S) -> F,
+    ) -> Result<T, Failed>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let whole = deadline.saturating_duration_since(Instant::now());
+        self.retry(deadline, whole, false, attempt).await
+    }
+
+    async fn retry<T, F>(
+        &self,
+        deadline: Instant,
+        attempt_timeout: Duration,
+        is_idempotent: bool,
         mut attempt: impl FnMut(S) -> F,
     ) -> Result<T, Failed>
     where
@@ -199,7 +230,8 @@ impl<S: Clone> Members<S> {
         let mut attempts = Attempts::new(attempt_timeout);
         loop {
             let (member, stub) = self.next();
-            let until = deadline.min(Instant::now() + attempt_timeout);
+            let began = Instant::now();
+            let until = deadline.min(began + attempt_timeout);
             attempts.ask(&member, || attempt(stub));
             let status = match timeout_at(until, attempts.answer(&member)).await {
                 Ok(Ok((answered, response))) => {
@@ -212,7 +244,13 @@ impl<S: Clone> Members<S> {
                 Err(_) => None,
             };
             let is_last = until >= deadline;
+            // An attempt that the deadline cuts off would turn a known refusal into an unknown outcome.
+            let is_risky =
+                || deadline.duration_since(Instant::now()) < 2 * began.elapsed() + 2 * PAUSE_MAX;
             match self.judge(&mut journey, &member, status, attempt_timeout, is_last) {
+                Ok(_) if !is_idempotent && (journey.unknown || is_risky()) => {
+                    return Err(journey.end(None));
+                }
                 Ok(hinted) if journey.rest(hinted, deadline).await => {}
                 verdict => return Err(journey.end(verdict.err())),
             }

@@ -20,6 +20,7 @@ use tonic::Status;
 
 use super::owners::{Owner, Owners};
 use super::{read_all, read_range};
+use crate::spaces;
 
 /// Adds the store's rules to `policy`, and the check of each request in a pipeline to `routes`.
 pub(super) fn protect(policy: Policy, routes: Router, kv: &Replica<Map>) -> (Policy, Router) {
@@ -50,6 +51,8 @@ pub(super) fn protect(policy: Policy, routes: Router, kv: &Replica<Map>) -> (Pol
         .route(path("DeletePrefix"), store.rule(Store::admit_delete_prefix))
         .route(path("Arrive"), store.rule(Store::admit_arrive))
         .route(path("ContinueAbove"), Right::Admin);
+    let change_space = store.rule(Store::admit_change_space);
+    let policy = spaces::protect(policy).route(spaces::path("ChangeSpace"), change_space);
     let add_filter = move |mut request: Request| {
         if let Some(caller) = request.extensions().get::<Caller>().cloned() {
             let store = store.clone();
@@ -139,6 +142,16 @@ impl Store {
         if let Some(guard) = &request.guard {
             read(caller, &guard.lock)?;
         }
+        self.check_session(caller, request.session)?;
+        Ok(None)
+    }
+
+    fn admit_change_space(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: &proto::ChangeSpaceRequest,
+    ) -> Result<Admission, Status> {
+        caller.require(&Right::Admin)?;
         self.check_session(caller, request.session)?;
         Ok(None)
     }

@@ -1,4 +1,5 @@
-//! Backups of all replicated services: the key-value store, the registers and the feed's retained messages.
+//! Backups of all replicated services: the key-value store with its key spaces, the registers and the feed's retained
+//! messages.
 //!
 //! [`save`] writes a file from a running cluster or from a stopped member's directory, [`inspect`] verifies one, and
 //! [`Restore`] writes one into a running cluster. They also handle the files of [`quorate_kv::backup`], which have only
@@ -10,6 +11,7 @@ mod file;
 mod keys;
 mod restore;
 mod save;
+mod spaces;
 
 pub use file::inspect;
 pub use restore::{Restore, Restored};
@@ -66,6 +68,12 @@ pub struct Contents {
     pub messages: u64,
     /// An upper bound on the fencing tokens that the cluster had issued; 0 if the file does not record it.
     pub token: u64,
+    /// The number of key spaces.
+    pub spaces: u64,
+    /// The number of values in available key spaces; a key with siblings has several.
+    pub available_values: u64,
+    /// The number of members whose latest writes in available key spaces may be missing, because the backup did not reach them.
+    pub unreached: u64,
 }
 
 /// Receives the number of keys that are done and their total, while the key-value store is saved or restored.
@@ -84,6 +92,12 @@ pub enum Conflict {
     /// The feed has messages that are not those of the file.
     #[error("the feed has other messages than the file, and they cannot be deleted")]
     Feed,
+    /// The key space with this prefix has other settings, or is not in the file.
+    #[error("the key space {} differs from the file", printable(.0))]
+    Space(Bytes),
+    /// The cluster cannot have the file's key space with this prefix, for this reason.
+    #[error("the definition of the key space {}: {}", printable(.0), .1)]
+    ImpossibleSpace(Bytes, String),
 }
 
 /// Why a backup was not saved, read or restored.

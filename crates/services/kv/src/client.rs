@@ -11,8 +11,10 @@
 
 mod extensions;
 mod leases;
+mod levels;
 mod pipeline;
 mod sessions;
+mod spaces;
 
 use crate::item::Item;
 use crate::state::{Command, Expected, WriteOptions};
@@ -32,7 +34,9 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 pub use extensions::{Deleted, is_not_upgraded};
 pub use leases::is_not_held;
+pub use levels::{Entries, Entry};
 pub use quorate_client::{ClientError, Credentials, KeyPair, Tls, Token, Tried};
+pub use spaces::{Export, SavedValue, SpaceChanged};
 
 /// A request for one of [`Client::readers`].
 fn read_request<T>(message: T, any_member: bool) -> Request<T> {
@@ -148,6 +152,7 @@ pub struct Client {
     write_options: WriteOptions,
     /// The id of the cluster that issued this clone's lease. No other cluster accepts its writes, waits and watches.
     cluster: Option<u64>,
+    consistency: levels::Consistency,
 }
 
 struct Inner {
@@ -156,6 +161,7 @@ struct Inner {
     /// Where to watch, and to [read](Client::reading_anywhere): whichever member answers, so that the leader does not have them all.
     watched: Members<Stub>,
     sessions: Sessions,
+    catalog: spaces::Cache,
 }
 
 impl Client {
@@ -195,22 +201,8 @@ impl Client {
         options: ClientOptions,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        let endpoints: Vec<String> = endpoints.into_iter().map(Into::into).collect();
-        let watched = Members::with_credentials(endpoints.clone(), credentials.clone(), Stub::new)?;
-        let members = Members::with_credentials(endpoints, credentials, Stub::new)?;
-        let sessions = Sessions::new(options.concurrent_writes);
-        let inner = Arc::new(Inner {
-            options,
-            members: members.discovering(),
-            watched: watched.discovering(),
-            sessions,
-        });
-        Ok(Client {
-            inner,
-            any_member: false,
-            write_options: WriteOptions::default(),
-            cluster: None,
-        })
+        let endpoints = endpoints.into_iter().map(Into::into).collect();
+        Self::open(endpoints, options, credentials, Members::discovering)
     }
 
     /// A clone of this client that reads from the first reachable endpoint, so list the nearest one first. Reads stay
@@ -243,13 +235,17 @@ impl Client {
         Ok(client)
     }
 
-    /// The item of `key`, if it exists. Linearizable.
+    /// The item of `key`, if it exists. Linearizable, unless the client has [another level](Client::at).
     ///
     /// # Errors
     ///
     /// If the key is too long, or no leader can be reached.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Item>, ClientError> {
-        self.get_bytes(wire::key(key.into())?).await
+        let key = wire::key(key.into())?;
+        match self.consistency.level {
+            Some(_) => Box::pin(self.get_at_level(key)).await,
+            None => self.get_bytes(key).await,
+        }
     }
 
     async fn get_bytes(&self, key: Bytes) -> Result<Option<Item>, ClientError> {
@@ -257,11 +253,12 @@ impl Client {
         let got = self
             .read(|stub| stub.get(&request, self.any_member))
             .await?;
+        self.consistency.note_read(got.revision);
         Ok(got.item.map(Into::into))
     }
 
     /// The items from `start` to before `end`, an empty `end` meaning to the last key; at most `limit`,
-    /// 0 meaning as many as a member gives at once. Linearizable.
+    /// 0 meaning as many as a member gives at once. Linearizable, unless the client has [another level](Client::at).
     ///
     /// # Errors
     ///
@@ -288,8 +285,11 @@ impl Client {
         limit: u32,
     ) -> Result<Page, ClientError> {
         let (start, end) = (wire::key(start.into())?, wire::key(end.into())?);
-        self.read_page(proto::RangeRequest { start, end, limit })
-            .await
+        let request = proto::RangeRequest { start, end, limit };
+        match self.consistency.level {
+            Some(_) => Box::pin(self.page_at_level(request)).await,
+            None => self.read_page(request).await,
+        }
     }
 
     async fn read_page(&self, request: proto::RangeRequest) -> Result<Page, ClientError> {
@@ -299,6 +299,7 @@ impl Client {
                 async move { stub.range(request).await }
             })
             .await?;
+        self.consistency.note_read(found.revision);
         Ok(Page {
             items: found.items.into_iter().map(Into::into).collect(),
             more: found.more,
@@ -512,7 +513,8 @@ impl Client {
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.inner.options.timeout
+        let own = || Instant::now() + self.inner.options.timeout;
+        self.consistency.deadline.unwrap_or_else(own)
     }
 
     /// Asks until a member answers: what changes nothing may be asked as often as need be.
@@ -528,6 +530,9 @@ impl Client {
     }
 
     async fn write(&self, command: Command) -> Result<proto::WriteResponse, ClientError> {
+        if self.consistency.level.is_some() {
+            return Box::pin(self.write_at_level(command)).await;
+        }
         Ok(self.write_issued(command).await?.0)
     }
 
@@ -554,7 +559,9 @@ impl Client {
             )
         };
         let bytes = prost::Message::encoded_len(&command);
-        self.in_session(bytes, attempt).await
+        let (written, cluster) = self.in_session(bytes, attempt).await?;
+        self.consistency.note_write(written.revision, cluster);
+        Ok((written, cluster))
     }
 
     /// Makes attempts to send `bytes`, with a session of the pool, one sequence number and the session's cluster id. Returns that id with

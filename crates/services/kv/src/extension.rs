@@ -8,6 +8,7 @@
 use crate::item::Item;
 use crate::proto;
 use crate::recent::{BYTES_MAX, CHANGES_MAX};
+use crate::spaces::Catalog;
 use crate::state::{Command, Map, Response, WriteOptions};
 use bytes::Bytes;
 use prost::Message;
@@ -26,6 +27,10 @@ pub(crate) enum Extension {
     Raise { revision: u64, token: u64 },
     /// Changes the deadlines of leases, or a barrier.
     Claim(Claiming),
+    /// Defines a key space, or changes its settings.
+    DefineSpace(proto::Space),
+    /// Removes a key space.
+    RemoveSpace(proto::RemoveSpace),
 }
 
 impl Extension {
@@ -94,6 +99,8 @@ impl Extension {
                 })
             }
             Extension::Claim(_) => return None,
+            Extension::DefineSpace(space) => Kind::DefineSpace(space),
+            Extension::RemoveSpace(remove) => Kind::RemoveSpace(remove),
         })
     }
 }
@@ -106,6 +113,8 @@ impl From<proto::logged_extension::Kind> for Extension {
         match kind {
             Kind::DeletePrefix(prefix) => Extension::DeletePrefix(prefix),
             Kind::Raise(proto::Floors { revision, token }) => Extension::Raise { revision, token },
+            Kind::DefineSpace(space) => Extension::DefineSpace(space),
+            Kind::RemoveSpace(remove) => Extension::RemoveSpace(remove),
             Kind::Checkpoint(checkpoint) => {
                 let deadlines = checkpoint.deadlines.iter();
                 Extension::Claim(Claiming::Checkpoint {
@@ -179,6 +188,7 @@ pub(crate) struct Extended {
     pub(crate) revisions: Numbering,
     /// The numbering of leases, tokens and rounds.
     pub(crate) tokens: Numbering,
+    pub(crate) spaces: Catalog,
 }
 
 impl Map {
@@ -203,6 +213,8 @@ impl Map {
                     existed: false,
                 }
             }
+            Extension::DefineSpace(space) => self.define_space(index, space.clone()),
+            Extension::RemoveSpace(remove) => self.remove_space(index, remove),
             Extension::Claim(command) => {
                 let number = self.token_at(index);
                 Response::Claimed(self.claims_mut().apply_extension(number, command))
@@ -251,6 +263,7 @@ pub(crate) fn save(map: &Map) -> Vec<u8> {
     let mut state = proto::ExtensionState {
         revisions: jumps(&map.extended.revisions),
         tokens: jumps(&map.extended.tokens),
+        spaces: (map.extended.spaces.version > 0).then(|| map.extended.spaces.save()),
         ..proto::ExtensionState::default()
     };
     for part in map.claims().extension_parts() {
@@ -287,6 +300,7 @@ pub(crate) fn load(map: &mut Map, bytes: Bytes) -> Option<()> {
         in_use: true,
         revisions: numbering(&state.revisions),
         tokens: numbering(&state.tokens),
+        spaces: Catalog::load(state.spaces.unwrap_or_default())?,
     };
     let deadline = |it: &proto::Deadline| ExtensionPart::Deadline(LeaseId(it.lease), it.at_ms);
     let renewed = |lease: &u64| ExtensionPart::Renewed(LeaseId(*lease));

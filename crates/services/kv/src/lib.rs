@@ -17,21 +17,26 @@
 //! - [`Client`] (`client.rs`) finds the leader by itself and retries safely.
 //!
 //! Reads and writes are linearizable, and a write of a [`Client`] is applied once, however often it had
-//! to be sent.
+//! to be sent. [`Client::at`] chooses a weaker [`Level`], and [`spaces`] has the key spaces, of which the available ones
+//! accept writes without a majority.
 
 pub mod backup;
 pub mod client;
 mod compat;
 mod extension;
 mod item;
+mod level;
 mod member;
 mod pages;
 mod protocol;
 mod recent;
 mod revisions;
 mod service;
+mod session_file;
+pub mod spaces;
 mod state;
 mod state_snapshot;
+mod token;
 mod transaction;
 mod waiters;
 mod wire;
@@ -43,12 +48,15 @@ pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, 
 #[allow(deprecated)]
 pub use compat::Terms;
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+pub use level::{Guarantees, Level, UnknownLevel};
 pub use member::{routes, start};
 pub use protocol::{Protocol, UnknownProtocol};
 pub use service::{Admission, KvService, PipelineFilter};
+pub use session_file::{SessionFile, SessionFileError};
 pub use state::{
     Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, WriteOptions,
 };
+pub use token::{Context, InvalidToken, SessionToken};
 pub use transaction::{
     Compare, Decided, Done, Step, TRANSACTION_BYTES_MAX, TRANSACTION_PARTS_MAX, Transaction,
 };

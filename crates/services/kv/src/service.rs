@@ -2,14 +2,17 @@
 
 mod extensions;
 mod leases;
+mod levels;
 mod members;
 mod pipeline;
+mod spaces;
 
 use crate::extension::deleted;
 use crate::item::{Item, save_item};
 use crate::proto::kv_server::{Kv, KvServer};
 use crate::recent::{Cursor, Ended, Recent};
 use crate::revisions::Revisions;
+use crate::spaces::{Spaces, refused};
 use crate::state::{Command, Map, Query, RANGE_BYTES_MAX, Response as Answer};
 use crate::transaction::{Done, Step};
 use crate::wire::{Invalid, bound, detach};
@@ -48,6 +51,8 @@ pub struct KvService {
     revisions: Revisions,
     leases: Leases,
     cluster_id: Arc<OnceLock<u64>>,
+    /// `None` in a server without key spaces.
+    spaces: Option<Spaces>,
 }
 
 impl KvService {
@@ -59,6 +64,7 @@ impl KvService {
             recent: Recent::follow(replica.clone(), revisions.clone()),
             revisions,
             cluster_id: Arc::default(),
+            spaces: None,
             leases: Leases::keep(replica.clone()),
             replica,
         }
@@ -78,6 +84,7 @@ impl KvService {
             false => self.replica.read_at(query).await,
         };
         let (answer, index) = read.map_err(|error| self.refusal(error))?;
+        let answer = unless_refused(answer)?;
         Ok((answer, Some(self.revision_at(index).await?)))
     }
 
@@ -105,13 +112,22 @@ impl KvService {
         cluster_id::check(request, self.cluster_id())
     }
 
-    /// Applies a command once in a client's session.
+    /// Applies a command once in a client's session, with the quorum and the timeout of its key spaces.
     async fn submit(
         &self,
         session: u64,
         sequence: u64,
         command: Command,
     ) -> Result<Answer, Status> {
+        let demands = self.spaces.as_ref().and_then(|it| it.demands(&command));
+        let applied = self.apply(session, sequence, command);
+        unless_refused(match demands {
+            Some(demands) => Box::pin(demands.meet(applied)).await?,
+            None => applied.await?,
+        })
+    }
+
+    async fn apply(&self, session: u64, sequence: u64, command: Command) -> Result<Answer, Status> {
         let outcome = self
             .replica
             .try_write(SessionId(session), sequence, command)
@@ -237,6 +253,11 @@ fn invalid(invalid: Invalid) -> Status {
     Status::invalid_argument(invalid.to_string())
 }
 
+/// Turns the refusal of a key space into an error.
+fn unless_refused(answer: Answer) -> Result<Answer, Status> {
+    refused(&answer).map_or(Ok(answer), |why| Err(Status::invalid_argument(why)))
+}
+
 /// A query was answered with what belongs to another one: a fault in this file.
 fn mismatch() -> Status {
     Status::internal("the response does not match the query")
@@ -332,6 +353,7 @@ impl Kv for KvService {
             end: bound(request.end).map_err(invalid)?,
             progress: request.progress,
         };
+        self.check_watchable(&range.start, &range.end)?;
         let after = match request.after {
             // A watch that continues from another member is sent on to one that knows a leader.
             Some(_) if self.replica.status().leader.is_none() => {

@@ -3,6 +3,7 @@
 use crate::extension::{Extended, Extension};
 use crate::item::Item;
 use crate::pages::Pages;
+use crate::spaces::refusal;
 use crate::state_snapshot;
 use crate::transaction::{Decided, Step, Transaction};
 use bytes::Bytes;
@@ -312,6 +313,9 @@ impl StateMachine for Map {
     type Response = Response;
 
     fn apply(&mut self, index: Index, command: &Command) -> Response {
+        if let Some(why) = self.extended.spaces.forbids(command) {
+            return refusal(why);
+        }
         let revision = self.revision_at(index);
         match command {
             Command::Put { key, value } => {
@@ -333,6 +337,9 @@ impl StateMachine for Map {
     }
 
     fn query(&self, query: &Query) -> Response {
+        if let Some(refusal) = self.extended.spaces.refuse_query(query) {
+            return refusal;
+        }
         match query {
             Query::Get { key } => Response::Got(self.get(key)),
             Query::Range { start, end, limit } => self.range(start, end, *limit),

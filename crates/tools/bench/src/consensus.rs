@@ -145,7 +145,7 @@ impl ConsensusArgs {
             samples.outages.push(members.fail_over().await?);
         }
         let endpoints = endpoint::open(&members.endpoints(), &TlsArgs::default())?;
-        let target = kv::Quorate::new(&endpoints, self.requests.unary);
+        let target = kv::Quorate::new(&endpoints, self.requests.unary, self.requests.level);
         let levels = self
             .measure_levels(&target, &members.pids(), Some(members))
             .await?;

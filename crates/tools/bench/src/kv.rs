@@ -9,7 +9,7 @@ use quorate_kv::proto::kv_client::KvClient as KvStub;
 use quorate_kv::proto::{
     Command, GetRequest, OpenSessionRequest, Put, StatusRequest, StatusResponse, WriteRequest,
 };
-use quorate_kv::{Client, ClientOptions};
+use quorate_kv::{Client, ClientOptions, Level};
 use quorate_tool_support::Failure;
 
 use super::endpoint::{CONNECT_TIMEOUT, Endpoint, describe};
@@ -20,11 +20,16 @@ use super::load::{ClientError, Connected, KvClient, KvTarget};
 pub(crate) struct Quorate<'a> {
     endpoints: &'a [Endpoint],
     unary: bool,
+    level: Option<Level>,
 }
 
 impl<'a> Quorate<'a> {
-    pub(crate) fn new(endpoints: &'a [Endpoint], unary: bool) -> Self {
-        Quorate { endpoints, unary }
+    pub(crate) fn new(endpoints: &'a [Endpoint], unary: bool, level: Option<Level>) -> Self {
+        Quorate {
+            endpoints,
+            unary,
+            level,
+        }
     }
 
     /// A connection for so many clients.
@@ -43,9 +48,11 @@ impl<'a> Quorate<'a> {
             ..ClientOptions::default()
         };
         let client = Client::with_credentials(addresses, options, leader.credentials.clone());
-        Ok(QuorateClient::Library(
-            client.map_err(|error| error.to_string())?,
-        ))
+        let client = client.map_err(|error| error.to_string())?;
+        Ok(QuorateClient::Library(match self.level {
+            Some(level) => client.at(level),
+            None => client,
+        }))
     }
 
     /// The member that says that it leads; the end of an election is waited for.

@@ -116,6 +116,19 @@ struct Requests {
     /// requests share a stream and follow a new leader.
     #[arg(long)]
     unary: bool,
+
+    /// The consistency level of Quorate's requests, as in `quorate kv`. The keys begin with bench/, so define that prefix
+    /// as an AP space to measure writes without a quorum.
+    #[arg(long, conflicts_with = "unary")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "level_name")]
+    level: Option<quorate_kv::Level>,
+}
+
+fn level_name<S: serde::Serializer>(
+    level: &Option<quorate_kv::Level>,
+    out: S,
+) -> Result<S::Ok, S::Error> {
+    level.map(|level| level.to_string()).serialize(out)
 }
 
 /// Options of `quorate bench paxos`.
@@ -216,6 +229,9 @@ Examples:
 
 impl LoadArgs {
     fn run(self, target: Target, requests: Requests) -> Result<Outcome, Failure> {
+        if requests.level.is_some() && target != Target::Quorate {
+            return Err(Failure::usage("--level needs --target quorate".to_owned()));
+        }
         let endpoints = endpoint::open(&self.endpoints, &self.tls)?;
         let (runtime, mut report) = (
             Runtime::with_threads(self.shape.threads)?,
@@ -224,7 +240,7 @@ impl LoadArgs {
         report.requests = requests;
         let report = match target {
             Target::Quorate => {
-                let quorate = kv::Quorate::new(&endpoints, requests.unary);
+                let quorate = kv::Quorate::new(&endpoints, requests.unary, requests.level);
                 runtime.block_on(self.measure(&quorate, report))?
             }
             Target::Etcd => {

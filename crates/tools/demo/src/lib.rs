@@ -12,6 +12,8 @@ mod local;
 mod lock;
 mod measure;
 mod members;
+mod network;
+mod partition;
 mod paxos;
 mod process;
 mod txn;
@@ -65,6 +67,8 @@ enum Protocol {
     Lock,
     /// A trace collector with two copies: a node is killed, another loses its disk, and no span is lost.
     Collector,
+    /// Consistency levels: a member is cut off from the others, and is asked at every level.
+    Partition,
 }
 
 const HELP: &str = "\
@@ -128,6 +132,11 @@ async fn tell(protocol: Protocol, keep: bool) -> Result<Outcome, Failure> {
         Protocol::Paxos => (paxos::acts(&story, &mut members).await, paxos::TALK),
         Protocol::Lock => (lock::acts(&story, &mut members).await, lock::TALK),
         Protocol::Txn => (txn::acts(&story, &mut members).await, txn::TALK),
+        Protocol::Partition if keep => {
+            let why = "--keep is not possible here: the network between the members is a part of this command";
+            return Err(Failure::usage(why.to_owned()));
+        }
+        Protocol::Partition => (partition::acts(&story, &mut members).await, ""),
         Protocol::Collector => {
             drop(members);
             return collector::tell(&story, keep).await;

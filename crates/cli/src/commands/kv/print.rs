@@ -68,7 +68,7 @@ impl Printer {
             Some(_) => {}
             None if wanted => {
                 let why =
-                    "the member runs an older release that does not report revisions".to_owned();
+                    "the range is in an AP space, or the member runs an older release that does not report revisions".to_owned();
                 return Err(Failure::Cluster(why));
             }
             None => {}
@@ -80,6 +80,8 @@ impl Printer {
         let Written { revision, existed } = written;
         let line = match (self.json, existed) {
             (true, _) => json!({ "revision": revision, "existed": existed }).to_string(),
+            // Writes of an AP space have no revision.
+            (false, _) if revision == 0 => "written".to_owned(),
             (false, true) => format!("replaced, revision {revision}"),
             (false, false) => format!("created, revision {revision}"),
         };
@@ -91,6 +93,7 @@ impl Printer {
         let Written { revision, existed } = written;
         let line = match (self.json, existed) {
             (true, _) => json!({ "revision": revision, "existed": existed }).to_string(),
+            (false, true) if revision == 0 => "deleted".to_owned(),
             (false, true) => format!("deleted, revision {revision}"),
             (false, false) => "there was no such key".to_owned(),
         };

@@ -62,6 +62,11 @@ impl Snapshot {
                     timeout,
                 };
                 let saved = save(running, config.as_deref(), Scope::KeyValueStore, &file).await?;
+                if config.is_some() || !super::levels::known_spaces(client).await.is_empty() {
+                    eprintln!(
+                        "quorate: key spaces and the keys of AP spaces are saved only by quorate backup save"
+                    );
+                }
                 printer.snapshot("saved", &file, saved.store)
             }
             Snapshot::Restore { file, replace } => {

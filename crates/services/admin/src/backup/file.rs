@@ -11,7 +11,9 @@
 //! ```
 //!
 //! An entry of kind 1 is a register with its key and value. One of kind 2 is a message with its author and body.
-//! One of kind 3 has no name, and its value is an upper bound on the cluster's fencing tokens (8 bytes).
+//! One of kind 3 has no name, and its value is an upper bound on the cluster's fencing tokens (8 bytes). One of kind 4
+//! has no name and the definition of a key space. One of kind 5 is a key of an available space and one of its values. One
+//! of kind 6 has no name and no value, and stands for a member that was not reached for those keys.
 
 use std::fs::File;
 use std::io::{self, BufReader, Chain, Cursor, Read, Write};
@@ -20,6 +22,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use quorate_feed::{AUTHOR_BYTES_MAX, BODY_BYTES_MAX};
 use quorate_kv::backup::{SnapshotError, SnapshotReader};
+use quorate_kv::client::SavedValue;
+use quorate_kv::spaces::Space;
 use quorate_register::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 use super::{BackupError, Contents, Scope};
@@ -31,6 +35,12 @@ const END: u8 = 0;
 const REGISTER: u8 = 1;
 const MESSAGE: u8 = 2;
 const TOKEN: u8 = 3;
+const SPACE: u8 = 4;
+const VALUE: u8 = 5;
+const UNREACHED: u8 = 6;
+
+/// The longest encoded value of an available space, or definition of a space.
+const ENCODED_BYTES_MAX: usize = 8 << 20;
 
 /// Bytes that are read and written at once.
 pub(super) const BUFFER_BYTES: usize = 1 << 20;
@@ -40,6 +50,9 @@ pub(super) enum Entry {
     Register(Bytes, Bytes),
     Message(String, Bytes),
     Token(u64),
+    Space(Space),
+    Value(SavedValue),
+    Unreached,
 }
 
 /// Writes the part of a file that precedes the key-value store.
@@ -61,6 +74,9 @@ impl<W: Write> Writer<W> {
             Entry::Register(key, value) => (REGISTER, &key[..], &value[..]),
             Entry::Message(author, body) => (MESSAGE, author.as_bytes(), &body[..]),
             Entry::Token(token) => (TOKEN, &[][..], &token.to_le_bytes()[..]),
+            Entry::Space(space) => (SPACE, &[][..], &space.to_bytes()[..]),
+            Entry::Value(value) => (VALUE, &value.key[..], &value.version[..]),
+            Entry::Unreached => (UNREACHED, &[][..], &[][..]),
         };
         let length = |bytes: &[u8]| (bytes.len() as u32).to_le_bytes();
         self.put(&[&[kind], &length(name), &length(value), name, value])
@@ -135,6 +151,19 @@ impl<R: Read> Reader<R> {
                 let token = token.map_err(|_| SnapshotError::Damaged("a token is too short"))?;
                 Ok(Some(Entry::Token(u64::from_le_bytes(token))))
             }
+            [SPACE] => {
+                let space = Space::from_bytes(&self.pair(0, ENCODED_BYTES_MAX)?.1);
+                let space = space.map_err(|_| SnapshotError::Damaged("a key space is invalid"))?;
+                Ok(Some(Entry::Space(space)))
+            }
+            [VALUE] => {
+                let (key, version) = self.pair(quorate_kv::KEY_BYTES_MAX, ENCODED_BYTES_MAX)?;
+                Ok(Some(Entry::Value(SavedValue::new(
+                    key.into(),
+                    version.into(),
+                ))))
+            }
+            [UNREACHED] => self.pair(0, 0).map(|_| Some(Entry::Unreached)),
             [END] => {
                 let sum = self.sum.take().map(crc32fast::Hasher::finalize);
                 match sum == Some(self.number()?) {
@@ -159,11 +188,15 @@ impl<R: Read> Reader<R> {
 
     fn check(mut self) -> Result<Contents, SnapshotError> {
         let (mut registers, mut messages, mut token) = (0, 0, 0);
+        let (mut spaces, mut available_values, mut unreached) = (0, 0, 0);
         while let Some(entry) = self.next_entry()? {
             match entry {
                 Entry::Register(..) => registers += 1,
                 Entry::Message(..) => messages += 1,
                 Entry::Token(bound) => token = bound,
+                Entry::Space(_) => spaces += 1,
+                Entry::Value(_) => available_values += 1,
+                Entry::Unreached => unreached += 1,
             }
         }
         Ok(Contents {
@@ -172,6 +205,9 @@ impl<R: Read> Reader<R> {
             registers,
             messages,
             token,
+            spaces,
+            available_values,
+            unreached,
         })
     }
 

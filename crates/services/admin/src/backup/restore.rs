@@ -13,6 +13,7 @@ use quorate_register::Held;
 use tokio::time::{Instant, sleep};
 
 use super::file::{self, Entry, unreadable};
+use super::spaces::SavedSpaces;
 use super::{BackupError, Conflict, Contents, Report, Scope, connect, inspect, keys};
 use crate::Cluster;
 
@@ -92,10 +93,21 @@ impl<'r> Restore<'r> {
         if !self.replace {
             keys::check(self.store, path).await?;
         }
+        let spaces = SavedSpaces::read(self.store, path)?;
+        // A file of the key-value store alone says nothing about spaces.
+        let differing = match contents.scope {
+            Scope::All => spaces.differing().await?,
+            Scope::KeyValueStore => Vec::new(),
+        };
+        if let Some((_, conflict)) = differing.first().filter(|_| !self.replace) {
+            return Err(BackupError::Differs(conflict.clone()));
+        }
 
         let not_raised = self.continue_above(&contents).await?;
+        spaces.remove(differing).await?;
         let report = |done| report(done, contents.store.keys);
         let (written, deleted) = keys::restore(self.store, path, self.replace, report).await?;
+        skipped.extend(spaces.restore().await?);
         if let Some((registers, feed)) = &others {
             let differing = propose(registers, path).await?;
             if let Some(first) = differing.first().filter(|_| !self.replace) {
@@ -135,7 +147,9 @@ impl<'r> Restore<'r> {
     }
 }
 
-fn entries(path: &Path) -> Result<impl Iterator<Item = Result<Entry, BackupError>>, BackupError> {
+pub(super) fn entries(
+    path: &Path,
+) -> Result<impl Iterator<Item = Result<Entry, BackupError>>, BackupError> {
     let mut reader = file::open(path)?;
     let next = move || reader.next_entry().map_err(unreadable(path)).transpose();
     Ok(std::iter::from_fn(next))

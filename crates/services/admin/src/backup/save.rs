@@ -22,6 +22,7 @@ pub struct Groups {
     store: GroupId,
     registers: GroupId,
     feed: GroupId,
+    available: Option<GroupId>,
 }
 
 impl Groups {
@@ -31,7 +32,15 @@ impl Groups {
             store,
             registers,
             feed,
+            available: None,
         }
+    }
+
+    /// Adds the group of the available key spaces.
+    #[must_use]
+    pub fn with_available(self, group: GroupId) -> Self {
+        let available = Some(group);
+        Groups { available, ..self }
     }
 }
 
@@ -78,15 +87,20 @@ pub async fn save(
     let out = options.open(&part.0).map_err(unwritten())?;
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
     let (mut registers, mut messages) = (0, 0);
+    let (mut spaces, mut available_values, mut unreached) = (0, 0, 0);
     let (store, token) = if scope == Scope::All {
         let mut writer = Writer::new(&mut out).map_err(unwritten())?;
-        let write = |entry: Entry| {
+        let mut write = |entry: Entry| {
             registers += u64::from(matches!(entry, Entry::Register(..)));
             messages += u64::from(matches!(entry, Entry::Message(..)));
+            spaces += u64::from(matches!(entry, Entry::Space(_)));
+            available_values += u64::from(matches!(entry, Entry::Value(_)));
+            unreached += u64::from(entry == Entry::Unreached);
             writer.write(&entry).map_err(unwritten())
         };
-        source.entries(write).await?;
+        source.entries(&mut write).await?;
         let (store, token) = source.store().await?;
+        source.salvage_spaces(&store, write)?;
         writer.write(&Entry::Token(token)).map_err(unwritten())?;
         writer.finish().map_err(unwritten())?;
         (store, token)
@@ -103,6 +117,9 @@ pub async fn save(
         registers,
         messages,
         token,
+        spaces,
+        available_values,
+        unreached,
     })
 }
 
@@ -126,14 +143,16 @@ impl Drop for Part {
 }
 
 impl Source<'_> {
-    /// Passes all registers, and then the feed's messages, to `write`.
+    /// Passes all registers, and then the feed's messages, to `write`; of a running cluster also the key spaces.
     async fn entries(
         &self,
         mut write: impl FnMut(Entry) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         match *self {
             Source::Cluster {
-                cluster, timeout, ..
+                cluster,
+                store,
+                timeout,
             } => {
                 let (registers, feed) = connect(cluster, timeout).await?;
                 let mut pages = registers.list();
@@ -143,12 +162,54 @@ impl Source<'_> {
                     }
                 }
                 let mut messages = feed.retained().await?.into_iter();
-                messages.try_for_each(|one| write(Entry::Message(one.author, one.body)))
+                messages.try_for_each(|one| write(Entry::Message(one.author, one.body)))?;
+                let mut export = store.export().await?;
+                export
+                    .spaces
+                    .drain(..)
+                    .map(Entry::Space)
+                    .try_for_each(&mut write)?;
+                export
+                    .unreached
+                    .iter()
+                    .try_for_each(|_| write(Entry::Unreached))?;
+                while let Some(values) = export.next().await? {
+                    values
+                        .into_iter()
+                        .map(Entry::Value)
+                        .try_for_each(&mut write)?;
+                }
+                Ok(())
             }
             Source::Directory(data, groups) => {
                 salvage_entries(data, groups)?.try_for_each(&mut write)
             }
         }
+    }
+
+    /// Passes the key spaces of a stopped member to `write`. Their definitions are in its `store`.
+    fn salvage_spaces(
+        &self,
+        store: &Store,
+        mut write: impl FnMut(Entry) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        let (Source::Directory(data, groups), Store::Salvaged(map, _)) = (self, store) else {
+            return Ok(());
+        };
+        let spaces = map.spaces();
+        let has_values = spaces.iter().any(|space| space.mode.is_available());
+        spaces
+            .into_iter()
+            .map(Entry::Space)
+            .try_for_each(&mut write)?;
+        let Some(group) = groups.available.filter(|_| has_values) else {
+            return Ok(());
+        };
+        let salvage = || {
+            let log = RecordLog::open(data, Options::default(), Disk::real())?;
+            Ok::<_, SalvageError>(quorate_kv::spaces::salvage(&log, group, map)?)
+        };
+        salvage()?.into_iter().map(Entry::Value).try_for_each(write)
     }
 
     /// The key-value store at one revision, and an upper bound on its fencing tokens.

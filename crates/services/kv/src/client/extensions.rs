@@ -14,7 +14,7 @@ pub fn is_not_upgraded(error: &ClientError) -> bool {
 }
 
 /// The session was opened at a member, so a missing service means an older release and not a wrong address.
-fn older_release(status: Status) -> Status {
+pub(super) fn older_release(status: Status) -> Status {
     match status.code() {
         Code::Unimplemented => {
             Status::failed_precondition(format!("{NOT_UPGRADED}: the member runs an older release"))
@@ -63,7 +63,8 @@ impl Client {
                     .map_err(older_release)
             }
         };
-        let (answer, _) = self.in_session(0, attempt).await?;
+        let (answer, cluster) = self.in_session(0, attempt).await?;
+        self.note_outcome(answer.revision, cluster).await?;
         Ok(Deleted {
             revision: answer.revision,
             keys: answer.deleted,

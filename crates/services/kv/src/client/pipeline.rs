@@ -7,11 +7,13 @@ use super::{STOPPED, read_request};
 use crate::MESSAGE_BYTES_MAX;
 use crate::proto::extensions_client::ExtensionsClient;
 use crate::proto::kv_client::KvClient;
+use crate::proto::levels_client::LevelsClient;
 use crate::proto::pipeline_request::Kind as Asked;
 use crate::proto::pipeline_response::Kind as Answered;
 use crate::proto::{
     GetRequest, GetResponse, PipelineRequest, PipelineResponse, WriteRequest, WriteResponse,
 };
+use crate::spaces::SIBLINGS_BYTES_MAX;
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
@@ -42,6 +44,7 @@ type Call = (PipelineRequest, Caller);
 pub(super) struct Stub {
     unary: KvClient<Channel>,
     extensions: Arc<ExtensionsClient<Channel>>,
+    levels: Arc<LevelsClient<Channel>>,
     streams: Arc<Mutex<Streams>>,
     /// The runtime of the connection. That of a caller may stand still after its call.
     runtime: Handle,
@@ -61,6 +64,9 @@ impl Stub {
         let (closed, _) = unbounded_channel();
         Stub {
             extensions: Arc::new(ExtensionsClient::new(channel.clone())),
+            levels: Arc::new(
+                LevelsClient::new(channel.clone()).max_decoding_message_size(SIBLINGS_BYTES_MAX),
+            ),
             unary: KvClient::new(channel)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX),
@@ -75,6 +81,10 @@ impl Stub {
 
     pub(super) fn extensions(&self) -> ExtensionsClient<Channel> {
         ExtensionsClient::clone(&self.extensions)
+    }
+
+    pub(super) fn levels(&self) -> LevelsClient<Channel> {
+        LevelsClient::clone(&self.levels)
     }
 
     pub(super) async fn write(

@@ -66,7 +66,7 @@ impl KvService {
         }
     }
 
-    async fn write_extension(
+    pub(super) async fn write_extension(
         &self,
         (session, sequence): (u64, u64),
         extension: Extension,

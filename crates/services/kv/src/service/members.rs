@@ -24,6 +24,7 @@ impl KvService {
             add: add.collect::<Result<_, _>>()?,
             remove: request.remove.into_iter().map(NodeId).collect(),
         };
+        self.check_spaces_allow(&change)?;
         let changed = async {
             match request.under_way {
                 true => self.replica.wait_for_members_change(&change).await,

@@ -1,0 +1,171 @@
+//! This member's durable copy of the catalog, and the upkeep of the gossip machine that depends on it.
+//!
+//! A restarted member applies its log only from the last snapshot on, and only once a leader reports the commit index. So
+//! without a majority its map may lack the definitions. The file `key-spaces` in the data directory has the latest ones
+//! that the member has applied: an encoded `StoredSpaces`, and its CRC-32.
+
+use super::{Available, Catalog};
+use crate::proto;
+use crate::state::Map;
+use parking_lot::Mutex;
+use prost::Message;
+use quorate::{NodeId, Replica, RoleName};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const FILE: &str = "key-spaces";
+
+/// The interval at which the map and the members are checked for changes.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The interval at which the leader looks for keys of removed spaces. A member that was cut off can still add some.
+const SWEEP: Duration = Duration::from_secs(2);
+
+pub(super) struct Keeper {
+    replica: Replica<Map>,
+    available: Available,
+    path: PathBuf,
+    /// Always durable, so that a space which has accepted a write is known after a restart.
+    catalog: Mutex<Catalog>,
+    /// Locked during a refresh.
+    told: tokio::sync::Mutex<Told>,
+}
+
+/// The latest information that the gossip machine was given.
+#[derive(Default)]
+struct Told {
+    members: Vec<NodeId>,
+    unreachable: Vec<NodeId>,
+    has_warned: bool,
+}
+
+impl Keeper {
+    pub(super) fn start(replica: Replica<Map>, available: Available) -> Arc<Self> {
+        let path = replica.node().options().data.join(FILE);
+        let keeper = Arc::new(Keeper {
+            catalog: Mutex::new(read(&path)),
+            told: Default::default(),
+            replica,
+            available,
+            path,
+        });
+        let running = keeper.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = running.follow() => {}
+                () = running.sweep() => {}
+                () = running.replica.stopped() => {}
+            }
+        });
+        keeper
+    }
+
+    pub(super) fn catalog(&self) -> Catalog {
+        self.catalog.lock().clone()
+    }
+
+    async fn follow(&self) {
+        let mut seen = None;
+        loop {
+            let applied = Some(self.replica.status().applied);
+            // Without any space, an idle member does not wake its drivers.
+            if (seen != applied || self.catalog().version > 0) && self.refresh().await {
+                seen = applied;
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    async fn sweep(&self) {
+        loop {
+            sleep(SWEEP).await;
+            let catalog = self.catalog();
+            if catalog.version > 0 && self.replica.status().role == RoleName::Leader {
+                self.available.delete_removed(&catalog).await;
+            }
+        }
+    }
+
+    /// Adopts the map's catalog if it is newer. Returns whether this member's copy is now up to date.
+    pub(super) async fn refresh(&self) -> bool {
+        let mut told = self.told.lock().await;
+        let Ok((map, _)) = self.replica.state().await else {
+            return false;
+        };
+        let (latest, known) = (map.extended.spaces, self.catalog().version);
+        // The first definition proves that all members know the gossip group.
+        if latest.version.max(known) > 0 {
+            self.tell_members(&mut told).await;
+        }
+        if latest.version <= known {
+            return true;
+        }
+        let mut bytes = latest.save().encode_to_vec();
+        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        // The write continues if the caller gives up, so it must not overtake a later one.
+        let path = self.path.clone();
+        let write = move || {
+            static WRITING: Mutex<()> = Mutex::new(());
+            let _writing = WRITING.lock();
+            match read(&path).version >= latest.version {
+                true => Ok(latest),
+                false => quorate_process::disk::replace(&path, &bytes).map(|()| latest),
+            }
+        };
+        match tokio::task::spawn_blocking(write).await {
+            Ok(Ok(latest)) => {
+                *self.catalog.lock() = latest;
+                told.has_warned = false;
+                true
+            }
+            Ok(Err(error)) if !std::mem::replace(&mut told.has_warned, true) => {
+                let path = self.path.display();
+                tracing::warn!(%error, "changed key spaces are not served until {path} can be written");
+                false
+            }
+            _ => false,
+        }
+    }
+
+    async fn tell_members(&self, told: &mut Told) {
+        let node = self.replica.node();
+        let members: Vec<NodeId> = node.members().into_keys().collect();
+        let live = node.live_peers();
+        let is_unreachable = |id: &&NodeId| **id != node.id() && !live.contains(id);
+        let unreachable: Vec<NodeId> = members.iter().filter(is_unreachable).copied().collect();
+        if members != told.members {
+            let command = quorate_gossip::Command::Members(members.clone());
+            self.available.tell(command).await;
+            told.members = members;
+        }
+        if unreachable != told.unreachable {
+            let command = quorate_gossip::Command::Unreachable(unreachable.clone());
+            self.available.tell(command).await;
+            told.unreachable = unreachable;
+        }
+    }
+}
+
+/// The catalog in the file. A file that cannot be used is only a delay, because the log has the same definitions.
+fn read(path: &Path) -> Catalog {
+    let parse = |bytes: &[u8]| {
+        let (message, sum) = bytes.split_last_chunk()?;
+        let is_intact = crc32fast::hash(message) == u32::from_le_bytes(*sum);
+        let stored = proto::StoredSpaces::decode(message).ok();
+        Catalog::load(stored.filter(|_| is_intact)?)
+    };
+    let why = match std::fs::read(path) {
+        Ok(bytes) => match parse(&bytes) {
+            Some(catalog) => return catalog,
+            None => "it is damaged".to_owned(),
+        },
+        Err(error) if error.kind() == ErrorKind::NotFound => return Catalog::default(),
+        Err(error) => error.to_string(),
+    };
+    let path = path.display();
+    tracing::warn!("{path} cannot be read ({why}); the key spaces will be taken from the log");
+    Catalog::default()
+}
