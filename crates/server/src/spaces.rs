@@ -82,6 +82,7 @@ pub(crate) fn protect(policy: Policy) -> Policy {
         .route(path("ListSpaces"), Right::Listed)
         .route(path("Export"), Right::ReadRange { start, end })
         .route(path("Import"), Right::Admin)
+        .route(path("HandOverWrites"), Right::Admin)
 }
 
 pub(crate) fn path(method: &str) -> String {

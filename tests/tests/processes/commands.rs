@@ -112,6 +112,24 @@ fn the_demo_of_the_collector_tells_its_story_and_cleans_up() {
 }
 
 #[test]
+fn the_demo_of_a_partition_shows_each_level_and_cleans_up() {
+    tells(
+        "partition",
+        &[
+            "the network is cut between member ",
+            "linearizable      no answer        no answer        refused          refused",
+            "sequential        no answer        100              refused          refused",
+            "causal            no answer        100              no answer        tea",
+            "eventual          100              100              tea              tea",
+            "at level causal: acknowledged after ",
+            "is still cut off: cart/anna = tea+cake",
+            "both concurrent values of cart/anna: tea+milk | tea+cake",
+            "every effect is the same",
+        ],
+    );
+}
+
+#[test]
 fn the_demo_of_registers_tells_its_story_and_cleans_up() {
     tells(
         "paxos",

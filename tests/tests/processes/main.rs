@@ -29,6 +29,7 @@ mod following;
 mod founding;
 mod histories;
 mod hostile;
+mod levels;
 mod limits;
 mod local;
 mod lost_writes;

@@ -140,8 +140,8 @@ impl MembershipChange {
             let mut lost = leaving.keys().await;
             lost.extend(leaving.silent.iter().map(|id| {
                 format!(
-                    "member {id} does not answer, and may have keys for transactions and messages of the feed that \
-                     are nowhere else. Start it, so that it can hand them over"
+                    "member {id} does not answer, and may have keys for transactions, messages of the feed and writes \
+                     in AP key spaces that are nowhere else. Start it, so that it can hand them over"
                 )
             }));
             if !lost.is_empty() {

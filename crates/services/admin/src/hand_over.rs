@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate::NodeId;
 use quorate_client::{Channel, ClientError, Failed, Members};
 use quorate_feed::proto::{HandOverRequest, feed_client::FeedClient};
+use quorate_kv::proto::{HandOverWritesRequest, levels_client::LevelsClient};
 use quorate_transactions::proto::{StatusRequest, transactions_client::TransactionsClient};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
@@ -19,7 +20,7 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before they are asked again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How often they are reminded while the change is under way. They publish and coordinate nothing for ten seconds each time.
+/// How often they are reminded while the change is under way. They begin no new work for ten seconds each time.
 const REMIND: Duration = Duration::from_secs(3);
 
 /// The members that are to be removed. Data that cannot be examined counts as data that would be lost.
@@ -33,6 +34,7 @@ pub(crate) struct Leaving {
 struct Running {
     id: u32,
     feed: Members<FeedClient<Channel>>,
+    spaces: Members<LevelsClient<Channel>>,
     has_store: bool,
 }
 
@@ -72,6 +74,7 @@ impl Leaving {
                 id,
                 has_store: !status.await.is_err_and(|failed| is_absent(&failed)),
                 feed: Members::with_credentials([&address], credentials(), FeedClient::new)?,
+                spaces: Members::with_credentials([&address], credentials(), LevelsClient::new)?,
             });
         }
         let stores = quorate_transactions::Client::with_credentials(
@@ -139,9 +142,11 @@ impl Leaving {
         for Running {
             id,
             feed,
+            spaces,
             has_store,
         } in &self.running
         {
+            missing.extend(self.writes_alone(*id, spaces).await);
             let asked = feed.call(
                 Instant::now() + STATUS_TIMEOUT,
                 STATUS_TIMEOUT,
@@ -174,6 +179,36 @@ impl Leaving {
             }
         }
         missing
+    }
+
+    /// Has member `id` stop accepting writes to AP key spaces, and describes those that no remaining member has.
+    async fn writes_alone(
+        &self,
+        id: u32,
+        spaces: &Members<LevelsClient<Channel>>,
+    ) -> Option<String> {
+        let running = self.running.iter().map(|member| member.id);
+        let leaving = running.chain(self.silent.iter().copied()).collect();
+        let request = HandOverWritesRequest { leaving };
+        let asked = spaces.call(
+            Instant::now() + STATUS_TIMEOUT,
+            STATUS_TIMEOUT,
+            |mut stub| {
+                let request = request.clone();
+                async move { stub.hand_over_writes(request).await }
+            },
+        );
+        match asked.await.map(|answer| answer.alone) {
+            Ok(0) => None,
+            Ok(alone) => Some(format!(
+                "{alone} writes in AP key spaces may be on member {id} alone"
+            )),
+            Err(failed) if is_absent(&failed) => None,
+            Err(failed) => Some(format!(
+                "writes in AP key spaces may be on member {id} alone: {}",
+                ClientError::from(failed)
+            )),
+        }
     }
 
     /// How many transactions that member `id` coordinates are in doubt elsewhere.

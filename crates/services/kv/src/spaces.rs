@@ -7,12 +7,14 @@
 //! - `definition.rs` has a [`Space`] and its validation, and `catalog.rs` all definitions as a part of the map.
 //! - `keeper.rs` copies the catalog to a file, so that a member serves available spaces after a restart without a majority.
 //! - `available.rs` is the shell of the gossip machine.
+//! - `members.rs` keeps their writes through membership changes.
 //! - `probes.rs` asks other members how far they are, for quorums above a majority and for backups.
 
 mod available;
 mod catalog;
 mod definition;
 mod keeper;
+mod members;
 mod probes;
 
 pub use available::salvage;
@@ -72,12 +74,14 @@ impl Spaces {
         let available = Available::start(replica.node(), gossip)?;
         let keeper = Keeper::start(replica.clone(), available.clone());
         let probes = Probes::start(replica.clone(), probes, keeper.clone(), available.clone());
-        Ok(Spaces(Arc::new(Inner {
+        let spaces = Spaces(Arc::new(Inner {
             replica: replica.clone(),
             keeper,
             available,
             probes,
-        })))
+        }));
+        spaces.follow_members();
+        Ok(spaces)
     }
 
     /// The definitions that this member knows, in the order of their prefixes.

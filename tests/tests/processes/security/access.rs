@@ -270,6 +270,50 @@ async fn every_command_is_limited_to_the_rights_of_its_token() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn levels_and_key_spaces_are_limited_to_the_rights_of_a_token() {
+    use quorate_kv::spaces::{Kind, Settings};
+    let rules = [
+        listed("shop", "write = ['shop/']"),
+        listed("other", "write = ['other/']"),
+        listed("operator", "roles = ['admin']"),
+    ];
+    let mut cluster = cluster_with(&rules.concat(), "");
+    start(&mut cluster);
+    let (shop, operator) = (client(&cluster, "shop"), client(&cluster, "operator"));
+    crate::levels::define(&operator, "shop/cart/", Kind::Ap, Settings::default()).await;
+    let endpoints = cluster.endpoints().join(",");
+    let variables = [("QUORATE_ENDPOINTS", endpoints.as_str())];
+    let run = |name, line| run_as(name, &format!("kv {line} --timeout 120"), &variables);
+    for (line, missing) in [
+        ("put shop/cart/a 1 --level eventual", "to write"),
+        ("get shop/cart/a --level eventual", "to read"),
+        ("range --prefix shop/cart/ --level causal", "to read all"),
+        ("delete shop/cart/a --level eventual", "to write"),
+        ("range --prefix shop/ --level sequential", "to read all"),
+    ] {
+        let (succeeded, said) = run("other", line);
+        let is_explained = said.contains("client other lacks") && said.contains(missing);
+        assert!(!succeeded && is_explained, "{line}: {said}");
+        let (succeeded, said) = run("shop", line);
+        assert!(succeeded, "{line}: {said}");
+    }
+    // A write that changes nothing makes a client with a level ask for the revision.
+    let causal = shop.at(quorate_kv::Level::Causal);
+    assert!(!causal.delete("shop/none").await.unwrap().existed);
+    assert!(run("shop", "space list").1.contains("shop/cart/"));
+    let removed = shop.remove_space("shop/cart/", true).await;
+    assert!(is_denied(&removed.unwrap_err()));
+    assert!(shop.export().await.is_err_and(|error| is_denied(&error)));
+    assert!(is_denied(&shop.import(Vec::new()).await.unwrap_err()));
+    let first = channel(cluster.client_address(1), Some("shop"));
+    let refused = proto::levels_client::LevelsClient::new(first)
+        .hand_over_writes(proto::HandOverWritesRequest::default())
+        .await;
+    assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
+    cluster.finish().await;
+}
+
 fn write_request(session: u64, kind: command::Kind) -> proto::WriteRequest {
     proto::WriteRequest {
         session,

@@ -124,7 +124,7 @@ fn run(change: &MembershipChange, client: &ClientArgs) -> Result<Outcome, Failur
 fn report(progress: Progress) {
     match progress {
         Progress::Unreachable(id) => eprintln!(
-            "quorate: member {id} does not answer: messages of the feed and keys for transactions that only it had are lost"
+            "quorate: member {id} does not answer: writes in AP key spaces, messages of the feed and keys for transactions that only it had are lost"
         ),
         Progress::UnderWay(voters) => eprintln!(
             "quorate: the change is under way, and continues if this command is stopped; until it ends, the voters are {}",

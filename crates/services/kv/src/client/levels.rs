@@ -8,7 +8,7 @@ use super::extensions::older_release;
 use super::{Client, ClientError, Page, Stub, is_not_upgraded};
 use crate::item::Item;
 use crate::level::Level;
-use crate::spaces::{Catalog, IMPOSSIBLE, Merge};
+use crate::spaces::{Catalog, IMPOSSIBLE, Merge, Space};
 use crate::state::{Command, WriteOptions};
 use crate::token::{Context, SessionToken, decode_vector};
 use crate::{proto, wire};
@@ -41,6 +41,8 @@ pub struct Entries {
     pub revision: Option<u64>,
     /// In an available space: the context for a write that [replaces](Client::replacing) these values.
     pub context: Option<Context>,
+    /// The available spaces that overlap with the range without containing it. Their keys are not among the entries.
+    pub left_out: Vec<Space>,
 }
 
 /// The level of a client's operations, and its session.
@@ -173,8 +175,13 @@ impl Client {
         limit: u32,
     ) -> Result<Entries, ClientError> {
         let (start, end) = (wire::bound(start.into())?, wire::bound(end.into())?);
+        let catalog = self.catalog().await?;
+        let is_left_out = |it: &&Space| it.overlaps(&start, &end) && !it.contains(&start, &end);
+        let available = catalog.available().map(|defined| &defined.space);
+        let left_out = available.filter(is_left_out).cloned().collect();
         let range = proto::ReadRange { end, limit };
-        self.read_at_level(start, Some(range)).await
+        let found = self.read_at_level(start, Some(range)).await?;
+        Ok(Entries { left_out, ..found })
     }
 
     pub(super) async fn get_at_level(&self, key: Bytes) -> Result<Option<Item>, ClientError> {
@@ -248,7 +255,7 @@ impl Client {
             entries: items.into_iter().map(entry).collect(),
             more,
             revision,
-            context: None,
+            ..Entries::default()
         })
     }
 
@@ -283,6 +290,7 @@ impl Client {
             more: read.more,
             revision: read.revision,
             context: context.map(Context),
+            left_out: Vec::new(),
         })
     }
 

@@ -21,7 +21,7 @@ use crate::token::{SessionToken, decode_vector};
 use crate::wire::{self, Invalid};
 use bytes::Bytes;
 use futures_util::future::join;
-use quorate::{Replica, StateMachine};
+use quorate::{NodeId, Replica, StateMachine};
 use quorate_gossip::{IMPORT_BYTES_MAX, Snapshot, Write};
 use std::fmt::Display;
 use std::time::Duration;
@@ -334,6 +334,15 @@ impl Levels for LevelsService {
         _request: Request<proto::ExportRequest>,
     ) -> Result<Response<Self::ExportStream>, Status> {
         self.export_all().await.map(Response::new)
+    }
+
+    async fn hand_over_writes(
+        &self,
+        request: Request<proto::HandOverWritesRequest>,
+    ) -> Result<Response<proto::HandOverWritesResponse>, Status> {
+        let leaving = request.into_inner().leaving.into_iter().map(NodeId);
+        let alone = self.spaces.hand_over(&Vec::from_iter(leaving)).await?;
+        Ok(Response::new(proto::HandOverWritesResponse { alone }))
     }
 
     async fn import(

@@ -9,6 +9,7 @@ use crate::proto;
 use crate::state::Map;
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use quorate::driver::Handle;
 use quorate::storage::{ReadError, RecordLog};
 use quorate::{GroupError, GroupId, Machine, Node, NodeId, Pending, Wire};
@@ -19,7 +20,7 @@ use quorate_gossip::{
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -35,6 +36,9 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 
 /// The keys of removed spaces that are deleted with one sync.
 const SWEPT_AT_ONCE: usize = 512;
+
+/// The time for which a member that is about to be removed refuses writes.
+const PAUSED_FOR: Duration = Duration::from_secs(10);
 
 const ID_BYTES: usize = size_of::<u64>();
 
@@ -85,6 +89,22 @@ pub(crate) struct Available {
 struct Shared {
     pending: Pending<u64, Output>,
     next_id: AtomicU64,
+    writes: Mutex<Writes>,
+}
+
+#[derive(Default)]
+struct Writes {
+    in_flight: u64,
+    paused_until: Option<Instant>,
+}
+
+/// Counts as a write in flight until it is dropped.
+struct InFlight<'a>(&'a Mutex<Writes>);
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.lock().in_flight -= 1;
+    }
 }
 
 /// The driver's callback. It is dropped when the driver stops, which ends all pending requests.
@@ -115,6 +135,7 @@ impl Available {
         let shared = Arc::new(Shared {
             pending: Pending::new(WAITING_MAX, WAITING_BYTES_MAX),
             next_id: AtomicU64::new(0),
+            writes: Mutex::default(),
         });
         let outputs = Outputs(shared.clone());
         let take = move |output: Output| {
@@ -214,14 +235,33 @@ impl Available {
         }
     }
 
+    /// Refuses new writes for [`PAUSED_FOR`], and returns the number of those that may still be acknowledged.
+    pub(super) fn pause_writes(&self) -> u64 {
+        let mut writes = self.shared.writes.lock();
+        writes.paused_until = Some(Instant::now() + PAUSED_FOR);
+        writes.in_flight
+    }
+
+    fn admit_write(&self) -> Result<InFlight<'_>, Status> {
+        let mut writes = self.shared.writes.lock();
+        if writes.paused_until.is_some_and(|end| Instant::now() < end) {
+            let why = format!("member {} is about to be removed", self.me.0);
+            return Err(elsewhere(why, ""));
+        }
+        writes.in_flight += 1;
+        Ok(InFlight(&self.shared.writes))
+    }
+
     /// Makes a write of `bytes` durable on this member, and returns a vector that covers it.
     pub(crate) async fn write(&self, write: Write, bytes: usize) -> Result<Vector, Status> {
+        let _in_flight = self.admit_write()?;
         let may_wait = !write.after.is_empty();
         let write = |id| Command::Write { id, write };
         written(self.request(bytes, may_wait, write).await?)
     }
 
     pub(crate) async fn import(&self, values: Vec<Exported>) -> Result<Vector, Status> {
+        let _in_flight = self.admit_write()?;
         let bytes = values.iter().map(Exported::size_bytes).sum();
         let import = |id| Command::Import { id, values };
         written(self.request(bytes, false, import).await?)

@@ -1,0 +1,115 @@
+//! Membership changes keep the acknowledged writes of available spaces.
+//!
+//! Such a write may be on one disk only, and a new member begins without any. Two rules close these gaps:
+//!
+//! - Before a member is removed, it stops accepting writes and waits until a remaining member has all of its own.
+//! - A step of a change ends only when a majority of the new members has the writes of all members that answer. The next
+//!   step keeps one member of every such majority.
+
+use super::{Inner, Spaces};
+use quorate::{MembersListener, NodeId, View, majority};
+use quorate_gossip::Token as Vector;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tonic::Status;
+
+/// The time for which a member's version vector is awaited.
+const ANSWER_WAIT: Duration = Duration::from_millis(300);
+
+/// The pause before the members are asked again during a change.
+const PAUSE: Duration = Duration::from_millis(50);
+
+struct Listener {
+    entered: watch::Sender<Option<View>>,
+    settled: watch::Receiver<u64>,
+}
+
+impl MembersListener for Listener {
+    fn enter(&self, view: View) {
+        self.entered.send_replace(Some(view));
+    }
+
+    fn settled(&self) -> watch::Receiver<u64> {
+        self.settled.clone()
+    }
+}
+
+impl Spaces {
+    /// Makes each membership change wait until the new members have the available spaces.
+    pub(super) fn follow_members(&self) {
+        let ((entered, mut views), (report, settled)) = (watch::channel(None), watch::channel(0));
+        let spaces = self.0.clone();
+        spaces
+            .replica
+            .share_members_with(Listener { entered, settled });
+        tokio::spawn(async move {
+            loop {
+                let view = views.borrow_and_update().clone();
+                let settle = async {
+                    if let Some(view) = view {
+                        spaces.wait_for_copies(&view).await;
+                        report.send_replace(view.number);
+                    }
+                    std::future::pending().await
+                };
+                tokio::select! {
+                    () = settle => {}
+                    Ok(()) = views.changed() => {}
+                    () = spaces.replica.stopped() => return,
+                }
+            }
+        });
+    }
+
+    /// Refuses new writes for a while, and returns the number of writes that would be lost if the members in `leaving`,
+    /// which include this one, were removed now.
+    pub(crate) async fn hand_over(&self, leaving: &[NodeId]) -> Result<u64, Status> {
+        let in_flight = self.0.available.pause_writes();
+        let stays = |id: &NodeId| !leaving.contains(id) && *id != self.0.replica.id();
+        // If all members are replaced, the change itself waits for the new ones.
+        if !self.0.has_available().await || !self.0.replica.voters().iter().any(stays) {
+            return Ok(0);
+        }
+        let own = self.0.available.vector(Vector::default()).await?;
+        let mut kept = Vector::default();
+        for (id, vector) in self.0.probes.vectors(ANSWER_WAIT).await {
+            kept.merge(&vector.filter(|_| stays(&id)).unwrap_or_default());
+        }
+        let alone = own
+            .dots()
+            .map(|last| last.count.saturating_sub(kept.count(last.process)));
+        Ok(alone.fold(in_flight, u64::saturating_add))
+    }
+}
+
+impl Inner {
+    async fn has_available(&self) -> bool {
+        self.keeper.refresh().await;
+        self.keeper.catalog().available().next().is_some()
+    }
+
+    /// Returns once a majority of `view` has every write that a member had at its first answer. The writes of a member
+    /// that has stopped answering are not awaited, because they may never arrive.
+    async fn wait_for_copies(&self, view: &View) {
+        let mut first = BTreeMap::new();
+        while self.has_available().await {
+            let mut answers = self.probes.vectors(ANSWER_WAIT).await;
+            let own = self.available.vector(Vector::default()).await;
+            answers.push((self.replica.id(), own.ok()));
+            let answers = answers.into_iter();
+            let answers: Vec<_> = answers.filter_map(|(id, it)| Some((id, it?))).collect();
+            let mut required = Vector::default();
+            for (id, vector) in &answers {
+                required.merge(first.entry(*id).or_insert_with(|| vector.clone()));
+            }
+            let is_copy =
+                |(id, it): &&(_, Vector)| view.members.contains(id) && it.covers(&required);
+            if answers.iter().filter(is_copy).count() >= majority(view.members.len()) {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}

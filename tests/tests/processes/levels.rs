@@ -1,0 +1,62 @@
+//! Consistency levels and key spaces.
+
+mod operations;
+
+use quorate_kv::client::is_not_upgraded;
+use quorate_kv::spaces::{Kind, Settings, Space};
+use quorate_kv::{Client, ClientOptions, Credentials};
+use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::throttle::Throttle;
+use quorate_tests::wait::eventually;
+use std::time::Duration;
+
+/// The links between three members, which clients do not use.
+struct Links([Throttle; 3]);
+
+impl Links {
+    /// Starts the members of `cluster` with these links between them.
+    fn start(cluster: &mut Cluster) -> Self {
+        let links = Links(Throttle::between_members(cluster));
+        for id in cluster.ids() {
+            cluster.start_member(id);
+        }
+        links
+    }
+
+    /// Cuts `member` off from the others. `None` reconnects all.
+    fn isolate(&self, member: Option<u32>) {
+        for (link, ends) in self.0.iter().zip([[1, 2], [1, 3], [2, 3]]) {
+            link.cut(member.is_some_and(|id| ends.contains(&id)));
+        }
+    }
+}
+
+fn linked_cluster() -> (Cluster, Links) {
+    let mut cluster = Cluster::create(Setup::default());
+    let links = Links::start(&mut cluster);
+    (cluster, links)
+}
+
+/// A client that asks only member `id`, and the leader if the member names it.
+fn client_at(cluster: &Cluster, id: u32, timeout: Duration) -> Client {
+    let options = ClientOptions {
+        timeout,
+        attempt_timeout: Duration::from_millis(500),
+        ..ClientOptions::default()
+    };
+    let credentials = Credentials::new(None, None);
+    Client::without_discovery([cluster.client_address(id)], options, credentials).unwrap()
+}
+
+/// Defines a space, and waits until all members serve it.
+pub(super) async fn define(client: &Client, prefix: &'static str, kind: Kind, settings: Settings) {
+    let space = Space::new(prefix, settings.mode(kind).unwrap()).unwrap();
+    eventually("all members have the key space", || async {
+        match client.define_space(&space).await {
+            // The leader has not yet heard from every member.
+            Err(error) if is_not_upgraded(&error) => None,
+            changed => changed.unwrap().unconfirmed.is_empty().then_some(()),
+        }
+    })
+    .await;
+}
