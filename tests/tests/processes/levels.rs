@@ -1,6 +1,8 @@
 //! Consistency levels and key spaces.
 
+mod guarantees;
 mod operations;
+mod sessions;
 
 use quorate_kv::client::is_not_upgraded;
 use quorate_kv::spaces::{Kind, Settings, Space};
