@@ -61,16 +61,18 @@ pub struct ConsensusArgs {
 }
 
 const HELP: &str = "\
-Starts three members on free loopback ports for each protocol in turn, and removes them at the end. With the default
-options that takes about three minutes.
+Starts three members on free loopback ports for each protocol in turn, and removes them at the \
+end. With the default options that takes about three minutes.
 
-cpu_us, messages and syncs are per command, for all members together. The time without service is the longest gap between
-two acknowledged writes after the leader is killed with SIGKILL; most of it is the election timeout, which is random.
+cpu_us, messages and syncs are per command, for all members together. The time without service is \
+the longest gap between two acknowledged writes after the leader is killed with SIGKILL; most of \
+it is the election timeout, which is random.
+
 The exit status is 1 when a request failed, since figures with failures in them do not compare.
 
 Examples:
   quorate bench consensus --html consensus.html
-  quorate bench consensus --protocols raft,zab --clients 1,64 --seconds 3 --rounds 3 --json consensus.json";
+  quorate bench consensus --protocols raft,zab --clients 1,64 --rounds 3 --json consensus.json";
 
 impl ConsensusArgs {
     pub(crate) fn run(self) -> Result<Outcome, Failure> {

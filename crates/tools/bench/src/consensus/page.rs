@@ -29,11 +29,8 @@ th, td { padding: .2rem .8rem; text-align: right; border-bottom: 1px solid #8883
 
 type Figure = fn(&Figures) -> Option<f64>;
 
-/// The title, the unit and the figure of each plot over the number of clients.
-const PLOTS: [(&str, &str, Figure); 6] = [
-    ("Rate", "commands/s, higher is better", |it| {
-        Some(it.commands_per_second)
-    }),
+/// The title, the unit and the figure of each plot in which lower is better.
+const COSTS: [(&str, &str, Figure); 5] = [
     ("Median latency", "ms", |it| Some(it.p50_ms)),
     ("99th percentile of latency", "ms", |it| Some(it.p99_ms)),
     ("CPU of all members", "µs per command", |it| {
@@ -79,8 +76,10 @@ pub(super) fn render(comparison: &Comparison) -> String {
         );
     }
     page += "</p>\n<main>\n";
-    for (title, unit, figure) in PLOTS {
-        page += &framed(title, unit, &lines(comparison, figure));
+    let rate = lines(comparison, |it| Some(it.commands_per_second), false);
+    page += &framed("Rate", "commands/s, higher is better", &rate);
+    for (title, unit, figure) in COSTS {
+        page += &framed(title, unit, &lines(comparison, figure, true));
     }
     if let Some(outages) = outages(comparison) {
         page += &framed(
@@ -105,13 +104,14 @@ fn framed(title: &str, unit: &str, picture: &str) -> String {
     )
 }
 
-/// A vertical axis from zero, with round ticks.
+/// A vertical axis with round ticks, in ascending order.
 struct Axis {
-    step: f64,
-    ticks: u32,
+    ticks: Vec<f64>,
+    is_logarithmic: bool,
 }
 
 impl Axis {
+    /// A linear axis from zero.
     fn covering(values: impl Iterator<Item = f64>) -> Self {
         let most = Some(values.fold(0.0, f64::max))
             .filter(|most| *most > 0.0)
@@ -121,25 +121,48 @@ impl Axis {
         let step = steps
             .find(|step| step * 5.0 >= most)
             .unwrap_or(10.0 * power);
-        let ticks = (most / step).ceil() as u32;
-        Axis { step, ticks }
+        let numbers = 0..=(most / step).ceil() as u32;
+        Axis {
+            ticks: numbers.map(|number| step * f64::from(number)).collect(),
+            is_logarithmic: false,
+        }
+    }
+
+    /// A logarithmic axis if the values span more than a factor of ten. Batching divides the costs of a command by up to
+    /// a hundred, and a linear axis would hide the differences between protocols at many clients.
+    fn fitting(values: &[f64]) -> Self {
+        let least = values.iter().copied().fold(f64::MAX, f64::min);
+        let most = values.iter().copied().fold(0.0, f64::max);
+        if least <= 0.0 || most / least <= 10.0 {
+            return Self::covering(values.iter().copied());
+        }
+        let powers = least.log10().floor() as i32..=most.log10().ceil() as i32;
+        Axis {
+            ticks: powers.map(|power| 10_f64.powi(power)).collect(),
+            is_logarithmic: true,
+        }
     }
 
     fn y(&self, value: f64) -> f64 {
-        BOTTOM - (BOTTOM - TOP) * value / (self.step * f64::from(self.ticks))
+        let scaled = |value: f64| match self.is_logarithmic {
+            true => value.ln(),
+            false => value,
+        };
+        let [low, high] = [self.ticks[0], self.ticks[self.ticks.len() - 1]].map(scaled);
+        BOTTOM - (BOTTOM - TOP) * (scaled(value) - low) / (high - low)
     }
 
     fn draw(&self) -> String {
-        let digits = (-self.step.log10().floor()).max(0.0) as usize;
-        let tick = |number| {
-            let value = self.step * f64::from(number);
-            let (x, y) = (LEFT - 8.0, self.y(value));
+        let tick = |value: &f64| {
+            let (x, y) = (LEFT - 8.0, self.y(*value));
+            // Rounding turns 0.6000000000000001 into 0.6.
+            let value = (value * 1e9).round() / 1e9;
             format!(
                 "<line class=grid x1={LEFT} x2={RIGHT} y1={y:.1} y2={y:.1} />\
-                 <text x={x} y={y:.1} dy=4 text-anchor=end>{value:.digits$}</text>"
+                 <text x={x} y={y:.1} dy=4 text-anchor=end>{value}</text>"
             )
         };
-        (0..=self.ticks).map(tick).collect()
+        self.ticks.iter().map(tick).collect()
     }
 }
 
@@ -149,14 +172,18 @@ fn label(x: f64, line: f64, text: impl std::fmt::Display) -> String {
 }
 
 /// One line for each protocol, over a logarithmic axis of clients.
-fn lines(comparison: &Comparison, figure: Figure) -> String {
+fn lines(comparison: &Comparison, figure: Figure, is_cost: bool) -> String {
     let levels = || {
         comparison
             .protocols
             .iter()
             .flat_map(|series| &series.levels)
     };
-    let axis = Axis::covering(levels().filter_map(figure));
+    let values: Vec<f64> = levels().filter_map(figure).collect();
+    let axis = match is_cost {
+        true => Axis::fitting(&values),
+        false => Axis::covering(values.into_iter()),
+    };
     let mut counts: Vec<u16> = levels().map(|level| level.clients).collect();
     counts.sort_unstable();
     counts.dedup();
@@ -168,7 +195,11 @@ fn lines(comparison: &Comparison, figure: Figure) -> String {
             LEFT + 12.0 + (RIGHT - LEFT - 24.0) * (f64::from(clients).ln() - least) / (most - least)
         }
     };
-    let mut svg = axis.draw() + &label(LEFT.midpoint(RIGHT), 2.0, "clients");
+    let caption = match axis.is_logarithmic {
+        true => "clients (both axes are logarithmic)",
+        false => "clients",
+    };
+    let mut svg = axis.draw() + &label(LEFT.midpoint(RIGHT), 2.0, caption);
     svg.extend(counts.iter().map(|count| label(x(*count), 1.0, count)));
     for series in &comparison.protocols {
         let name = series.protocol;
@@ -245,13 +276,19 @@ mod tests {
             (51_000.0, 20_000.0, 3),
         ] {
             let axis = Axis::covering([most].into_iter());
-            assert!(
-                (axis.step / step - 1.0).abs() < 1e-9,
-                "{most}: {}",
-                axis.step
-            );
-            assert_eq!(axis.ticks, ticks, "{most}");
+            assert!((axis.ticks[1] / step - 1.0).abs() < 1e-9, "{most}");
+            assert_eq!(axis.ticks.len(), ticks + 1, "{most}");
             assert!((TOP..=BOTTOM).contains(&axis.y(most)));
+        }
+    }
+
+    #[test]
+    fn an_axis_is_logarithmic_only_for_positive_values_far_apart() {
+        let axis = Axis::fitting(&[4.8, 0.06]);
+        assert_eq!((axis.y(0.01).round(), axis.y(10.0).round()), (BOTTOM, TOP));
+        assert!(axis.draw().contains(">0.1<"));
+        for values in [&[][..], &[3.0], &[1.0, 9.0], &[0.0, 500.0]] {
+            assert!(!Axis::fitting(values).is_logarithmic, "{values:?}");
         }
     }
 
