@@ -12,6 +12,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::LazyLock;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -39,12 +40,15 @@ pub struct Setup {
 }
 
 impl Default for Setup {
-    /// Without event logs, and with elections that do not keep a test waiting.
+    /// Without event logs, and with elections that do not keep a test waiting. The protocol is the one that the variable
+    /// `QUORATE_TEST_CONSENSUS` names, if any.
     fn default() -> Self {
+        static CONSENSUS: LazyLock<Option<String>> =
+            LazyLock::new(|| std::env::var("QUORATE_TEST_CONSENSUS").ok());
         Setup {
             event_log: false,
             election_ticks: [40, 80],
-            consensus: None,
+            consensus: CONSENSUS.as_deref(),
         }
     }
 }

@@ -17,6 +17,7 @@
 pub mod crashes;
 pub mod locks;
 pub mod recovery;
+pub mod slow_disks;
 
 use crate::cluster::Cluster;
 use crate::history::Recording;
@@ -46,7 +47,9 @@ macro_rules! consensus_suite {
                 recovery::a_follower_far_behind_catches_up_while_writes_go_on,
                 recovery::a_follower_behind_the_log_receives_a_snapshot,
                 recovery::a_leader_is_restored_under_load,
-                recovery::a_restored_member_has_what_only_it_and_the_leader_had
+                recovery::a_restored_member_has_what_only_it_and_the_leader_had,
+                slow_disks::a_leader_with_the_only_slow_disk_is_replaced,
+                slow_disks::disks_slower_than_the_election_timeout_still_elect_and_serve
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

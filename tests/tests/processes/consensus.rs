@@ -102,7 +102,10 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_of_raft_is_refused_by_other_protocols() {
-    let mut cluster = Cluster::start(Setup::default());
+    let mut cluster = Cluster::start(Setup {
+        consensus: None,
+        ..Setup::default()
+    });
     let written = cluster.retrying_client().put("key", "value").await.unwrap();
     cluster.caught_up(1, written.revision).await;
     cluster.kill(1);

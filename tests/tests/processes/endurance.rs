@@ -2,6 +2,7 @@
 //!
 //! `QUORATE_TEST_SCALE=60 cargo test --test processes -- --ignored --nocapture endurance` takes an hour. All faults together need
 //! root, `ip`, `strace` and libfaketime; a member is stopped in place of one that is not possible.
+//! `QUORATE_TEST_CONSENSUS=zab` chooses another protocol than Raft, without leases and membership changes.
 
 use quorate_kv::{Client, ClientOptions, Step, TRANSACTION_PARTS_MAX, Transaction};
 use quorate_tests::chance;
@@ -51,6 +52,10 @@ const FAULTS: [(&str, u32); 15] = [
     ("on a full disk", 2),
     ("with a clock that jumps", 2),
 ];
+
+fn is_raft() -> bool {
+    matches!(Setup::default().consensus, None | Some("raft"))
+}
 
 fn clients(cluster: &Cluster) -> Vec<Client> {
     let patient = ClientOptions {
@@ -235,7 +240,7 @@ async fn misfortune(
             assert!(said.contains("quorate member restore"), "{said}");
             restore(cluster, hardware, id).await;
         }
-        ("removed and added again", _) => {
+        ("removed and added again", _) if is_raft() => {
             let number = id.to_string();
             operate(cluster, id, &["remove", &number]).await;
             cluster.ended(id).await;
@@ -311,7 +316,8 @@ async fn endurance() {
     for id in cluster.ids() {
         // Leaders with a lease and without one take turns.
         let config = fs::read_to_string(cluster.config(id)).unwrap();
-        cluster.write_config(id, |_| format!("{config}lease_reads = {}\n", id < 3));
+        let has_lease = id < 3 && is_raft();
+        cluster.write_config(id, |_| format!("{config}lease_reads = {has_lease}\n"));
         cluster.start_member(id);
     }
     let client = cluster.retrying_client();

@@ -1,0 +1,66 @@
+//! Members whose syncs take longer than the election timeout. `strace` delays the syncs; without it the tests are skipped.
+
+use super::Workload;
+use crate::cluster::{Cluster, Setup};
+use crate::disks::slow_down;
+use crate::process::Process;
+use crate::wait::{DEADLINE, until};
+use quorate_kv::ClientOptions;
+use std::fs;
+use std::time::Duration;
+
+/// The leader steps down, although it still sends heartbeats.
+pub async fn a_leader_with_the_only_slow_disk_is_replaced(setup: Setup) {
+    let cluster = Cluster::start(setup);
+    let workload = Workload::start(&cluster);
+    workload.more(100).await;
+    let leader = cluster.leader().await;
+    if let Some(_slow) = delay_syncs(&cluster, leader.id, Duration::from_secs(3)).await {
+        cluster.leader_after(leader.term).await;
+        workload.more(100).await;
+    }
+    cluster.caught_up(leader.id, cluster.applied().await).await;
+    workload.verify(&cluster).await;
+    cluster.finish().await;
+}
+
+/// Every vote takes longer than the longest election timeout, so an election ends only if timers wait for the disks.
+pub async fn disks_slower_than_the_election_timeout_still_elect_and_serve(setup: Setup) {
+    let mut cluster = Cluster::start(setup);
+    let client = cluster.client(ClientOptions {
+        timeout: DEADLINE,
+        attempt_timeout: Duration::from_secs(10),
+        ..ClientOptions::default()
+    });
+    client.put("before", "fast").await.unwrap();
+    let leader = cluster.leader().await.id;
+    let delay = Duration::from_millis(u64::from(setup.election_ticks[1]) * 10 + 200);
+    let mut slow = Vec::new();
+    for id in cluster.others(leader) {
+        slow.extend(delay_syncs(&cluster, id, delay).await);
+    }
+    cluster.kill(leader);
+    client.put("after", "slow").await.unwrap();
+    assert_eq!(client.get("before").await.unwrap().unwrap().value, "fast");
+    drop(slow);
+    cluster.finish().await;
+}
+
+/// Delays the syncs of member `id` until the result is dropped. Returns once the delay is in effect.
+async fn delay_syncs(cluster: &Cluster, id: u32, delay: Duration) -> Option<Process> {
+    let status = format!("/proc/{}/status", cluster.pid(id).unwrap());
+    let is_traced = || {
+        !fs::read_to_string(&status)
+            .unwrap()
+            .contains("TracerPid:\t0")
+    };
+    let strace = slow_down(cluster, id, delay);
+    if let Some(strace) = &strace {
+        until("strace attaches or exits", || is_traced() || !strace.runs()).await;
+    }
+    let strace = strace.filter(Process::runs);
+    if strace.is_none() {
+        eprintln!("SKIPPED: slow disks, as strace is missing or may not attach here");
+    }
+    strace
+}
