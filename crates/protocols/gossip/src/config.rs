@@ -44,7 +44,7 @@ impl Config {
             disk_id,
             round_ticks: 20..=20,
             pull_timeout_ticks: 40,
-            fanout: 3,
+            fanout: 4,
             part_bytes: 256 << 10,
             key_bytes_max: 4 << 10,
             value_bytes_max: 1 << 20,

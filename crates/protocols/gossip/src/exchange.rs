@@ -52,6 +52,7 @@ impl Gossip {
         peer.is_offering |= has_news && !matches!(message, Message::Ack(_));
         peer.outgoing
             .take_if(|(delta, _)| theirs.covers(&delta.vector));
+        self.replace_rolled_back_actor(theirs, fx);
         match message {
             Message::Digest(theirs) if !has_news && theirs != *self.vector() => {
                 self.send_digest(from, fx);
@@ -64,6 +65,17 @@ impl Gossip {
         }
         self.confirm_reports();
         self.start_pull(config, None, fx);
+    }
+
+    /// Continues as another actor if a peer has writes of this one that this replica lacks. Its disk is then an older
+    /// copy, and its next dots are already taken (basho/riak_kv#679).
+    fn replace_rolled_back_actor(&mut self, theirs: &Token, fx: &mut Effects<Self>) {
+        if theirs.count(self.actor) > self.vector().count(self.actor) {
+            let mut known = self.vector().clone();
+            known.merge(theirs);
+            self.actor = self.actor.first_unused(&known);
+            self.record(Record::Actor(self.actor), fx);
+        }
     }
 
     /// Notes which of the reported vectors this replica covers.

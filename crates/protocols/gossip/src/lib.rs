@@ -51,6 +51,8 @@ mod config;
 mod entry;
 mod exchange;
 mod fields;
+#[doc(hidden)]
+pub mod inspect;
 pub mod invariants;
 mod laws;
 mod message;
@@ -60,6 +62,8 @@ mod purge;
 mod requests;
 mod snapshot;
 mod store;
+#[cfg(test)]
+mod tests;
 mod token;
 mod wire;
 
@@ -188,11 +192,8 @@ impl Machine for Gossip {
     /// Only chooses a new actor, because the former one's dots may be in tokens and must not be issued again.
     /// Anti-entropy brings the data back.
     fn restore(config: &Config, durable: &Store, peer: &Store) -> Option<Vec<Record>> {
-        let after = |disk: u64| Actor::new(config.id, disk.wrapping_add(1));
-        let mut actor = durable.actor().unwrap_or(after(config.disk_id));
-        while peer.data().token().count(actor) > 0 {
-            actor = after(actor.disk);
-        }
-        Some(vec![Record::Actor(actor)])
+        let fresh = Actor::new(config.id, config.disk_id.wrapping_add(1));
+        let actor = durable.actor().unwrap_or(fresh);
+        Some(vec![Record::Actor(actor.first_unused(peer.data().token()))])
     }
 }

@@ -149,7 +149,7 @@ pub enum Timer {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Record {
-    /// Sets the actor of this disk. It precedes the first local write.
+    /// Sets the actor of this disk. It precedes that actor's first write.
     Actor(Actor),
     /// Applies a local write, which replaces all versions of its key but the listed siblings.
     Write {

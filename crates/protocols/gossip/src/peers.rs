@@ -9,18 +9,19 @@ const NON_MEMBERS_MAX: usize = 64;
 
 /// The state of the exchange with one peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Peer {
+#[non_exhaustive]
+pub struct Peer {
     /// The vector in the peer's latest message. It can go back, because the peer can lose its disk.
-    pub(crate) reported: Option<Token>,
+    pub reported: Option<Token>,
     /// The latest reported vector that this replica covered. This replica has every write of the peer that is
     /// concurrent with a write in it.
-    pub(crate) confirmed: Token,
+    pub confirmed: Token,
     /// Whether the peer has offered unknown writes since the last pull from it.
-    pub(crate) is_offering: bool,
+    pub is_offering: bool,
     /// The delta that the peer is sending in parts, and the last dot received.
-    pub(crate) incoming: Option<(Delta, Dot)>,
+    pub incoming: Option<(Delta, Dot)>,
     /// The delta that the peer is pulling in parts, and the data from which all of its parts are taken.
-    pub(crate) outgoing: Option<(Delta, Snapshot)>,
+    pub outgoing: Option<(Delta, Snapshot)>,
 }
 
 /// The members and the other peers.

@@ -39,7 +39,7 @@ impl Store {
 
     pub(crate) fn apply(&mut self, record: &Record) {
         match record {
-            Record::Actor(actor) => self.actor = Some(*actor),
+            Record::Actor(actor) => (self.actor, self.replicated) = (Some(*actor), 0),
             Record::Write {
                 key,
                 version,

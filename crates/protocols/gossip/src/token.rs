@@ -24,6 +24,14 @@ impl Actor {
     pub const fn new(node: NodeId, disk: u64) -> Self {
         Actor { node, disk }
     }
+
+    /// Returns this actor or the next one of its node that has no write in `vector`.
+    pub(crate) fn first_unused(mut self, vector: &Token) -> Actor {
+        while vector.count(self) > 0 {
+            self.disk = self.disk.wrapping_add(1);
+        }
+        self
+    }
 }
 
 impl fmt::Debug for Actor {

@@ -226,9 +226,43 @@ impl Codec for Token {
     }
 
     fn get(input: &mut &[u8]) -> Decoded<Self> {
-        let invalid = DecodeError("a version vector repeats an actor or has an impossible count");
-        let clock = VectorClock::from_entries(Vec::<(Actor, u64)>::get(input)?);
-        clock.map(Token).or(Err(invalid))
+        token(Vec::get(input)?)
+    }
+}
+
+fn token(entries: Vec<(Actor, u64)>) -> Decoded<Token> {
+    let invalid = DecodeError("a version vector repeats an actor or has an impossible count");
+    VectorClock::from_entries(entries)
+        .map(Token)
+        .or(Err(invalid))
+}
+
+/// The three vectors of a delta have mostly the same actors, so each actor is written once, with three counts.
+impl Codec for Delta {
+    fn put(&self, out: &mut impl BufMut) {
+        let mut all = self.vector.clone();
+        all.merge(&self.base);
+        all.merge(&self.purged);
+        (all.0.len() as u64).put(out);
+        for (actor, _) in all.0.iter() {
+            actor.put(out);
+            for token in [&self.base, &self.vector, &self.purged] {
+                token.count(actor).put(out);
+            }
+        }
+    }
+
+    fn get(input: &mut &[u8]) -> Decoded<Self> {
+        let mut entries = [const { Vec::new() }; 3];
+        for _ in 0..length(input)? {
+            let actor = Actor::get(input)?;
+            for token in &mut entries {
+                let count = u64::get(input)?;
+                token.extend((count > 0).then_some((actor, count)));
+            }
+        }
+        let [base, vector, purged] = entries.map(token);
+        Ok(Delta::new(base?, vector?, purged?))
     }
 }
 
@@ -304,7 +338,6 @@ structs! {
     Fields { 0 }
     Object { 0 }
     Version { dot, time, content }
-    Delta { base, vector, purged }
     Part { delta, after, items, is_last }
     Exported { key, time, content }
     Write { key, operation, now_ms, after, context, max_lag }
