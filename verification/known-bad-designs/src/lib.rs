@@ -3,6 +3,7 @@
 //! checker can no longer detect the mistake.
 
 pub mod arrival_set;
+pub mod biased_merge;
 pub mod blind_comparison;
 pub mod careless_saga;
 pub mod counter_reset;
@@ -11,13 +12,15 @@ pub mod forgotten_decision;
 pub mod hasty_completion;
 pub mod naive_broadcast;
 pub mod naive_paxos;
+pub mod restamped_version;
 pub mod restored_copy;
 pub mod routing_by_service;
 
 use careless_saga::Flaw;
 use naive_paxos::Rule;
 use quorate_check::Entry;
-use quorate_model::Configuration;
+use quorate_machine::Machine;
+use quorate_model::{Configuration, LivenessCheck, Scenario};
 
 /// All known-bad designs.
 pub fn all() -> Vec<Box<dyn Configuration>> {
@@ -40,6 +43,21 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
         Box::new(arrival_set::design(true)),
         Box::new(restored_copy::design()),
         Box::new(routing_by_service::design()),
+        Box::new(biased_merge::keeping_own()),
+        Box::new(biased_merge::preferring_second()),
+        Box::new(restamped_version::design()),
+    ]
+}
+
+/// The known-bad designs whose mistake also shows as a fair cycle, in which replicas never converge or become quiet.
+pub fn never_settling() -> Vec<Box<dyn LivenessCheck>> {
+    fn failing<M: Machine>(scenario: Scenario<M>) -> Box<dyn LivenessCheck> {
+        Box::new(scenario.with_liveness(|liveness| liveness.must_fail(10_000)))
+    }
+    vec![
+        failing(biased_merge::scenario(biased_merge::Rule::KeepsOwnInTie)),
+        failing(biased_merge::scenario(biased_merge::Rule::PrefersSecond)),
+        failing(restamped_version::scenario(true)),
     ]
 }
 
@@ -49,7 +67,7 @@ pub static ENTRY: Entry = Entry {
     promise: "designs that are known to be wrong: each must violate its named property",
     tour: "an expiring lock without a token",
     configurations: |_| all(),
-    liveness: |_| Vec::new(),
+    liveness: |_| never_settling(),
     simulations: &[],
     refinement: None,
 };
