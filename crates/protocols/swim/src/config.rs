@@ -65,7 +65,7 @@ impl Tuning {
             strain_max: 8,
             gossip_ticks: fifth,
             fanout: 3,
-            retransmissions: 3,
+            retransmissions: 2,
             reports_max: REPORTS_MAX,
         }
     }
