@@ -111,6 +111,13 @@ impl CollectorCluster {
         }
     }
 
+    /// Drops all packets between two nodes, which must run in namespaces.
+    pub fn break_link(&self, one: usize, other: usize) {
+        let network = self.network.as_ref().expect("the nodes run in namespaces");
+        network.deafen(one as u32 + 1, other as u32 + 1, true);
+        network.deafen(other as u32 + 1, one as u32 + 1, true);
+    }
+
     /// The nodes whose processes run.
     pub fn running(&self) -> Vec<usize> {
         let nodes = 0..self.nodes.len();

@@ -24,6 +24,7 @@ mod coordination;
 mod discovery;
 mod disks;
 mod endurance;
+mod failure_detection;
 mod feed;
 mod following;
 mod founding;

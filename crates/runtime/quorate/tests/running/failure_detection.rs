@@ -1,0 +1,77 @@
+//! The failure detector in a cluster with members that do not run SWIM.
+
+use crate::{NODES, open, peers};
+use quorate::{GroupId, Node, NodeId, PeerState};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+
+/// The fields `oldest_version = 1` and `newest_version = 2` of a hello, in protobuf.
+const VERSIONS: [u8; 4] = [0x20, 1, 0x28, 2];
+
+/// Forwards connections to `node`, and changes its hello to that of release 0.2, which speaks only version 1.
+async fn pose_as_released(listener: TcpListener, node: String) {
+    while let Ok((dialler, _)) = listener.accept().await {
+        let Ok(upstream) = TcpStream::connect(&node).await else {
+            continue;
+        };
+        let (mut requests, mut to_dialler) = dialler.into_split();
+        let (mut answers, mut to_node) = upstream.into_split();
+        tokio::spawn(async move { copy(&mut requests, &mut to_node).await });
+        tokio::spawn(async move {
+            let (mut buffer, mut recent) = ([0; 4096], [0; 4]);
+            while let Ok(length @ 1..) = answers.read(&mut buffer).await {
+                for byte in &mut buffer[..length] {
+                    recent.rotate_left(1);
+                    recent[3] = *byte;
+                    if recent == VERSIONS {
+                        *byte = 1;
+                    }
+                }
+                if to_dialler.write_all(&buffer[..length]).await.is_err() {
+                    return;
+                }
+            }
+        });
+    }
+}
+
+async fn until_state(node: &Node, peer: NodeId, state: PeerState) {
+    let reached = async {
+        while node.peer_states().get(&peer) != Some(&state) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let reached = timeout(Duration::from_secs(120), reached).await;
+    assert!(reached.is_ok(), "{peer}: {:?}", node.peer_states());
+}
+
+/// Neither peer answers a ping. Only the one that has announced a version with SWIM is declared dead for that.
+#[tokio::test]
+async fn a_member_of_an_earlier_release_is_alive_while_it_is_connected() {
+    let [first, released, silent] = NODES;
+    let folder = tempfile::tempdir().unwrap();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peers = peers();
+    let mut through_proxy = peers.clone();
+    through_proxy.insert(released, proxy.local_addr().unwrap().to_string());
+    tokio::spawn(pose_as_released(proxy, peers[&released].clone()));
+
+    let old = open(released, &peers, folder.path()).await.unwrap();
+    let other = open(silent, &peers, folder.path()).await.unwrap();
+    let node = open(first, &through_proxy, folder.path()).await.unwrap();
+    let detector = node.detect_failures(GroupId(7)).unwrap();
+    [&old, &other, &node].into_iter().for_each(Node::connect);
+
+    until_state(&node, silent, PeerState::Dead).await;
+    until_state(&node, released, PeerState::Alive).await;
+    assert_eq!(node.live_peers(), [released]);
+    let status = detector.look(move |swim| swim.status(released)).await;
+    assert_eq!(status.unwrap(), None, "the released member is not probed");
+
+    old.shutdown().await.unwrap();
+    until_state(&node, released, PeerState::Dead).await;
+    other.shutdown().await.unwrap();
+    node.shutdown().await.unwrap();
+}
