@@ -1,0 +1,136 @@
+//! The safety properties, and the states that a configuration must reach.
+
+use crate::{Limits, SwimModel};
+use quorate_machine::NodeId;
+use quorate_model::{Node, Property, Protocol, State};
+use quorate_swim::{Kind, Peer, Status, Swim, invariants};
+
+pub(crate) const DEATH: &str = "a member is declared dead";
+pub(crate) const REFUTED: &str = "a peer has accepted a later generation";
+pub(crate) const CONFIRMED: &str = "a second member confirms a suspicion";
+pub(crate) const RELAYED: &str = "a helper forwards an acknowledgement";
+pub(crate) const NACK: &str = "a helper sends a nack";
+pub(crate) const STRAINED: &str = "a member slows its probes";
+pub(crate) const OVERTAKEN: &str = "a restored member overtakes the generation of its lost disk";
+pub(crate) const STALE: &str = "a suspicion of a removed member is on its way";
+
+type Whole = State<SwimModel>;
+
+/// The properties of one step of member `id`.
+pub(crate) fn check_step(id: NodeId, before: &Swim, after: &Swim) -> Result<(), &'static str> {
+    if !invariants::beliefs_advance(before, after) {
+        return Err("only a later generation revives a member");
+    }
+    if !invariants::deaths_follow_suspicions(before, after) {
+        return Err("a death follows a suspicion of the same generation");
+    }
+    if !invariants::suspicions_start_afresh(before, after) {
+        return Err("the suspicion of a new generation has its whole timeout");
+    }
+    if !accuses_only_probed(id, before, after) {
+        return Err("a failed probe accuses only the generation that it probed");
+    }
+    Ok(())
+}
+
+fn accuses_only_probed(id: NodeId, before: &Swim, after: &Swim) -> bool {
+    // Only a timeout goes from the indirect phase of one probe to the direct phase of the next.
+    let has_failed = after.probe().is_some_and(|next| !next.is_indirect);
+    let Some(probe) = before.probe().filter(|it| it.is_indirect && has_failed) else {
+        return true;
+    };
+    let accuses = |swim: &Swim| {
+        let peer = swim.peers().get(&probe.target);
+        peer.is_some_and(|it| it.belief.generation != probe.generation && it.accusers.contains(&id))
+    };
+    accuses(before) || !accuses(after)
+}
+
+pub(crate) fn all(limits: &Limits) -> Vec<Property<SwimModel>> {
+    let mut all = vec![
+        Property::always(
+            "no member is behind its peers' beliefs",
+            |state: &Whole, model| {
+                state.clients().has_lost_disk || generations_are_durable(state, model)
+            },
+        ),
+        Property::always("a start uses a new generation", |state: &Whole, _| {
+            let mut running = state.nodes().filter_map(Node::up);
+            running.all(|up| up.unsynced.is_empty() || up.machine.generation() > *up.durable)
+        }),
+        Property::always("only the roster adds members", follows_roster),
+        Property::always(
+            "every suspicion has a timer, and nothing else",
+            |state, model| {
+                members(state, model).all(|(id, node)| {
+                    let config = model.config(id);
+                    let up = node.up();
+                    up.is_none_or(|up| invariants::timers_match(&up.machine, config, &up.timers))
+                })
+            },
+        ),
+    ];
+    let reached = limits.reaches.iter();
+    all.extend(reached.map(|name| Property::sometimes(name, condition(name))));
+    all
+}
+
+pub(crate) fn members<'a>(
+    state: &'a Whole,
+    model: &'a SwimModel,
+) -> impl Iterator<Item = (NodeId, &'a Node<Swim>)> {
+    model.nodes().iter().copied().zip(state.nodes())
+}
+
+fn generations_are_durable(state: &Whole, model: &SwimModel) -> bool {
+    members(state, model).all(|(id, node)| {
+        let running = node.machine().map(Swim::generation);
+        let own = running.map_or(*node.durable(), |it| it.min(*node.durable()));
+        let mut observers = state.machines();
+        observers.all(|observer| invariants::knows_only_durable(observer, id, own))
+    })
+}
+
+fn follows_roster(state: &Whole, model: &SwimModel) -> bool {
+    members(state, model).all(|(id, node)| {
+        let has_removed = id == NodeId(1) && state.clients().has_removed;
+        let is_peer = |it: &&NodeId| **it != id && !(has_removed && **it == model.last());
+        node.machine().is_none_or(|swim| {
+            swim.peers().keys().eq(model.nodes().iter().filter(is_peer))
+                && invariants::is_bounded(swim, model.config(id))
+        })
+    })
+}
+
+fn condition(name: &str) -> fn(&Whole, &SwimModel) -> bool {
+    fn peers(state: &Whole) -> impl Iterator<Item = &Peer> {
+        state.machines().flat_map(|swim| swim.peers().values())
+    }
+    fn kinds(state: &Whole) -> impl Iterator<Item = Kind> {
+        state.network().map(|sent| sent.message.kind)
+    }
+    match name {
+        DEATH => |state, _| peers(state).any(|peer| peer.belief.status == Status::Dead),
+        REFUTED => |state, _| peers(state).any(|peer| peer.belief.generation.0 > 1),
+        CONFIRMED => |state, _| peers(state).any(|peer| peer.accusers.len() > 1),
+        RELAYED => |state, _| kinds(state).any(|kind| matches!(kind, Kind::IndirectAck(_))),
+        NACK => |state, _| kinds(state).any(|kind| matches!(kind, Kind::Nack(_))),
+        STRAINED => |state, _| state.machines().any(|swim| swim.strain() > 0),
+        OVERTAKEN => |state, model| {
+            // Without the lost disk, the member would still be in the generation after its first one.
+            let last = state.nodes().last().and_then(Node::up);
+            let is_new = |generation: u64| generation > model.limits.last_disk + 1;
+            let jumps = last.is_some_and(|up| {
+                up.durable.0 < model.limits.last_disk && is_new(up.machine.generation().0)
+            });
+            state.clients().has_lost_disk && jumps
+        },
+        STALE => |state, model| {
+            let arriving = state.network().filter(|sent| sent.to == NodeId(1));
+            let mut reports = arriving.flat_map(|sent| &sent.message.reports);
+            state.clients().has_removed
+                && reports.any(|it| it.member == model.last() && it.belief.status != Status::Alive)
+        },
+        _ => unreachable!("{name} is not a property of this file"),
+    }
+}
