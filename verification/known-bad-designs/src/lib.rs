@@ -10,6 +10,7 @@ pub mod counter_reset;
 pub mod expiring_lock;
 pub mod forgotten_decision;
 pub mod hasty_completion;
+pub mod local_read;
 pub mod naive_broadcast;
 pub mod naive_paxos;
 pub mod restamped_version;
@@ -41,6 +42,8 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
         Box::new(careless_saga::design(Flaw::ForgetsProgress)),
         Box::new(arrival_set::design(false)),
         Box::new(arrival_set::design(true)),
+        Box::new(local_read::design(local_read::Anomaly::Stale)),
+        Box::new(local_read::design(local_read::Anomaly::Phantom)),
         Box::new(restored_copy::design()),
         Box::new(routing_by_service::design()),
         Box::new(biased_merge::keeping_own()),
