@@ -1,11 +1,10 @@
 //! Decides a level by combining the graph and the search.
 
-use std::collections::HashSet;
 use std::fmt;
 
 use crate::budget::{Budget, Exhausted};
-use crate::encoded::{Encoded, Key};
-use crate::graph::{Ambiguity, Analysis, Graph, analyse};
+use crate::encoded::Encoded;
+use crate::graph::{Ambiguity, Analysis, Anomaly, Graph, analyse};
 use crate::minimise::minimise;
 use crate::search::has_legal_order;
 use crate::transaction::{Transaction, independent, sessions, transactions};
@@ -142,8 +141,8 @@ pub fn check_within(
     let encoded = Encoded::new(history);
     match decide(&encoded, level, u64::MAX, &mut budget) {
         Ok(Decision::Holds) => Ok(Verdict::Holds),
-        Ok(Decision::Violated(keys)) => {
-            let (small, is_minimal) = minimise(encoded, &keys, level, &mut budget);
+        Ok(Decision::Violated(evidence)) => {
+            let (small, is_minimal) = minimise(encoded, evidence, level, &mut budget);
             let violation = Violation::new(history, &small, level, is_minimal);
             Ok(Verdict::Violated(Box::new(violation)))
         }
@@ -193,10 +192,15 @@ fn ambiguity_error(history: &History, encoded: &Encoded, ambiguity: Ambiguity) -
     }
 }
 
+/// Independent transactions that violate a level, with the proof if the graph gave one.
+pub(crate) struct Evidence {
+    pub(crate) transactions: Vec<Transaction>,
+    pub(crate) anomaly: Option<Anomaly>,
+}
+
 pub(crate) enum Decision {
     Holds,
-    /// The accesses to these keys violate the level.
-    Violated(HashSet<Key>),
+    Violated(Evidence),
     /// The unambiguous reads satisfy the level. The ambiguity refers to [`transactions`] of the history.
     Ambiguous(Ambiguity),
 }
@@ -213,7 +217,10 @@ pub(crate) fn decide(
         budget.grant(work_max);
         return Ok(
             match analyse(&transactions, &history.names, level, budget)? {
-                Analysis::Violated(_) => violated(&transactions),
+                Analysis::Violated(anomaly) => Decision::Violated(Evidence {
+                    transactions,
+                    anomaly: Some(anomaly),
+                }),
                 Analysis::Acyclic(_, None) => Decision::Holds,
                 Analysis::Acyclic(_, Some(ambiguity)) => Decision::Ambiguous(ambiguity),
             },
@@ -235,7 +242,12 @@ pub(crate) fn decide(
             group.share = group.share.min(work_max);
             match group.attempt(history, level, budget) {
                 Ok(true) => {}
-                Ok(false) => return Ok(violated(&group.transactions)),
+                Ok(false) => {
+                    return Ok(Decision::Violated(Evidence {
+                        transactions: group.transactions,
+                        anomaly: group.anomaly,
+                    }));
+                }
                 Err(Exhausted::Share) if group.share < work_max => {
                     group.share = group.share.saturating_mul(4);
                     open.push(group);
@@ -246,10 +258,6 @@ pub(crate) fn decide(
         }
     }
     abandoned.map_or(Ok(Decision::Holds), Err)
-}
-
-fn violated(transactions: &[Transaction]) -> Decision {
-    Decision::Violated(transactions.iter().flat_map(Transaction::keys).collect())
 }
 
 fn sessions_follow_real_time(transactions: &[Transaction]) -> bool {
@@ -272,6 +280,7 @@ struct Group {
     transactions: Vec<Transaction>,
     graph: Graph,
     is_analysed: bool,
+    anomaly: Option<Anomaly>,
     share: u64,
 }
 
@@ -280,6 +289,7 @@ impl Group {
         Group {
             graph: Graph::new(&transactions, level),
             is_analysed: false,
+            anomaly: None,
             share: first_share(&transactions),
             transactions,
         }
@@ -299,7 +309,10 @@ impl Group {
         }
         budget.grant(self.share.saturating_mul(4));
         match analyse(&self.transactions, &history.names, level, budget) {
-            Ok(Analysis::Violated(_)) => return Ok(false),
+            Ok(Analysis::Violated(anomaly)) => {
+                self.anomaly = Some(anomaly);
+                return Ok(false);
+            }
             Ok(Analysis::Acyclic(graph, _)) => self.graph = graph,
             Err(Exhausted::Limit(Limit::Memory)) => {}
             Err(other) => return Err(other),

@@ -1,6 +1,7 @@
 //! The file formats of histories, and their detection.
 
 mod datum;
+mod dbcop;
 mod jepsen;
 mod json;
 mod plain;
@@ -27,6 +28,10 @@ pub enum Format {
     Awdit,
     /// Plume's text: `r(KEY,VALUE,SESSION,TRANSACTION)` or `w(…)`.
     Plume,
+    /// dbcop's JSON: an array of sessions, each an array of transactions with `events`.
+    DbcopJson,
+    /// dbcop's text: transactions such as `[x:=1 y==2]`. Dashes end a session.
+    DbcopText,
 }
 
 impl Format {
@@ -38,6 +43,8 @@ impl Format {
         Format::JepsenLog,
         Format::Awdit,
         Format::Plume,
+        Format::DbcopJson,
+        Format::DbcopText,
     ];
 
     /// Returns the name that [`FromStr`] accepts, such as `jepsen-edn`.
@@ -49,6 +56,8 @@ impl Format {
             Format::JepsenLog => "jepsen-log",
             Format::Awdit => "awdit",
             Format::Plume => "plume",
+            Format::DbcopJson => "dbcop-json",
+            Format::DbcopText => "dbcop-text",
         }
     }
 
@@ -63,17 +72,21 @@ impl Format {
         if first.starts_with("r ") || first.starts_with("w ") {
             return Some(Format::Awdit);
         }
+        if dbcop::is_text(text) {
+            return Some(Format::DbcopText);
+        }
         let lines = std::iter::once(first).chain(lines.filter(|line| !line.starts_with(';')));
         let mut characters = lines.flat_map(str::chars).filter(|c| !c.is_whitespace());
         let opening = characters.find(|c| !"[(".contains(*c))?;
         match (opening, characters.next()) {
             ('{', Some('"' | '}')) | (']', None) => {
                 let first = Parser::new(text, Syntax::Json).records().next();
-                let is_event = matches!(first, Some(Ok((_, it))) if it.field("type").is_some());
-                Some(if is_event {
-                    Format::JepsenJson
-                } else {
-                    Format::Json
+                Some(match first {
+                    Some(Ok((_, it))) if it.field("type").is_some() => Format::JepsenJson,
+                    Some(Ok((_, it))) if it.field("data").unwrap_or(&it).list().is_some() => {
+                        Format::DbcopJson
+                    }
+                    _ => Format::Json,
                 })
             }
             ('{', _) | (')', None) => Some(Format::JepsenEdn),
@@ -174,6 +187,8 @@ impl History {
             Format::JepsenLog => jepsen::parse_log(text),
             Format::Awdit => plain::parse_awdit(text),
             Format::Plume => plain::parse_plume(text),
+            Format::DbcopJson => dbcop::parse_json(text),
+            Format::DbcopText => dbcop::parse_text(text),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod closure;
 mod sources;
+mod suspects;
 mod visibility;
 
 use std::collections::VecDeque;
@@ -12,6 +13,7 @@ use crate::encoded::{Key, Names};
 use crate::transaction::{Transaction, sessions};
 
 pub(crate) use sources::{Ambiguity, Sources};
+pub(crate) use suspects::suspects;
 
 /// Why one node precedes another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -233,6 +233,21 @@ impl History {
         self.operations.push(operation);
     }
 
+    /// Removes the reads that returned [`Value::Nil`]. Knossos takes such a read for one whose result is unknown.
+    pub fn remove_nil_reads(&mut self) {
+        for operation in &mut self.operations {
+            operation.steps.retain(|step| {
+                !matches!(
+                    step,
+                    Step::Read {
+                        value: Value::Nil,
+                        ..
+                    }
+                )
+            });
+        }
+    }
+
     /// Returns whether the operations have times, which linearizability needs.
     pub fn is_timed(&self) -> bool {
         self.operations.iter().all(Operation::is_timed)

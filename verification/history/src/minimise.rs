@@ -8,27 +8,24 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use crate::budget::{Budget, Exhausted};
-use crate::check::{Decision, decide};
+use crate::check::{Decision, Evidence, decide};
 use crate::encoded::{Access, Encoded, Entry, Key, Kind, Shape, Token};
+use crate::graph::suspects;
+use crate::transaction::Transaction;
 use crate::{Level, Limit, Outcome};
 
 /// The least work that each trial may use.
 const TRIAL_WORK_MIN: u64 = 2_000_000;
 
 /// Returns the reduced history, and whether every trial to remove a further step was decided.
-///
-/// The accesses to `keys` must violate the level by themselves.
 pub(crate) fn minimise(
-    mut history: Encoded,
-    keys: &HashSet<Key>,
+    history: Encoded,
+    evidence: Evidence,
     level: Level,
     budget: &mut Budget,
 ) -> (Encoded, bool) {
-    for entry in &mut history.entries {
-        entry.accesses.retain(|access| keys.contains(&access.key));
-    }
     let trial_work = TRIAL_WORK_MIN.max(budget.spent().saturating_mul(2));
-    history.entries.retain(|entry| !entry.accesses.is_empty());
+    let mut history = narrow(history, evidence, level, trial_work, budget);
     let mut length = history.accesses().count().div_ceil(2);
     loop {
         let (mut has_shrunk, mut is_minimal) = (false, true);
@@ -56,6 +53,34 @@ pub(crate) fn minimise(
         }
         length = length.min(history.accesses().count()).div_ceil(2);
     }
+}
+
+/// Keeps only the keys that the evidence points to. For a long history that is much quicker than removing ranges.
+fn narrow(
+    history: Encoded,
+    evidence: Evidence,
+    level: Level,
+    work: u64,
+    budget: &mut Budget,
+) -> Encoded {
+    let restrict = |keys: HashSet<Key>| {
+        let entries = history.entries.iter().map(|entry| {
+            let accesses = entry.accesses.iter().filter(|it| keys.contains(&it.key));
+            Entry {
+                accesses: accesses.cloned().collect(),
+                ..*entry
+            }
+        });
+        history.with_entries(entries.filter(|it| !it.accesses.is_empty()).collect())
+    };
+    let Evidence {
+        transactions,
+        anomaly,
+    } = evidence;
+    let guess = anomaly.map(|it| restrict(suspects(&it, &transactions, &history.names)));
+    guess
+        .filter(|it| matches!(decide(it, level, work, budget), Ok(Decision::Violated(_))))
+        .unwrap_or_else(|| restrict(transactions.iter().flat_map(Transaction::keys).collect()))
 }
 
 /// Removes those accesses in `range` that the remaining reads do not need. Returns `None` if there are none.
@@ -99,7 +124,7 @@ pub(crate) fn remove(history: &Encoded, range: Range<usize>, level: Level) -> Op
         let distance = needs
             .values
             .get(&start(access))
-            .map(|window| window.end.abs_diff(entry.start));
+            .map(|windows| windows.end().abs_diff(entry.start));
         (entry.outcome == Outcome::Failed, distance)
     });
     for index in spare {
@@ -137,25 +162,41 @@ fn start(access: &Access) -> Start {
     (access.key, access.tokens.first().copied())
 }
 
-/// The time that a write must overlap in order to be the source of some reads.
-#[derive(Clone, Copy)]
-struct Window {
-    start: u64,
-    end: u64,
-}
+/// The spans of time of which a write must overlap one in order to be the source of some read.
+#[derive(Default)]
+struct Windows(Vec<(u64, u64)>);
 
-impl Window {
-    fn include(&mut self, other: Window) {
-        (self.start, self.end) = (self.start.min(other.start), self.end.max(other.end));
+impl Windows {
+    /// Sorts the spans, and joins those that overlap. The other methods rely on that.
+    fn normalise(&mut self) {
+        self.0.sort_unstable();
+        self.0.dedup_by(|next, span| {
+            let overlaps = next.0 <= span.1;
+            if overlaps {
+                span.1 = span.1.max(next.1);
+            }
+            overlaps
+        });
+    }
+
+    fn overlap(&self, entry: &Entry) -> bool {
+        let index = self.0.partition_point(|&(_, end)| end < entry.start);
+        self.0
+            .get(index)
+            .is_some_and(|&(start, _)| start <= entry.end)
+    }
+
+    fn end(&self) -> u64 {
+        self.0.last().map_or(0, |&(_, end)| end)
     }
 }
 
 /// What the remaining reads may have seen.
 #[derive(Default)]
 struct Needs {
-    values: HashMap<Start, Window>,
+    values: HashMap<Start, Windows>,
     /// The keys with a refused compare-and-set, which may have seen any write.
-    any_value: HashMap<Key, Window>,
+    any_value: HashMap<Key, Windows>,
     tokens: HashSet<Token>,
     /// How often each token of a list or string is written.
     written: HashMap<Token, usize>,
@@ -181,37 +222,41 @@ impl Needs {
                 continue;
             }
             let window = match level {
-                Level::Linearizable => Window {
-                    start: overwrites.latest_before(access.key, entry.start),
-                    end: entry.end,
-                },
-                _ => Window {
-                    start: 0,
-                    end: u64::MAX,
-                },
+                Level::Linearizable => {
+                    (overwrites.latest_before(access.key, entry.start), entry.end)
+                }
+                _ => (0, u64::MAX),
             };
             if access.kind == Kind::Mismatch {
                 needs
                     .any_value
                     .entry(access.key)
-                    .or_insert(window)
-                    .include(window);
+                    .or_default()
+                    .0
+                    .push(window);
                 continue;
             }
             needs
                 .values
                 .entry(start(access))
-                .or_insert(window)
-                .include(window);
+                .or_default()
+                .0
+                .push(window);
             if !is_register {
                 needs
                     .values
                     .entry((access.key, None))
-                    .or_insert(window)
-                    .include(window);
+                    .or_default()
+                    .0
+                    .push(window);
                 needs.tokens.extend(access.tokens.iter());
             }
         }
+        let windows = needs
+            .values
+            .values_mut()
+            .chain(needs.any_value.values_mut());
+        windows.for_each(Windows::normalise);
         needs
     }
 
@@ -222,8 +267,7 @@ impl Needs {
         ]
         .into_iter()
         .flatten();
-        entry.outcome != Outcome::Failed
-            && windows.any(|it| entry.end >= it.start && entry.start <= it.end)
+        entry.outcome != Outcome::Failed && windows.any(|it| it.overlap(entry))
     }
 }
 

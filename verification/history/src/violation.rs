@@ -7,10 +7,13 @@ use crate::diagram::{self, Arrow};
 use crate::encoded::{Encoded, Key};
 use crate::graph::{Analysis, Anomaly, Edge, Reason, Sources, analyse};
 use crate::transaction::{Transaction, transactions};
-use crate::{History, Level, Limits, Operation, Outcome};
+use crate::{History, Level, Limits, Operation, Outcome, check_within};
 
 /// The work for explaining a violation. A minimised history needs far less.
 const EXPLANATION_WORK: u64 = 10_000_000;
+
+/// The number of operations that the report in text lists.
+const LISTED_MAX: usize = 200;
 
 /// A small part of a history that violates a level. It is displayed as a report with a diagram.
 #[derive(Clone, Debug)]
@@ -84,6 +87,18 @@ impl Violation {
         &self.reasons
     }
 
+    /// Returns whether `checked`, the history of this violation, is linearizable if keys begin at 0 and reads of nil
+    /// are [ignored](History::remove_nil_reads). Knossos's examples assume both, and their files do not say so.
+    pub fn vanishes_as_in_knossos(&self, checked: &History, limits: &Limits) -> bool {
+        let holds = |history: &History| {
+            let mut history = history.clone();
+            history.initial = 0.into();
+            history.remove_nil_reads();
+            check_within(&history, self.level, limits).is_ok_and(|verdict| verdict.holds())
+        };
+        self.level == Level::Linearizable && holds(&self.history) && holds(checked)
+    }
+
     /// Returns the diagram as an SVG image.
     pub fn to_svg(&self) -> String {
         diagram::svg(self)
@@ -120,13 +135,17 @@ impl Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}:\n\n{}", self.headline(), diagram::text(self))?;
-        for (index, operation) in self.history.operations.iter().enumerate() {
+        let operations = &self.history.operations;
+        for (index, operation) in operations.iter().enumerate().take(LISTED_MAX) {
             writeln!(
                 f,
                 "  #{:<2} {operation}  ({})",
                 index + 1,
                 self.location(index, operation)
             )?;
+        }
+        if operations.len() > LISTED_MAX {
+            writeln!(f, "  and {} more", operations.len() - LISTED_MAX)?;
         }
         self.reasons
             .iter()

@@ -173,6 +173,9 @@ fn history(mut events: Vec<Event>) -> Result<History, ParseError> {
         }
     }
     treat_empty_as_absent(&mut history);
+    if begins_at_zero(&history) {
+        history.initial = Value::Int(0);
+    }
     Ok(history)
 }
 
@@ -282,4 +285,34 @@ fn treat_empty_as_absent(history: &mut History) {
             *value = Value::Nil;
         }
     }
+}
+
+/// Jepsen's files do not record the initial value, and its tests use either nil or 0. Returns whether no key is ever
+/// found absent, and 0 is found in a key before any write of 0 to it has started.
+fn begins_at_zero(history: &History) -> bool {
+    let mut first_writes: HashMap<&Value, Option<u64>> = HashMap::new();
+    let mut reads = Vec::new();
+    for operation in &history.operations {
+        for step in &operation.steps {
+            let (found, written) = match step {
+                Step::Read { value, .. } => (Some(value), None),
+                Step::Write { value, .. } => (None, Some(value)),
+                Step::Cas { expected, new, .. } => (Some(expected), Some(new)),
+                _ => return false,
+            };
+            match found.filter(|_| operation.outcome == Outcome::Ok) {
+                Some(Value::Nil) => return false,
+                Some(Value::Int(0)) => reads.push((step.key(), operation.end)),
+                _ => {}
+            }
+            // A failed write counts too, so that a read of its value remains a violation.
+            if written == Some(&Value::Int(0)) {
+                let first = first_writes.entry(step.key()).or_insert(operation.start);
+                *first = operation.start.min(*first);
+            }
+        }
+    }
+    reads
+        .into_iter()
+        .any(|(key, end)| first_writes.get(key).is_none_or(|&start| end < start))
 }

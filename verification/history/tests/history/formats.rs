@@ -53,6 +53,13 @@ const AWDIT: &str = "w 0 1\nr 1 0\n-----\nr 0 1\n=====\nw 1 0\n";
 
 const PLUME: &str = "w(0,1,5,1)\nr(1,0,6,2)\nw(1,1,0,-1)\nr(0,1,5,1)\n";
 
+const DBCOP_JSON: &str = r#"{"params": {"id": 0}, "data": [
+[{"events": [{"Write": {"variable": "x", "version": 1}}, {"Read": {"variable": "y", "version": null}}], "committed": true},
+ {"events": [{"Write": {"variable": "y", "version": 2}}], "committed": false}],
+[{"events": [{"Read": {"variable": "x", "version": 1}}], "committed": true}]]}"#;
+
+const DBCOP_TEXT: &str = "// Two sessions.\n[x:=1 y==?] [y:=2]!\n---\n[x==1]\n";
+
 /// Returns each operation with its session.
 fn operations(text: &str) -> Vec<String> {
     let history = History::parse(text).unwrap();
@@ -78,7 +85,16 @@ fn without_lines(mut history: History) -> History {
 
 #[test]
 fn formats_are_detected() {
-    let samples = [JSON, EDN, JEPSEN_JSON, LOG, AWDIT, PLUME];
+    let samples = [
+        JSON,
+        EDN,
+        JEPSEN_JSON,
+        LOG,
+        AWDIT,
+        PLUME,
+        DBCOP_JSON,
+        DBCOP_TEXT,
+    ];
     for (text, &format) in samples.into_iter().zip(Format::ALL) {
         assert_eq!(Format::detect(text), Some(format));
         assert_eq!(
@@ -163,6 +179,17 @@ fn jepsen_workloads_are_recognised() {
 }
 
 #[test]
+fn jepsen_registers_begin_at_zero_only_if_nothing_else_explains_a_read() {
+    let initial = |operations: &[&str]| History::parse(&sequential(operations)).unwrap().initial;
+    let (read, write) = (":f :read :value 0", ":f :write :value 0");
+    assert_eq!(initial(&[read, write]), 0.into());
+    assert_eq!(initial(&[":f :cas :value [0 1]"]), 0.into());
+    assert_eq!(initial(&[write, read]), Value::Nil);
+    assert_eq!(initial(&[read, ":f :read :value nil"]), Value::Nil);
+    assert_eq!(initial(&[":f :read :value 3"]), Value::Nil);
+}
+
+#[test]
 fn unpaired_jepsen_events_are_kept() {
     let text =
         "{:type :ok :f :read :value 1 :process 1} {:type :invoke :f :write :value 1 :process 2}";
@@ -199,6 +226,24 @@ fn plain_formats_group_steps_into_transactions() {
         ]
     );
     assert_eq!(History::parse(PLUME).unwrap().initial, 0.into());
+}
+
+#[test]
+fn dbcop_formats_give_the_same_history() {
+    let expected = [
+        "1: write x = 1; read y = null",
+        "1: write y = 2 (failed)",
+        "2: read x = 1",
+    ];
+    let sessions = DBCOP_JSON
+        .split_once(r#""data":"#)
+        .unwrap()
+        .1
+        .strip_suffix('}')
+        .unwrap();
+    for text in [DBCOP_JSON, sessions, DBCOP_TEXT] {
+        assert_eq!(operations(text), expected);
+    }
 }
 
 #[test]
@@ -272,9 +317,19 @@ fn damaged_files_are_checked_or_refused() {
     let (rng, mut parsed) = (&mut SmallRng::seed_from_u64(1), 0);
     for _ in 0..6_000 {
         let text = mutate(
-            [JSON, EDN, JEPSEN_JSON, LOG, TRANSACTIONS, AWDIT, PLUME]
-                .choose(rng)
-                .unwrap(),
+            [
+                JSON,
+                EDN,
+                JEPSEN_JSON,
+                LOG,
+                TRANSACTIONS,
+                AWDIT,
+                PLUME,
+                DBCOP_JSON,
+                DBCOP_TEXT,
+            ]
+            .choose(rng)
+            .unwrap(),
             rng,
         );
         let other = History::parse_as(&text, *Format::ALL.choose(rng).unwrap());

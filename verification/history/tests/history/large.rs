@@ -112,6 +112,28 @@ fn one_old_value_in_a_long_history_is_found_and_isolated() {
     }
 }
 
+#[test]
+fn operations_between_the_parts_of_a_violation_are_removed() {
+    // The slow release explains one surplus acquisition of the lock, but not both.
+    let acquire = || Step::cas("lock", Value::Nil, 1);
+    let release = || Step::cas("lock", 1, Value::Nil);
+    let pairs = (0..50).flat_map(|_| [release(), acquire()]);
+    let steps = [acquire(), acquire()]
+        .into_iter()
+        .chain(pairs)
+        .chain([acquire()]);
+    let mut history: History = (1..)
+        .zip(steps)
+        .map(|(at, step)| Operation::new(0, [step]).between(2 * at, 2 * at + 1))
+        .collect();
+    history.push(Operation::new(1, [release()]).between(0, 1_000));
+    let verdict = check(&history, Level::Linearizable).unwrap();
+    assert!(
+        verdict.violation().unwrap().history().operations.len() <= 8,
+        "{verdict}"
+    );
+}
+
 /// Returns concurrent operations on `key` that fit in very many orders, and a read that none of them explains.
 fn hard(key: &str) -> Vec<Operation> {
     let concurrent = (0..60).flat_map(|it| [Step::write(key, it / 2), Step::read(key, it / 2)]);

@@ -1,16 +1,25 @@
 //! The histories that Porcupine and AWDIT publish with their verdicts. They are not part of this repository.
 //!
-//! `QUORATE_AWDIT_HISTORIES` names AWDIT's `histories/tests`, and `QUORATE_PORCUPINE_HISTORIES` Porcupine's
-//! `test_data`. Each test is skipped if its variable is not set.
+//! AWDIT's `histories/tests` is expected in `../shared/histories/awdit` beside the repository, or in the folder that
+//! `QUORATE_AWDIT_HISTORIES` names. `QUORATE_PORCUPINE_HISTORIES` names Porcupine's `test_data`, which `.ci/run`
+//! downloads. A test whose data is absent is skipped with a message.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use quorate_history::{History, Level, check};
 
-fn folder(variable: &str) -> Option<PathBuf> {
-    let folder = std::env::var_os(variable).map(PathBuf::from);
+/// Returns the folder that `variable` names, which must then exist, or else `default` if it exists.
+fn folder(variable: &str, default: Option<&str>) -> Option<PathBuf> {
+    let default = default.map(|path| Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
+    let named = std::env::var_os(variable).map(PathBuf::from);
+    let folder = named.or(default.filter(|path| path.is_dir()));
     if folder.is_none() {
-        eprintln!("skipped: {variable} is not set");
+        // The test harness hides what `eprintln!` prints in a test that passes.
+        let _ = writeln!(
+            std::io::stderr(),
+            "SKIPPED: published histories, as {variable} is not set"
+        );
     }
     folder
 }
@@ -51,7 +60,10 @@ fn assert_verdict(path: &Path, level: Level, holds: bool) {
 
 #[test]
 fn verdicts_agree_with_awdit() {
-    let Some(folder) = folder("QUORATE_AWDIT_HISTORIES") else {
+    let Some(folder) = folder(
+        "QUORATE_AWDIT_HISTORIES",
+        Some("../../../shared/histories/awdit"),
+    ) else {
         return;
     };
     let levels = [Level::Causal, Level::ReadAtomic, Level::ReadCommitted];
@@ -75,7 +87,7 @@ fn verdicts_agree_with_porcupine() {
     const LINEARIZABLE: [usize; 23] = [
         2, 5, 7, 18, 25, 31, 38, 45, 48, 49, 51, 53, 56, 67, 75, 76, 80, 87, 92, 98, 100, 101, 102,
     ];
-    let Some(folder) = folder("QUORATE_PORCUPINE_HISTORIES") else {
+    let Some(folder) = folder("QUORATE_PORCUPINE_HISTORIES", None) else {
         return;
     };
     // The log of run 95 is empty, and has no verdict.
