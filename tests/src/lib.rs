@@ -9,10 +9,10 @@
 //! - [`consensus`]: the tests that every consensus protocol must pass, also one of your own.
 //! - [`load`]: writers that remember what was acknowledged, and [`history`]: clients that record
 //!   what they asked and were answered.
-//! - [`registers`]: the same of write-once registers, where that is easily told.
+//! - [`registers`]: the same for write-once registers.
 //! - [`feed`]: what readers were told, held against what publishers had read.
 //! - [`chance`]: the seed of what is left to chance, and how much is done.
-//! - [`linearizability`]: whether such a record has an order that explains it.
+//! - [`linearizability`]: the check of such a record by `quorate-history`.
 //! - [`namespaces`]: a network of the kernel's for each member, and what happens to it.
 //! - [`nemesis`]: a cluster with kills, pauses, partitions and clock jumps; [`process`]: a client as a process.
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.

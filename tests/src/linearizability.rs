@@ -1,29 +1,8 @@
-//! Is a recorded history linearizable?
-//!
-//! A history is [linearizable](https://doi.org/10.1145/78969.78972) if every operation can be given one
-//! moment between its call and its return, so that the operations, one after the other in this order,
-//! would have been answered as they were. Three ideas make the search for such an order short:
-//!
-//! - Keys are independent, so each has a search of its own (P-compositionality: Horn and Kroening,
-//!   "Faster linearizability checking via P-compositionality", FORTE 2015).
-//! - The search is Wing and Gong's ("Testing and verifying concurrent objects", 1993): take, as the next
-//!   one, any operation that was called before the first of the others returned; go back when an answer
-//!   does not fit.
-//! - The same set of operations with the same value left behind is never tried twice (Lowe, "Testing for
-//!   linearizability", 2017). The list from which operations are lifted and put back is the one of the
-//!   checker porcupine.
-//!
-//! An operation whose outcome nobody knows has no return: it stays concurrent with everything after its
-//! call, and may as well never happen.
+//! The recorded operations of the key-value store's clients, and their translation for [`quorate_history`].
 
-mod search;
-#[cfg(test)]
-mod tests;
-
-use search::{Found, search};
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
+
+use quorate_history::{History, Level, Limits, Step, Verdict, check_within};
 
 /// What a key holds. Histories are easiest to judge if every write has a value of its own.
 pub type Value = Option<u64>;
@@ -73,165 +52,105 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// The value left behind by this operation, if it fits the one that is `held`.
-    fn step(&self, held: Value) -> Option<Value> {
-        let answer = self.returned.map(|(_, answer)| answer);
+    fn steps(&self) -> Vec<Step> {
+        let (key, answer) = (self.key, self.returned.map(|(_, answer)| answer));
         match (self.operation, answer) {
-            (Operation::Get, None) => Some(held),
-            (Operation::Get, Some(Answer::Got(got))) => (got == held).then_some(held),
-            (Operation::Put(new), None | Some(Answer::Written)) => Some(Some(new)),
-            (Operation::CompareAndSwap { expected, new }, None) => {
-                Some(if expected == held { Some(new) } else { held })
+            (Operation::Get, None) => Vec::new(),
+            (Operation::Get, Some(Answer::Got(found))) => vec![Step::read(key, found)],
+            (Operation::Put(new), None | Some(Answer::Written)) => vec![Step::write(key, new)],
+            (Operation::CompareAndSwap { expected, new }, None | Some(Answer::Swapped)) => {
+                vec![Step::cas(key, expected, new)]
             }
-            (Operation::CompareAndSwap { expected, new }, Some(Answer::Swapped)) => {
-                (expected == held).then_some(Some(new))
+            (Operation::CompareAndSwap { expected, .. }, Some(Answer::Mismatched(found))) => {
+                // A swap that was refused although it found the expected value fits in no order.
+                let refusal = (found == expected).then(|| Step::mismatch(key, expected));
+                [Step::read(key, found)]
+                    .into_iter()
+                    .chain(refusal)
+                    .collect()
             }
-            (Operation::CompareAndSwap { expected, .. }, Some(Answer::Mismatched(got))) => {
-                (got == held && expected != held).then_some(held)
-            }
-            // An answer to another question.
-            _ => None,
-        }
-    }
-
-    /// The value that this operation may have written.
-    fn wrote(&self) -> Option<u64> {
-        match self.operation {
-            Operation::Put(new) | Operation::CompareAndSwap { new, .. } => Some(new),
-            Operation::Get => None,
-        }
-    }
-
-    /// The value that this operation has seen, or may have.
-    fn saw(&self) -> Value {
-        match (self.operation, self.returned) {
-            (_, Some((_, Answer::Got(got) | Answer::Mismatched(got)))) => got,
-            (Operation::CompareAndSwap { expected, .. }, _) => expected,
-            _ => None,
+            _ => panic!("the answer belongs to another kind of operation: {self:?}"),
         }
     }
 }
 
-impl fmt::Display for Recorded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let called = self.called.as_secs_f64();
-        write!(f, "client {} at {called:.6} s: ", self.client)?;
-        let text = |value: Value| value.map_or("nothing".to_owned(), |value| value.to_string());
-        match self.operation {
-            Operation::Get => write!(f, "get")?,
-            Operation::Put(new) => write!(f, "put {new}")?,
-            Operation::CompareAndSwap { expected, new } => {
-                write!(f, "swap {} for {new}", text(expected))?;
-            }
-        }
-        let Some((returned, answer)) = self.returned else {
-            return write!(f, " (outcome unknown)");
-        };
-        match answer {
-            Answer::Got(value) => write!(f, " -> {}", text(value))?,
-            Answer::Written | Answer::Swapped => write!(f, " -> done")?,
-            Answer::Mismatched(value) => write!(f, " -> no, it holds {}", text(value))?,
-        }
-        write!(f, " at {:.6} s", returned.as_secs_f64())
-    }
-}
-
-/// Why a history was not accepted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
-    /// There is no order.
-    NotLinearizable {
-        /// The key.
-        key: usize,
-        /// The longest order that was found, its last operation at the end.
-        longest: Vec<Recorded>,
-        /// Operations that had returned by then and fit nowhere.
-        stuck: Vec<Recorded>,
-    },
-    /// Too many orders are possible for all to be tried.
-    TooHard {
-        /// The key.
-        key: usize,
-        /// Its operations.
-        operations: usize,
-    },
-}
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::TooHard { key, operations } => {
-                write!(f, "key {key}: too many orders of {operations} operations")
-            }
-            Refused::NotLinearizable {
-                key,
-                longest,
-                stuck,
-            } => {
-                writeln!(f, "key {key} is not linearizable. In the longest order")?;
-                let shown = longest.len().saturating_sub(8);
-                if shown > 0 {
-                    writeln!(f, "  ({shown} operations)")?;
-                }
-                for operation in &longest[shown..] {
-                    writeln!(f, "  {operation}")?;
-                }
-                writeln!(f, "are followed by what fits nowhere:")?;
-                for operation in stuck {
-                    writeln!(f, "  {operation}")?;
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-/// Looks for an order of `history`, in which keys begin empty.
+/// Checks that `history`, in which keys begin empty, is linearizable.
 ///
 /// # Errors
 ///
-/// The first key without one, or with too many possible ones to try.
-pub fn check(history: &[Recorded]) -> Result<(), Refused> {
-    let mut keys: BTreeMap<usize, Vec<Recorded>> = BTreeMap::new();
-    for recorded in history {
-        keys.entry(recorded.key).or_default().push(*recorded);
-    }
-    for (key, history) in keys {
-        let history = without_unseen(history);
-        match search(&history) {
-            Found::Order => {}
-            Found::None { longest, stuck } => {
-                return Err(Refused::NotLinearizable {
-                    key,
-                    longest: longest.iter().map(|&index| history[index]).collect(),
-                    stuck: stuck.iter().map(|&index| history[index]).collect(),
-                });
-            }
-            Found::GivenUp => {
-                let operations = history.len();
-                return Err(Refused::TooHard { key, operations });
-            }
-        }
-    }
-    Ok(())
+/// Returns the verdict if it is a violation or undecided.
+pub fn check(history: &[Recorded]) -> Result<(), Verdict> {
+    let operations = history.iter().map(|one| {
+        let returned = one.returned.map(|(at, _)| at);
+        timed(one.client, one.steps(), one.called, returned)
+    });
+    require_linearizable(&operations.collect())
 }
 
-/// Leaves out the operations with unknown outcome whose value nobody has seen.
-///
-/// They change no verdict and cost the search a factor of two each. In an order that has one of them,
-/// whatever comes next either overwrites its value without a look, so the order holds without it, or
-/// sees the value. The reverse is plain: an operation with unknown outcome may never have happened.
-fn without_unseen(mut history: Vec<Recorded>) -> Vec<Recorded> {
-    loop {
-        let before = history.len();
-        let seen: BTreeSet<u64> = history.iter().filter_map(Recorded::saw).collect();
-        history.retain(|recorded| {
-            let seen = recorded.wrote().is_some_and(|value| seen.contains(&value));
-            recorded.returned.is_some() || seen
-        });
-        // What was left out may have been all that saw another value.
-        if history.len() == before {
-            return history;
-        }
+/// Returns an operation with times. Its outcome is unknown if it never `returned`.
+pub(crate) fn timed(
+    session: usize,
+    steps: Vec<Step>,
+    called: Duration,
+    returned: Option<Duration>,
+) -> quorate_history::Operation {
+    let nanos = |time: Duration| time.as_nanos() as u64;
+    let operation = quorate_history::Operation::new(session, steps);
+    match returned {
+        Some(returned) => operation.between(nanos(called), nanos(returned)),
+        None => operation.unknown_since(nanos(called)),
+    }
+}
+
+pub(crate) fn require_linearizable(history: &History) -> Result<(), Verdict> {
+    // An unoptimised build on a busy machine must not reach the limit.
+    let mut limits = Limits::default();
+    limits.time = Duration::from_secs(600);
+    match check_within(history, Level::Linearizable, &limits).expect("every operation has times") {
+        Verdict::Holds => Ok(()),
+        other => Err(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks operations that follow each other.
+    fn holds(operations: &[(Operation, Option<Answer>)]) -> bool {
+        let recorded = (0..)
+            .zip(operations)
+            .map(|(index, &(operation, answer))| Recorded {
+                client: 0,
+                key: 0,
+                operation,
+                called: Duration::from_micros(2 * index),
+                returned: answer.map(|answer| (Duration::from_micros(2 * index + 1), answer)),
+            });
+        check(&recorded.collect::<Vec<_>>()).is_ok()
+    }
+
+    #[test]
+    fn every_kind_of_answer_constrains_the_history() {
+        let put = |value| (Operation::Put(value), Some(Answer::Written));
+        let get = |value| (Operation::Get, Some(Answer::Got(Some(value))));
+        let swap = |expected, answer| {
+            let expected = Some(expected);
+            (Operation::CompareAndSwap { expected, new: 9 }, answer)
+        };
+        let refused = |found| Some(Answer::Mismatched(Some(found)));
+        assert!(holds(&[
+            put(1),
+            (Operation::Get, None),
+            swap(2, refused(1)),
+            get(1)
+        ]));
+        assert!(holds(&[put(1), swap(1, Some(Answer::Swapped)), get(9)]));
+        assert!(holds(&[put(1), swap(1, None), get(1), get(9)]));
+        assert!(!holds(&[put(1), put(2), get(1)]));
+        assert!(!holds(&[put(1), swap(2, Some(Answer::Swapped))]));
+        assert!(!holds(&[put(1), swap(2, None), get(9)]));
+        assert!(!holds(&[put(1), swap(2, refused(3))]));
+        assert!(!holds(&[put(1), swap(1, refused(1))]));
     }
 }

@@ -1,18 +1,16 @@
-//! Clients of write-once registers that record what they asked and were answered, and whether that can be.
-//!
-//! A history of such registers is easy to judge: it is linearizable if each register has one moment at which it was
-//! decided, after which everybody is told the same and before which everybody is told nothing.
+//! Clients of write-once registers that record their requests and answers, and the check of that history.
 
 use bytes::Bytes;
+use quorate_history::Step;
 use quorate_register::{Client, ClientError, Held};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
+use crate::linearizability::{require_linearizable, timed};
 use crate::wait::until;
 
 /// Registers that are asked for at the same time.
@@ -221,56 +219,28 @@ impl History {
         }
     }
 
-    /// Whether each register had a moment at which it was decided, for ever.
+    /// Checks that the history is linearizable. A proposal is a compare-and-set of an empty register.
     ///
     /// # Errors
     ///
-    /// Of a register for which that cannot be, why.
+    /// Returns the report of a violation, or of an undecided check.
     pub fn check(&self) -> Result<(), String> {
-        let mut registers = BTreeMap::<usize, Vec<&Recorded>>::new();
-        for one in &self.recorded {
-            registers.entry(one.register).or_default().push(one);
-        }
-        for (register, history) in registers {
-            check(&history).map_err(|why| format!("{}: {why}", name(register)))?;
-        }
-        Ok(())
-    }
-}
-
-/// Whether there is a moment of decision that explains all that was said of one register: after the proposal of what
-/// is held and the last question that was answered with nothing had begun, before anybody was told the value.
-fn check(history: &[&Recorded]) -> Result<(), String> {
-    let told = || {
-        let answered = history.iter().filter_map(|one| one.answered);
-        answered.filter_map(|(at, value)| Some((at, value?)))
-    };
-    let Some((first, value)) = told().min() else {
-        return Ok(()); // nobody was told anything
-    };
-    if let Some((at, other)) = told().find(|(_, other)| *other != value) {
-        return Err(format!(
-            "{value} was told at {first:?}, and {other} at {at:?}"
-        ));
-    }
-    let proposals = history.iter().filter(|one| one.proposed == Some(value));
-    let Some(proposed) = proposals.map(|one| one.called).min() else {
-        return Err(format!("{value} was told, which nobody has proposed"));
-    };
-    if proposed > first {
-        return Err(format!(
-            "{value} was told at {first:?}, and proposed only at {proposed:?}"
-        ));
-    }
-    let nothing = history.iter().filter(|one| {
-        let answer = one.answered.map(|(_, value)| value);
-        answer == Some(None)
-    });
-    match nothing.map(|one| one.called).max() {
-        Some(asked) if asked > first => Err(format!(
-            "{value} was told at {first:?}, and nothing to who asked at {asked:?}"
-        )),
-        _ => Ok(()),
+        let operations = self.recorded.iter().enumerate().map(|(index, one)| {
+            let (key, held) = (name(one.register), one.answered.map(|(_, held)| held));
+            let step = match one.proposed {
+                Some(value) if held.is_none_or(|held| held == Some(value)) => {
+                    Step::cas(key, None::<u64>, value)
+                }
+                _ => Step::read(key, held.flatten()),
+            };
+            timed(
+                index,
+                vec![step],
+                one.called,
+                one.answered.map(|(at, _)| at),
+            )
+        });
+        require_linearizable(&operations.collect()).map_err(|verdict| verdict.to_string())
     }
 }
 
@@ -328,23 +298,14 @@ mod tests {
     #[test]
     fn what_cannot_be_is_refused() {
         let cases = [
-            (
-                vec![propose(1, 0, 10, 1), propose(2, 0, 11, 2)],
-                "and 2 at 11ms",
-            ),
-            (vec![read(0, 10, Some(7))], "which nobody has proposed"),
-            (
-                vec![read(0, 10, Some(7)), propose(7, 11, 12, 7)],
-                "proposed only at 11ms",
-            ),
-            (
-                vec![propose(1, 0, 10, 1), read(11, 12, None)],
-                "nothing to who asked at 11ms",
-            ),
+            vec![propose(1, 0, 10, 1), propose(2, 0, 11, 2)],
+            vec![read(0, 10, Some(7))],
+            vec![read(0, 10, Some(7)), propose(7, 11, 12, 7)],
+            vec![propose(1, 0, 10, 1), read(11, 12, None)],
         ];
-        for (history, why) in cases {
+        for history in cases {
             let refused = judged(history).unwrap_err();
-            assert!(refused.contains(why), "{refused}");
+            assert!(refused.starts_with("linearizable is violated"), "{refused}");
         }
     }
 }
