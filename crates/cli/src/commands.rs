@@ -11,6 +11,7 @@ pub(crate) mod conform;
 pub(crate) mod counter;
 pub(crate) mod elect;
 mod held;
+pub(crate) mod history;
 pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod member;
@@ -68,6 +69,9 @@ pub(crate) enum Command {
     Replay(replay::ReplayArgs),
     /// Check the event logs of all members against the state machine and its specification.
     Conform(conform::ConformArgs),
+    /// Check a recorded history of any store against consistency levels.
+    #[command(subcommand)]
+    History(history::HistoryCommand),
     /// Inspect traces in files or in a collector.
     #[command(subcommand)]
     Trace(trace::Trace),
@@ -105,6 +109,7 @@ impl Command {
             Command::Demo(demo) => demo.run(),
             Command::Replay(replay) => replay.run(),
             Command::Conform(conform) => conform.run(),
+            Command::History(history) => history.run(),
             Command::Trace(trace) => trace.run(),
             Command::Clock(clock) => clock.run(),
             Command::Bench(bench) => bench.run(),

@@ -46,7 +46,9 @@ Examples:
 const GROUPS: &[(&str, &[&str])] = &[
     (
         "Check protocols",
-        &["check", "explore", "simulate", "new", "replay", "conform"],
+        &[
+            "check", "explore", "simulate", "new", "replay", "conform", "history",
+        ],
     ),
     (
         "Run a cluster",

@@ -1,0 +1,124 @@
+//! `quorate history check`, as a script sees it.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests may panic")]
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const STALE: &str = r#"{"session": "anna", "start": 0, "end": 10, "steps": [["write", "x", 1]]}
+{"session": "anna", "start": 20, "end": 30, "steps": [["write", "x", 2]]}
+{"session": "ben", "start": 25, "end": 28, "steps": [["read", "y", null]]}
+{"session": "ben", "start": 40, "end": 50, "steps": [["read", "x", 1]]}"#;
+
+/// Needs both an initial value and an ignored read.
+const KNOSSOS: &str = "0 :invoke :read nil\n0 :ok :read 0\n0 :invoke :read nil\n0 :ok :read nil\n";
+
+fn files() -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, content) in [
+        ("stale", STALE.as_bytes()),
+        ("knossos", KNOSSOS.as_bytes()),
+        ("untimed", b"w x 1\n=====\nr x 1\n".as_slice()),
+        ("binary", b"\xff\xfe".as_slice()),
+    ] {
+        fs::write(folder.path().join(name), content).unwrap();
+    }
+    folder
+}
+
+/// Asserts the exit status, and returns standard output followed by standard error.
+fn check(folder: &TempDir, arguments: &str, status: i32) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command
+        .current_dir(folder.path())
+        .args(["history", "check"]);
+    let output = command.args(arguments.split(' ')).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(status), "{arguments}: {text}");
+    text
+}
+
+#[test]
+fn a_violation_is_printed_and_drawn() {
+    let folder = files();
+    let text = check(&folder, "stale --diagram stale.svg", 1);
+    assert!(
+        text.starts_with("stale: 4 operations\n  linearizable  violated\n"),
+        "{text}"
+    );
+    assert!(
+        text.contains("|- #3 read x = 1 -|") && !text.contains("Knossos"),
+        "{text}"
+    );
+    let image = fs::read_to_string(folder.path().join("stale.svg")).unwrap();
+    assert!(
+        roxmltree::Document::parse(&image)
+            .unwrap()
+            .root_element()
+            .has_tag_name("svg")
+    );
+    check(&folder, "stale --level sequential,causal", 0);
+}
+
+#[test]
+fn json_has_one_object_for_each_level() {
+    let text = check(&files(), "stale --level all --json", 1);
+    let objects: Vec<Value> = text
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    assert_eq!(objects.len(), 9);
+    assert_eq!(objects[0]["violation"]["lines"], json!([1, 2, 4]));
+    assert!(
+        objects[1..].iter().all(|it| it["verdict"] == "holds"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_level_that_cannot_be_checked_is_an_error_only_if_it_was_named() {
+    let folder = files();
+    let text = check(&folder, "untimed", 0);
+    assert!(
+        text.contains("skipped: linearizability needs the start"),
+        "{text}"
+    );
+    assert_eq!(text.matches("holds").count(), 8, "{text}");
+    check(&folder, "untimed --level linearizable", 2);
+}
+
+#[test]
+fn an_unreadable_file_does_not_hide_the_others() {
+    let folder = files();
+    let text = check(&folder, "binary stale", 2);
+    assert!(
+        text.contains("binary: the file is not UTF-8") && text.contains("violated"),
+        "{text}"
+    );
+    check(&folder, "missing", 4);
+    assert!(check(&folder, "stale --input-format awdit", 2).contains("stale: line 1: expected"));
+}
+
+#[test]
+fn the_assumptions_of_knossos_are_suggested_where_they_matter() {
+    let folder = files();
+    assert!(check(&folder, "knossos", 1).contains("--initial 0 --ignore-nil-reads"));
+    check(&folder, "knossos --initial 0", 1);
+    check(&folder, "knossos --initial 0 --ignore-nil-reads", 0);
+}
+
+#[test]
+fn a_check_that_reaches_its_limit_is_undecided() {
+    let text = check(
+        &files(),
+        "stale --level sequential --timeout 0.000000001",
+        1,
+    );
+    assert!(
+        text.contains("undecided: the time limit was reached"),
+        "{text}"
+    );
+}
