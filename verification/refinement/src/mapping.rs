@@ -19,6 +19,7 @@ pub struct Members<M: Machine> {
     configs: Vec<M::Config>,
     bounds: Bounds,
     lost_disks: u8,
+    disks: Vec<M::Durable>,
     within: Option<Within<M>>,
 }
 
@@ -45,6 +46,7 @@ impl<M: Machine> Members<M> {
                 own: Vec::new(),
             },
             lost_disks: 0,
+            disks: Vec::new(),
             within: None,
         }
     }
@@ -53,6 +55,12 @@ impl<M: Machine> Members<M> {
     #[must_use]
     pub fn losing_disks(self, lost_disks: u8) -> Self {
         Members { lost_disks, ..self }
+    }
+
+    /// Sets the initial disks of the nodes, in order; by default they are empty.
+    #[must_use]
+    pub fn with_disks(self, disks: Vec<M::Durable>) -> Self {
+        Members { disks, ..self }
     }
 
     /// Restricts the exploration to states that satisfy `within`.
@@ -88,6 +96,11 @@ impl<M: Machine> Protocol for Members<M> {
 
     fn lost_disks(&self) -> u8 {
         self.lost_disks
+    }
+
+    fn disk(&self, node: NodeId) -> M::Durable {
+        let disk = self.disks.get(node.0 as usize - 1);
+        disk.cloned().unwrap_or_default()
     }
 
     fn clients(&self) -> Self::Clients {

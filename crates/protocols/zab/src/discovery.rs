@@ -93,10 +93,9 @@ impl<S: StateMachine> Zab<S> {
 
     /// Sends this member's report to its leader, once all that it describes is durable.
     pub(crate) fn report(&self, leader: NodeId, fx: &mut Effects<Self>) {
-        let incoming = self.incoming.as_deref().filter(|i| i.leader.is_some());
         let report = Report {
             credentials: self.credentials(),
-            receiving: incoming.map(|i| (i.snapshot.at, i.snapshot.parts.len() as u64)),
+            receiving: self.receiving(),
         };
         let epoch = self.epochs.accepted;
         fx.send(leader, Message::AckEpoch { epoch, report });

@@ -38,13 +38,14 @@ impl fmt::Debug for Credentials {
 
 /// One round of the election, at a member without a leader. It ends when [`Timer::Election`] fires.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub struct Election {
     /// The other members that support this one, ascending.
-    supporters: Vec<NodeId>,
+    pub supporters: Vec<NodeId>,
     /// The highest epoch that a supporter has accepted.
-    accepted: Epoch,
+    pub accepted: Epoch,
     /// A leader that has stepped down does not compete for one round, or it would be elected again.
-    is_abstaining: bool,
+    pub is_abstaining: bool,
 }
 
 impl Election {

@@ -75,7 +75,7 @@ pub struct History<C> {
 
 impl<C> Default for History<C> {
     fn default() -> Self {
-        History::after(Epoch::default())
+        History::after(Epoch::default(), &[])
     }
 }
 
@@ -100,17 +100,24 @@ impl Mark {
 }
 
 impl<C> History<C> {
-    /// A history in which the epochs up to `inherited` ended before the observation began.
-    pub fn after(inherited: Epoch) -> Self {
+    /// A history in which the epochs up to `inherited` ended before the observation began, and delivered `committed`.
+    pub fn after(inherited: Epoch, committed: &[Entry<C>]) -> Self {
+        let delivered = committed.iter().map(|entry| (entry.term, inherited));
         History {
             primaries: BTreeMap::new(),
-            delivered: Vec::new(),
+            delivered: delivered.collect(),
             inherited,
         }
     }
 }
 
 impl<C: Clone + Eq> History<C> {
+    /// Whether leaders of at least two epochs have had a transaction delivered.
+    pub fn spans_epochs(&self) -> bool {
+        let first = self.delivered.first().map(|(epoch, _)| epoch);
+        first != self.delivered.last().map(|(epoch, _)| epoch)
+    }
+
     /// Records a step of a member, and checks it against all earlier steps.
     ///
     /// # Errors

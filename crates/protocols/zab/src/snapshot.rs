@@ -13,17 +13,22 @@ use quorate_replicated::{Part, Replicated, Request, Snapshot, StateCopy, batch};
 use std::sync::Arc;
 
 impl<S: StateMachine> Zab<S> {
+    /// The snapshot that this member is receiving from its leader, and the number of parts that it has.
+    pub fn receiving(&self) -> Option<(Zxid, u64)> {
+        let incoming = self.incoming.as_deref().filter(|i| i.leader.is_some())?;
+        Some((incoming.snapshot.at, incoming.snapshot.parts.len() as u64))
+    }
+
     /// Begins a snapshot of this member's own state, unless there is nothing new or a SNAP is in progress.
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let at = self.log.position(self.commit);
         let is_possible = S::snapshots().is_some() && at.index > self.log.base().index;
-        let is_receiving = self.incoming.as_ref().is_some_and(|i| i.leader.is_some());
         // With a new snapshot, the transfer would have to begin again.
         let is_sending = self.leading().is_some_and(|leader| {
             let mut reports = leader.synchronizing();
             reports.any(|report| needs_snapshot(&self.log, report.credentials.last))
         });
-        if !is_possible || is_receiving || is_sending {
+        if !is_possible || self.receiving().is_some() || is_sending {
             return fx.output(Output::busy(Request::Snapshot));
         }
         self.begin_snapshot(at, None, fx);
