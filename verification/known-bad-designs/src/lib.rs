@@ -7,6 +7,7 @@ pub mod biased_merge;
 pub mod blind_comparison;
 pub mod careless_saga;
 pub mod counter_reset;
+pub mod election_without_zxids;
 pub mod expiring_lock;
 pub mod forgotten_decision;
 pub mod hasty_completion;
@@ -38,6 +39,7 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
         Box::new(naive_paxos::design(Rule::PromisesTellBallots)),
         Box::new(naive_paxos::design(Rule::BallotsAreOwned)),
         Box::new(naive_paxos::design(Rule::AcceptingPromises)),
+        Box::new(election_without_zxids::design()),
         Box::new(careless_saga::design(Flaw::SwallowsFailure)),
         Box::new(careless_saga::design(Flaw::ForgetsProgress)),
         Box::new(arrival_set::design(false)),
