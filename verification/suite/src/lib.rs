@@ -13,6 +13,7 @@ use quorate_model::Scope;
 /// Every protocol that is checked, in the order in which they are listed.
 pub static PROTOCOLS: &[&Entry] = &[
     &quorate_verify_raft::ENTRY,
+    &quorate_verify_zab::ENTRY,
     &quorate_verify_paxos::ENTRY,
     &quorate_verify_assembly::ENTRY,
     &quorate_verify_broadcast::ENTRY,

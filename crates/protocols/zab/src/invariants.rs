@@ -218,3 +218,45 @@ impl<C: Clone + Eq> History<C> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_replicated::{Payload, Term};
+
+    // In the model, the mistakes that would violate these two orders violate another property first.
+
+    #[test]
+    fn an_earlier_epoch_after_a_later_one_violates_global_primary_order() {
+        let payload = || Payload::<u8>::Noop;
+        let [first, second] = [1, 2].map(|epoch| Entry {
+            term: Term(epoch),
+            payload: payload(),
+        });
+        let mut history = History::after(Term(2), std::slice::from_ref(&second));
+        assert_eq!(
+            history.deliver(Index(2), &first, Term(2)),
+            Err(GLOBAL_PRIMARY_ORDER)
+        );
+        assert_eq!(history.deliver(Index(2), &second, Term(2)), Ok(()));
+    }
+
+    #[test]
+    fn a_proposal_without_its_predecessor_violates_local_primary_order() {
+        let payloads = [Payload::<u8>::Noop, Payload::Open { nonce: 1, limit: 1 }];
+        let proposed = payloads.map(|payload| Entry {
+            term: Term(1),
+            payload,
+        });
+        let mut history = History::default();
+        history
+            .begin(Term(1), NodeId(1), Zxid::default(), &Log::default())
+            .unwrap();
+        history.primaries.get_mut(&Term(1)).unwrap().proposed = proposed.to_vec();
+        assert_eq!(
+            history.deliver(Index(1), &proposed[1], Term(1)),
+            Err(LOCAL_PRIMARY_ORDER)
+        );
+        assert_eq!(history.deliver(Index(1), &proposed[0], Term(1)), Ok(()));
+    }
+}
