@@ -173,6 +173,7 @@ fn history(mut events: Vec<Event>) -> Result<History, ParseError> {
         }
     }
     treat_empty_as_absent(&mut history);
+    refuse_collections(&events, &history)?;
     if begins_at_zero(&history) {
         history.initial = Value::Int(0);
     }
@@ -186,6 +187,7 @@ fn has_key_in_value(events: &[Event]) -> bool {
         .filter(|it| matches!(it.outcome, None | Some(Outcome::Ok)));
     events.all(|event| match (event.function.text(), event.value.list()) {
         _ if event.key.is_some() || is_transaction(&event.value) => false,
+        (Some("read"), _) if event.outcome.is_none() && event.value == Datum::Nil => true,
         (Some("cas"), Some([_, arguments])) => arguments.list().is_some_and(|it| it.len() == 2),
         (_, Some([_, _])) => true,
         _ => false,
@@ -262,6 +264,50 @@ fn step(line: usize, function: &Datum, key: Value, value: &Datum) -> Result<Step
             }
         },
     )
+}
+
+/// Workloads of sets and banks also have the operation `read`. Taking them for registers would give a false violation.
+fn refuse_collections(events: &[Event], history: &History) -> Result<(), ParseError> {
+    let builds_collection = |step: &Step| {
+        matches!(
+            step,
+            Step::Append { .. }
+                | Step::Write {
+                    value: Value::List(_),
+                    ..
+                }
+                | Step::Cas {
+                    new: Value::List(_),
+                    ..
+                }
+        )
+    };
+    if events.iter().any(|event| is_transaction(&event.value))
+        || history
+            .operations
+            .iter()
+            .flat_map(|it| &it.steps)
+            .any(builds_collection)
+    {
+        return Ok(());
+    }
+    let reads_collection = |step: &Step| {
+        matches!(
+            step,
+            Step::Read {
+                value: Value::List(_),
+                ..
+            }
+        )
+    };
+    let mut operations = history.operations.iter();
+    match operations.find(|it| it.outcome == Outcome::Ok && it.steps.iter().any(reads_collection)) {
+        Some(operation) => Err(expected(
+            operation.line.unwrap_or(1),
+            "a read of a register, but it returns a collection; sets and banks are not supported",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Clients of strings and lists report an absent key as empty. That is unambiguous unless an empty value is written.

@@ -173,6 +173,10 @@ fn jepsen_workloads_are_recognised() {
         assert_eq!(operations(&sequential(fields)), *expected);
     }
     assert_eq!(
+        operations("0 :invoke :read nil\n0 :ok :read [7 1]"),
+        ["0: read 7 = 1"]
+    );
+    assert_eq!(
         operations(TRANSACTIONS),
         ["0: append 1 to x; read x = [1]; write y = 2"]
     );
@@ -280,6 +284,10 @@ fn errors_name_the_line_and_the_cause() {
         (
             "0 :invoke :read nil\n0 :ok :read",
             "line 2: expected a value",
+        ),
+        (
+            "0 :invoke :write 1\n1 :invoke :read nil\n1 :ok :read #{1}",
+            "line 2: expected a read of a register",
         ),
         ("w 1 2\nr 1", "line 2: expected `r KEY VALUE`"),
         (&deep, "line 1: expected at most 64 levels of nesting"),
