@@ -106,17 +106,6 @@ impl Client {
     ///
     /// An operation fails with [`ClientError::Invalid`] and the reason if the key's [space](crate::spaces) does not offer
     /// it. Items and writes of an available space have the revision 0.
-    ///
-    /// ```no_run
-    /// # async fn example(client: quorate_kv::Client) -> Result<(), quorate_kv::ClientError> {
-    /// use quorate_kv::{Guarantees, Level};
-    ///
-    /// client.at(Level::Eventual).put("cart/anna", "tea").await?;
-    /// let cart = client.at(Guarantees::READ_YOUR_WRITES).get("cart/anna").await?;
-    /// assert!(cart.is_some());
-    /// # Ok(())
-    /// # }
-    /// ```
     pub fn at(&self, level: impl Into<Level>) -> Client {
         let mut client = self.clone();
         client.consistency.level = Some(level.into());
