@@ -1,0 +1,123 @@
+//! Behaviour that no model reaches: long backlogs, messages that are too large, and slow disks.
+
+use crate::golden::Paxos;
+use quorate_machine::{Effects, Event, Machine, NodeId};
+use quorate_multi_paxos::{Ballot, Consensus, Durable, MultiPaxos, Record, Run, Timer};
+use quorate_replicated::{Command, Config, Index, Payload, RoleName, batch};
+use quorate_scripts::consensus::{Op, Register, Replicas};
+use quorate_scripts::{Cluster, Result};
+
+type Member = MultiPaxos<Register>;
+
+const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// A disk with `count` votes of ballot 1, of which the first `chosen` are known to be chosen.
+fn disk(count: u64, chosen: u64) -> Durable<Op> {
+    let (ballot, chosen, limit) = (Ballot(1), Index(chosen), 100);
+    let values = (0..count).map(|nonce| Payload::Open { nonce, limit });
+    let run = Run::new(ballot, Index(0), values.collect());
+    let mut disk = Durable::default();
+    Member::apply(&mut disk, &Record::Promised { ballot, chosen });
+    Member::apply(&mut disk, &Record::Accepted { run, chosen });
+    disk
+}
+
+fn group() -> Result<Cluster<Replicas<Paxos>>> {
+    let config = Config {
+        pre_vote: false,
+        ..Config::new(MEMBERS[0], MEMBERS, Register::default())
+    };
+    Cluster::new(Replicas::with_config(config), &MEMBERS)
+}
+
+#[test]
+fn a_long_backlog_is_executed_in_several_steps() {
+    let config = Config::new(MEMBERS[0], MEMBERS, Register::default());
+    let count = batch::APPLIED_MAX as u64 + 1;
+    let mut member = Member::start(&config, &disk(count, count), &mut Effects::new());
+    assert_eq!(member.commit(), Index(count - 1));
+    member.step(&config, Event::Timeout(Timer::Execute), &mut Effects::new());
+    assert_eq!(member.commit(), Index(count));
+}
+
+#[test]
+fn split_promises_and_proposals_carry_every_value() -> Result {
+    let [n1, n2, n3] = MEMBERS;
+    let mut group = group()?;
+    group.restart_from(n1, disk(5, 0))?;
+    group.crash(n3, 0)?;
+    group.fire(n2, Timer::Election)?;
+    for link in [(n2, n1), (n1, n2), (n2, n1)] {
+        group.sync(link.0, usize::MAX)?;
+        let message = group.wires()[&link][0].clone();
+        group.lose(link, 0)?;
+        let halves = Member::split(&message).map_or(vec![message], Vec::from);
+        assert_eq!(
+            halves.len() == 1,
+            group.machine(n1)?.promised() == Ballot(1)
+        );
+        for half in halves {
+            group.receive(link, half)?;
+        }
+        // The first half of a promise has made the candidate ask for the second.
+        if link.1 == n2 {
+            group.lose((n2, n1), 0)?;
+        }
+    }
+    group.run(true)?;
+    let leader = group.machine(n2)?;
+    assert_eq!(
+        (leader.commit(), leader.replicated().sessions()),
+        (Index(5), 5)
+    );
+    Ok(())
+}
+
+#[test]
+fn timeouts_wait_for_slow_disks_that_decide_them() -> Result {
+    let [n1, n2, _] = MEMBERS;
+    let mut group = group()?;
+    let waits = |group: &Cluster<_>, timer, delayed: &[NodeId]| -> Result<bool> {
+        let config = group.node(n1)?.config();
+        Ok(Member::waits_for(
+            group.machine(n1)?,
+            config,
+            timer,
+            delayed,
+        ))
+    };
+    group.fire(n1, Timer::Election)?;
+    group.sync(n1, usize::MAX)?;
+    assert!(waits(&group, Timer::Election, &[n2])? && !waits(&group, Timer::Election, &[])?);
+    group.run(true)?;
+    assert!(
+        !waits(&group, Timer::Quorum, &[n2])?,
+        "a majority has answered"
+    );
+    group.fire(n1, Timer::Quorum)?;
+    assert!(waits(&group, Timer::Quorum, &[n2])? && !waits(&group, Timer::Quorum, &[])?);
+    Ok(())
+}
+
+#[test]
+fn a_leader_whose_disk_stalls_steps_down() -> Result {
+    let [n1, n2, n3] = MEMBERS;
+    let mut group = group()?;
+    group.fire(n1, Timer::Election)?;
+    group.run(true)?;
+    group.command(n1, Command::Open { nonce: 1 })?;
+    group.fire_immediate(n1)?;
+    for heartbeat in 0..1000 {
+        group.fire(n1, Timer::Heartbeat)?;
+        group.run(false)?;
+        group.sync(n2, usize::MAX)?;
+        group.sync(n3, usize::MAX)?;
+        group.run(false)?;
+        group.fire(n1, Timer::Quorum)?;
+        if group.machine(n1)?.role_name() == RoleName::Follower {
+            assert!(heartbeat > 2, "a short stall is tolerated");
+            return Ok(());
+        }
+    }
+    Err("the leader stays, although it can answer no client".into())
+}

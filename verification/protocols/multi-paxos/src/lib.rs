@@ -1,0 +1,114 @@
+//! The checks of Multi-Paxos.
+//!
+//! The clients and the properties of every replicated log are those of [`quorate_verify_consensus`]. This crate adds the
+//! bound on ballots, the [`properties`] of Paxos, and disks on which earlier ballots have left votes.
+//!
+//! Members are not interchangeable, because each owns other ballots. The bound on ballots takes the place of symmetry:
+//! with two ballots, only `n1` and `n2` become candidates, once each.
+
+#[cfg(feature = "entry")]
+mod entry;
+mod limits;
+mod liveness;
+mod past;
+pub mod properties;
+#[cfg(feature = "refinement")]
+mod refinement;
+mod scopes;
+mod simulation;
+
+#[cfg(feature = "entry")]
+pub use entry::ENTRY;
+pub use limits::Limits;
+pub use liveness::liveness;
+pub use scopes::scope;
+pub use simulation::simulate;
+
+use quorate_machine::NodeId;
+use quorate_multi_paxos::{Ballot, Consensus, Durable, Message, MultiPaxos, Role};
+use quorate_replicated::{Index, Payload, StateMachine};
+use quorate_verify_consensus::{Digits, Inspect};
+
+/// One configuration of the safety model.
+pub type MultiPaxosModel = quorate_verify_consensus::Model<Limits>;
+
+/// How the shared checks read Multi-Paxos.
+#[non_exhaustive]
+pub struct MultiPaxosProtocol;
+
+impl<S: StateMachine> Inspect<S> for MultiPaxosProtocol {
+    type Machine = MultiPaxos<S>;
+    type Entry = Payload<S::Command>;
+
+    fn committed(machine: &MultiPaxos<S>, index: Index) -> Option<Self::Entry> {
+        machine.payload(index).cloned()
+    }
+
+    fn stores(disk: &Durable<S::Command>, index: Index, entry: &Self::Entry) -> bool {
+        let vote = disk.slots.get(index);
+        index <= disk.slots.base() || vote.is_some_and(|vote| vote.value == *entry)
+    }
+
+    /// The chosen prefix on disk may lag, because it is written only with the next promise or vote.
+    fn matches_disk(machine: &MultiPaxos<S>, disk: &Durable<S::Command>) -> bool {
+        machine.promised() == disk.promised
+            && *machine.slots() == disk.slots
+            && machine.chosen() >= disk.chosen
+            && machine.snapshot() == disk.saved.snapshot.as_ref()
+    }
+}
+
+const BALLOTS: &str = "ballots";
+
+const NOTATION: &[(&str, &str)] = &[
+    (
+        "b2",
+        "ballot 2; of three members, n2 owns the ballots 2, 5, 8 and so on",
+    ),
+    ("i3", "slot 3"),
+    (
+        "b1:s1000#0=7",
+        "a vote of ballot 1 for command 0 of session 1000, which appends the digit 7",
+    ),
+    (
+        "open(101)",
+        "a value that a ballot before the start of the model has proposed",
+    ),
+    (
+        "through i2",
+        "the sender has the leader's value in every slot up to 2",
+    ),
+];
+
+/// Whether the next ballot of `node`, which is one of `nodes` members, is at most `ballots`.
+fn has_ballot(node: NodeId, promised: Ballot, nodes: u32, ballots: u64) -> bool {
+    let members = Vec::from_iter((1..=nodes).map(NodeId));
+    promised
+        .next_of(node, &members)
+        .is_some_and(|next| next.0 <= ballots)
+}
+
+/// Whether `message` is an answer to a ballot that its receiver has left for good.
+fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool {
+    match message {
+        Message::PreVoted { .. } | Message::Rejected { .. } => {
+            message.ballot() <= receiver.promised
+        }
+        Message::Promise(_) | Message::Accepted(_) | Message::Installing { .. } => {
+            message.ballot() < receiver.promised
+        }
+        _ => false,
+    }
+}
+
+fn display(member: &MultiPaxos<Digits>) -> String {
+    let role = match (member.role(), member.leader()) {
+        (Role::Leader(_), _) => "leader".to_owned(),
+        (Role::Candidate(candidate), _) => format!("candidate, found {:?}", candidate.found),
+        (Role::PreCandidate(_), _) => "pre-candidate".to_owned(),
+        (_, Some(leader)) => format!("follows {leader}"),
+        (_, None) => "follower".to_owned(),
+    };
+    let (promised, votes, chosen) = (member.promised(), member.slots(), member.chosen());
+    format!("{role} · promised {promised:?} · votes {votes:?} · chosen {chosen}")
+}
