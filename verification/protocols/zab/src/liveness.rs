@@ -9,7 +9,8 @@
 //! one prospective leader could keep every other timer from firing.
 //!
 //! Epochs only grow, so elections that fail for ever would not be a cycle. Instead, no election timer is due after
-//! [`EPOCHS_MAX`]. A run that needs more epochs then ends without a leader, which is a violation.
+//! [`EPOCHS_MAX`]. A run that needs more epochs then ends without a leader, which is a violation. That limits the
+//! configurations: among three nodes, the delayed messages of one premature timeout can use up all of these epochs.
 
 use crate::{Disks, NOTATION, ZabProtocol, display};
 use quorate_machine::{NodeId, majority};
@@ -177,7 +178,16 @@ pub fn scope(scope: Scope) -> Vec<Model<ZabLiveness>> {
         ],
         Scope::Deep => vec![
             holds("three nodes and a crash", three().crashes(1), empty),
-            holds("a premature timeout", three().untimely(1), empty),
+            holds(
+                "a diverged node, a command and a lost message",
+                three().commands(1).losses(1),
+                diverged,
+            ),
+            holds(
+                "two nodes and every fault",
+                command().crashes(1).losses(1).untimely(1),
+                empty,
+            ),
         ],
     }
 }
