@@ -214,6 +214,17 @@ impl Gossip {
         self.serve_waiting(config, fx);
     }
 
+    /// Discards the parts of deltas whose senders no longer have them, because they have lost their disks.
+    pub(crate) fn discard_orphaned_parts(&mut self, fx: &mut Effects<Self>) {
+        let orphaned = self.peers.states.iter().filter_map(|(id, peer)| {
+            let (delta, _) = peer.incoming.as_ref()?;
+            (!peer.reported.as_ref()?.covers(&delta.vector)).then_some(*id)
+        });
+        for id in Vec::from_iter(orphaned) {
+            self.discard_incoming(id, fx);
+        }
+    }
+
     pub(crate) fn discard_incoming(&mut self, from: NodeId, fx: &mut Effects<Self>) {
         if let Some(peer) = self.peers.states.get_mut(&from) {
             peer.incoming = None;

@@ -163,6 +163,7 @@ impl Machine for Gossip {
             Event::Receive { from, message } => self.receive(config, from, message, fx),
             Event::Timeout(Timer::Round) => {
                 self.record_replicated(fx);
+                self.discard_orphaned_parts(fx);
                 self.purge(fx);
                 self.send_digests(config, fx);
                 self.schedule_round(config, fx);

@@ -196,3 +196,18 @@ fn a_replica_on_an_old_copy_of_its_disk_becomes_another_actor() {
     assert_eq!(net.agreed(&LWW, "after the copy"), ["v"]);
     assert_eq!(net.agreed(&LWW, "new"), ["v"]);
 }
+
+#[test]
+fn parts_are_discarded_when_their_sender_has_lost_its_disk() {
+    let mut net = Network::with(2, |config| config.part_bytes = 1);
+    net.put(1, "a", "v", 0);
+    net.put(1, "b", "v", 0);
+    net.fire(1, Timer::Push);
+    while !net.machine(2).store().has_staged_parts() {
+        assert!(net.deliver());
+    }
+    net.replica(1).log.clear();
+    net.restart(1);
+    net.settle();
+    assert!(!net.machine(2).store().has_staged_parts());
+}
