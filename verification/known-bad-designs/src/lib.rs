@@ -12,6 +12,7 @@ pub mod expiring_lock;
 pub mod forgotten_decision;
 pub mod hasty_completion;
 pub mod local_read;
+pub mod limited_retries;
 pub mod naive_broadcast;
 pub mod naive_paxos;
 pub mod restamped_version;
@@ -46,6 +47,7 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
         Box::new(arrival_set::design(true)),
         Box::new(local_read::design(local_read::Anomaly::Stale)),
         Box::new(local_read::design(local_read::Anomaly::Phantom)),
+        Box::new(limited_retries::design()),
         Box::new(restored_copy::design()),
         Box::new(routing_by_service::design()),
         Box::new(biased_merge::keeping_own()),

@@ -228,6 +228,12 @@ impl<P: Scripted> Cluster<P> {
         self.recover(id)
     }
 
+    /// Restarts a node from its disk with another configuration.
+    pub fn reconfigure(&mut self, id: NodeId, config: <P::Machine as Machine>::Config) -> Result {
+        self.node_mut(id)?.config = config;
+        self.recover(id)
+    }
+
     /// Loses a node's disk and its messages in flight, and restarts it with what it restores from all other nodes.
     pub fn restore(&mut self, id: NodeId) -> Result {
         self.crash(id, 0)?;

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 /// A node of a [`Cluster`](crate::Cluster).
 pub struct Node<M: Machine> {
     id: NodeId,
-    config: M::Config,
+    pub(crate) config: M::Config,
     durable: M::Durable,
     /// All records on the disk, including those that a checkpoint has released.
     records: Vec<M::Record>,

@@ -18,6 +18,7 @@
 
 #![warn(missing_docs)]
 
+pub mod invariants;
 mod message;
 mod replica;
 mod source;
@@ -43,8 +44,8 @@ pub struct Config {
     pub first_pause: u32,
     /// The longest pause between retries, in ticks.
     pub longest_pause: u32,
-    /// The most sources whose positions a replica remembers. Beyond that it forgets one, and may apply that source's
-    /// latest batch again.
+    /// The most sources whose positions a replica remembers. Beyond that it forgets one, and may apply a batch of that
+    /// source again if it is retried or delayed.
     pub sources_max: usize,
 }
 
@@ -90,6 +91,11 @@ impl Outbox {
     /// The end of the batch from `source` that the application is applying.
     pub fn applying(&self, source: NodeId) -> Option<Position> {
         self.applying.get(&source).copied()
+    }
+
+    /// Whether `replica` has yet to acknowledge a batch.
+    pub fn is_waiting_for(&self, replica: NodeId) -> bool {
+        self.in_flight.contains_key(&replica)
     }
 
     fn persist(&mut self, record: Record, fx: &mut Effects<Self>) {
