@@ -130,7 +130,8 @@ pub enum Output {
     Accepted(Position),
     /// The item was refused, because the outbox is full. This output does not wait for the disk.
     Full,
-    /// The contents of the items up to this position may be deleted.
+    /// The contents of the items up to this position may be deleted. A crash can suppress this output, so the shell
+    /// reads [`Progress::released`] at each start.
     Released(Position),
     /// The application is to apply items of the batch that has just arrived, in order, and then to answer with
     /// [`Command::Applied`] or [`Command::Failed`]. This output does not wait for the disk.

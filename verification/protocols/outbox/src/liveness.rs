@@ -5,7 +5,7 @@
 
 use crate::clients::{APPLICATION, SENDER};
 use crate::limits::{Limits, Progress};
-use crate::{OutboxModel, machine};
+use crate::{OutboxModel, disk, machine};
 use quorate_model::{Fairness, Liveness, Pattern, State};
 use quorate_outbox::Timer;
 
@@ -75,6 +75,8 @@ fn is_idle(state: &State<OutboxModel>, model: &OutboxModel) -> bool {
     let clients = state.clients();
     let mut sources = model.limits.links().map(|(source, _)| source);
     let mut running = state.nodes().filter_map(|node| node.up());
-    sources.all(|source| clients.deleted(source) >= clients.accepted(source))
+    // A crash can suppress `Output::Released`, so the disk decides.
+    let released = |source| disk(state, source).map(|disk| disk.progress().released);
+    sources.all(|source| released(source) >= Some(clients.accepted(source)))
         && running.all(|up| up.timers.is_empty())
 }
