@@ -24,6 +24,7 @@ pub static PROTOCOLS: &[&Entry] = &[
     &quorate_verify_saga::ENTRY,
     &quorate_verify_ledger::ENTRY,
     &quorate_verify_ownership::ENTRY,
+    &quorate_verify_outbox::ENTRY,
     &quorate_verify_swim::ENTRY,
     &quorate_known_bad_designs::ENTRY,
 ];
