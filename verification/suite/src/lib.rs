@@ -26,6 +26,7 @@ pub static PROTOCOLS: &[&Entry] = &[
     &quorate_verify_ownership::ENTRY,
     &quorate_verify_outbox::ENTRY,
     &quorate_verify_swim::ENTRY,
+    &quorate_verify_gossip::ENTRY,
     &quorate_known_bad_designs::ENTRY,
 ];
 

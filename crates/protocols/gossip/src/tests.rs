@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_machine::{Effects, Event, Machine, NodeId, Promise, TimerEffect};
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 
 const LWW: Policy = Policy::LastWriterWins;
 
@@ -21,7 +21,7 @@ struct Replica {
     config: Config,
     machine: Gossip,
     log: Vec<Record>,
-    timers: HashSet<Timer>,
+    timers: Vec<Timer>,
 }
 
 struct Network {
@@ -62,7 +62,7 @@ impl Network {
                 machine: Gossip::start(&config, &Store::default(), &mut Effects::new()),
                 config,
                 log: Vec::new(),
-                timers: HashSet::from([Timer::Round]),
+                timers: vec![Timer::Round],
             }
         };
         Network {
@@ -93,10 +93,11 @@ impl Network {
         let stored = |record| from_slice::<Record>(&to_vec(record)).unwrap();
         replica.log.extend(fx.records().iter().map(stored));
         for effect in fx.timers() {
-            match effect {
-                TimerEffect::Arm(timer, _) => replica.timers.insert(*timer),
-                TimerEffect::Disarm(timer) => replica.timers.remove(timer),
-            };
+            let (TimerEffect::Arm(timer, _) | TimerEffect::Disarm(timer)) = effect;
+            replica.timers.retain(|armed| armed != timer);
+            if matches!(effect, TimerEffect::Arm(..)) {
+                replica.timers.push(*timer);
+            }
         }
         for promise in fx.promises() {
             match promise {
@@ -168,7 +169,9 @@ impl Network {
     }
 
     fn fire(&mut self, id: u32, timer: Timer) {
-        if self.replica(id).timers.remove(&timer) {
+        let timers = &mut self.replica(id).timers;
+        if timers.contains(&timer) {
+            timers.retain(|armed| *armed != timer);
             self.step(id, Event::Timeout(timer));
         }
     }

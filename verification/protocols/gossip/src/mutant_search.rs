@@ -1,0 +1,7 @@
+//! Looks for a mutant of gossip: see `quorate_model::search_mutant`.
+
+use quorate_verify_gossip::{liveness, scope};
+
+fn main() -> std::process::ExitCode {
+    quorate_model::search_mutant_with_liveness(scope, liveness)
+}
