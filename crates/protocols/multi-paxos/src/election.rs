@@ -72,7 +72,7 @@ impl<S: StateMachine> MultiPaxos<S> {
         let after = self.chosen;
         self.role = Role::Candidate(Candidate {
             awaited: config.members.iter().map(|one| (*one, after)).collect(),
-            found: Slots::default(),
+            found: Slots::empty_after(after),
         });
         Self::await_promises(config, fx);
         for peer in config.peers() {

@@ -104,7 +104,7 @@ impl<S: StateMachine> MultiPaxos<S> {
         let mut slot = leader.proposed;
         while slot < last.min(leader.recovered) && bytes <= config.batch_bytes {
             slot = slot.next();
-            let reported = leader.found.remove(slot);
+            let reported = leader.found.pop_first();
             let votes = reported.iter().chain(self.slots.get(slot));
             // Only the value of the highest ballot can have been chosen. Without a vote none was, and a no-op lets the
             // members execute the later slots.

@@ -2,7 +2,7 @@
 
 use crate::Ballot;
 use quorate_replicated::{Config, Index, Payload, StateMachine, batch};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -68,19 +68,28 @@ impl<C> Run<C> {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Slots<C> {
     base: Index,
-    votes: BTreeMap<Index, Vote<C>>,
+    /// The votes before the first hole. Nearly all votes are here, because appending is cheaper than inserting into a tree.
+    dense: VecDeque<Vote<C>>,
+    /// The votes after the first hole.
+    sparse: BTreeMap<Index, Vote<C>>,
 }
 
 impl<C> Default for Slots<C> {
     fn default() -> Self {
-        Slots {
-            base: Index(0),
-            votes: BTreeMap::new(),
-        }
+        Slots::empty_after(Index(0))
     }
 }
 
 impl<C> Slots<C> {
+    /// No votes, and no place for any up to `base`.
+    pub(crate) fn empty_after(base: Index) -> Self {
+        Slots {
+            base,
+            dense: VecDeque::new(),
+            sparse: BTreeMap::new(),
+        }
+    }
+
     /// The last slot that the snapshot covers; 0 without a snapshot.
     pub fn base(&self) -> Index {
         self.base
@@ -88,19 +97,34 @@ impl<C> Slots<C> {
 
     /// The highest slot with a vote, or else the base.
     pub fn last(&self) -> Index {
-        let last = self.votes.last_key_value();
-        last.map_or(self.base, |(slot, _)| *slot)
+        let last = self.sparse.last_key_value();
+        last.map_or(self.end_of_dense(), |(slot, _)| *slot)
+    }
+
+    fn end_of_dense(&self) -> Index {
+        self.base.plus(self.dense.len())
+    }
+
+    /// The number of dense votes up to `slot`.
+    fn dense_through(&self, slot: Index) -> usize {
+        (slot.clamp(self.base, self.end_of_dense()).0 - self.base.0) as usize
     }
 
     /// The vote in `slot`.
     pub fn get(&self, slot: Index) -> Option<&Vote<C>> {
-        self.votes.get(&slot)
+        match slot <= self.end_of_dense() {
+            true => self.dense.get(self.dense_through(slot).checked_sub(1)?),
+            false => self.sparse.get(&slot),
+        }
     }
 
     /// The votes in the slots after `after`, in ascending order.
     pub fn after(&self, after: Index) -> impl Iterator<Item = (Index, &Vote<C>)> {
-        let votes = self.votes.range((Excluded(after), Unbounded));
-        votes.map(|(slot, vote)| (*slot, vote))
+        let skipped = self.dense_through(after);
+        let slots = (self.base.0 + skipped as u64 + 1..).map(Index);
+        let sparse = self.sparse.range((Excluded(after), Unbounded));
+        let dense = slots.zip(self.dense.range(skipped..));
+        dense.chain(sparse.map(|(slot, vote)| (*slot, vote)))
     }
 
     /// The votes after `after`, up to the first hole.
@@ -119,16 +143,35 @@ impl<C> Slots<C> {
 
     /// Replaces the votes in the slots of `run`, except for those that the snapshot covers.
     pub(crate) fn insert(&mut self, run: Run<C>) {
-        let base = self.base;
-        let votes = run.into_votes().filter(|(slot, _)| *slot > base);
-        self.votes.extend(votes);
+        for (slot, vote) in run.into_votes() {
+            self.put(slot, vote);
+        }
+    }
+
+    fn put(&mut self, slot: Index, vote: Vote<C>) {
+        let hole = self.end_of_dense().next();
+        if slot == hole {
+            self.dense.push_back(vote);
+            self.extend_dense();
+        } else if slot > hole {
+            self.sparse.insert(slot, vote);
+        } else if let Some(place) = self.dense_through(slot).checked_sub(1) {
+            self.dense[place] = vote;
+        }
+    }
+
+    /// Moves the votes that no longer follow a hole, so that equal votes have one representation.
+    fn extend_dense(&mut self) {
+        while let Some(vote) = self.sparse.remove(&self.end_of_dense().next()) {
+            self.dense.push_back(vote);
+        }
     }
 
     /// Keeps the vote of the higher ballot in each slot of `run`.
     pub(crate) fn merge(&mut self, run: Run<C>) {
         for (slot, vote) in run.into_votes() {
             if self.is_news(slot, vote.ballot) {
-                self.votes.insert(slot, vote);
+                self.put(slot, vote);
             }
         }
     }
@@ -138,23 +181,29 @@ impl<C> Slots<C> {
         slot > self.base && self.get(slot).is_none_or(|known| known.ballot < ballot)
     }
 
-    /// Removes the vote in `slot`.
-    pub(crate) fn remove(&mut self, slot: Index) -> Option<Vote<C>> {
-        self.votes.remove(&slot)
+    /// Advances the base by one slot, and returns the vote in that slot.
+    pub(crate) fn pop_first(&mut self) -> Option<Vote<C>> {
+        let first = self.dense.pop_front();
+        self.base = self.base.next();
+        self.extend_dense();
+        first
     }
 
     /// Removes and returns the votes that a snapshot at `base` replaces. Later votes stay: the acceptor is bound by them.
     pub(crate) fn begin_after(&mut self, base: Index) -> Self {
-        let kept = Slots {
+        let mut kept = Slots {
             base: base.max(self.base),
-            votes: self.votes.split_off(&base.next()),
+            dense: self.dense.split_off(self.dense_through(base)),
+            sparse: self.sparse.split_off(&base.next()),
         };
+        kept.extend_dense();
         std::mem::replace(self, kept)
     }
 
     /// Drops a bounded number of votes, and returns whether none are left.
     pub(crate) fn drop_some(&mut self) -> bool {
-        (0..DROPPED_MAX).any(|_| self.votes.pop_first().is_none())
+        (0..DROPPED_MAX)
+            .any(|_| self.dense.pop_back().is_none() && self.sparse.pop_last().is_none())
     }
 }
 
@@ -229,8 +278,39 @@ impl<C: fmt::Debug> fmt::Debug for Run<C> {
 impl<C: fmt::Debug> fmt::Debug for Slots<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.base > Index(0) {
-            write!(f, "snapshot to {} ", self.base)?;
+            write!(f, "after {} ", self.base)?;
         }
-        self.votes.fmt(f)
+        f.debug_map().entries(self.after(self.base)).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn slots_behave_like_a_map(steps in prop::collection::vec((0..8_u8, 0..20_u64), 0..40)) {
+            let (mut slots, mut map) = (Slots::<()>::default(), BTreeMap::new());
+            for (ballot, (kind, at)) in (1..).map(Ballot).zip(steps) {
+                let at = Index(at);
+                match kind {
+                    0 => drop(slots.begin_after(at)),
+                    1 => prop_assert_eq!(slots.pop_first(), map.remove(&slots.base())),
+                    _ => {
+                        let run = Run::new(ballot, at, vec![Payload::Noop; usize::from(kind % 3)]);
+                        map.extend(run.clone().into_votes());
+                        slots.insert(run);
+                    }
+                }
+                map.retain(|slot, _| *slot > slots.base());
+                let later = map.range(at.next()..).map(|(slot, vote)| (*slot, vote));
+                prop_assert!(slots.after(at).eq(later));
+                prop_assert_eq!(slots.get(at), map.get(&at));
+                prop_assert_eq!(slots.last(), map.keys().copied().fold(slots.base(), Index::max));
+                prop_assert!(!slots.sparse.contains_key(&slots.end_of_dense().next()));
+            }
+        }
     }
 }
