@@ -1,6 +1,7 @@
 //! `quorate history check`: checks recorded histories of any store against consistency levels.
 
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -36,7 +37,7 @@ pub(crate) struct CheckArgs {
     input_format: Option<Format>,
 
     /// The value of every key before its first write, as JSON. By default keys are absent, unless the file shows otherwise.
-    #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
+    #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = Value::from_str)]
     initial: Option<Value>,
 
     /// Ignore the reads that returned nil, as Knossos does. By default such a read found the key absent.
