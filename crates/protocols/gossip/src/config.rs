@@ -15,6 +15,8 @@ pub struct Config {
     pub disk_id: u64,
     /// The time between two rounds of digests.
     pub round_ticks: Ticks,
+    /// How long a write of a client waits for others, so that peers receive and sync them together.
+    pub push_ticks: u32,
     /// How long a pull waits for the next part before another peer is tried.
     pub pull_timeout_ticks: u32,
     /// The number of reachable peers that receive a digest in each round. One unreachable peer also does.
@@ -43,6 +45,7 @@ impl Config {
             members: members.into_iter().collect(),
             disk_id,
             round_ticks: 20..=20,
+            push_ticks: 0,
             pull_timeout_ticks: 40,
             fanout: 4,
             part_bytes: 256 << 10,

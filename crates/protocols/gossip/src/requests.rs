@@ -139,6 +139,7 @@ impl Gossip {
         let replaced = entry.versions().iter().filter(|old| was_seen(old.dot));
         let freed: usize = replaced.map(|old| old.content.size_bytes(&write.key)).sum();
         self.check_growth(config, content.size_bytes(&write.key).saturating_sub(freed))?;
+        self.schedule_push(config.push_ticks, fx);
         self.append(detached(&write.key), time, content, siblings, fx);
         Ok(())
     }
@@ -197,10 +198,7 @@ impl Gossip {
         if self.store.actor.is_none() {
             self.record(Record::Actor(self.actor), fx);
         }
-        if self.unpushed.is_none() {
-            self.unpushed = Some(self.vector().clone());
-            fx.arm(Timer::Push, 0..=0);
-        }
+        self.schedule_push(0, fx);
         let dot = Dot {
             process: self.actor,
             count: self.vector().count(self.actor).saturating_add(1),
@@ -214,6 +212,14 @@ impl Gossip {
             },
             fx,
         );
+    }
+
+    /// Has the next local write pushed after `ticks`, unless an earlier push is scheduled.
+    fn schedule_push(&mut self, ticks: u32, fx: &mut Effects<Self>) {
+        if self.unpushed.is_none() {
+            self.unpushed = Some(self.vector().clone());
+            fx.arm(Timer::Push, ticks..=ticks);
+        }
     }
 
     /// Returns the timestamp of a write. It is always later than the siblings of its key, so a clock that was set back
