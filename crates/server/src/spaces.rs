@@ -79,6 +79,8 @@ pub(crate) fn protect(policy: Policy) -> Policy {
     policy
         .route(path("Read"), Rule::by_message(read))
         .route(path("WriteAvailable"), Rule::by_message(write))
+        // A filter checks each write of this stream.
+        .route(path("PipelineAvailable"), Right::Listed)
         .route(path("ListSpaces"), Right::Listed)
         .route(path("Export"), Right::ReadRange { start, end })
         .route(path("Import"), Right::Admin)

@@ -55,7 +55,10 @@ pub(super) fn protect(policy: Policy, routes: Router, kv: &Replica<Map>) -> (Pol
     let policy = spaces::protect(policy).route(spaces::path("ChangeSpace"), change_space);
     let add_filter = move |mut request: Request| {
         if let Some(caller) = request.extensions().get::<Caller>().cloned() {
-            let store = store.clone();
+            let (store, writer) = (store.clone(), caller.clone());
+            let may_write = move |key: &Bytes| Ok(writer.require(&Right::Write(key.clone()))?);
+            let filter = quorate_kv::AvailableFilter::new(may_write);
+            request.extensions_mut().insert(filter);
             let filter = PipelineFilter::new(move |one| store.admit_pipelined(&caller, one));
             request.extensions_mut().insert(filter);
         }

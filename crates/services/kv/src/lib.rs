@@ -51,7 +51,7 @@ pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use level::{Guarantees, Level, UnknownLevel};
 pub use member::{routes, start};
 pub use protocol::{Protocol, UnknownProtocol};
-pub use service::{Admission, KvService, PipelineFilter};
+pub use service::{Admission, AvailableFilter, KvService, PipelineFilter};
 pub use session_file::{SessionFile, SessionFileError};
 pub use state::{
     Command, Expected, Guard, Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response, WriteOptions,

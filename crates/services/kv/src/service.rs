@@ -19,7 +19,7 @@ use crate::wire::{Invalid, bound, detach};
 use crate::{ANY_MEMBER, MESSAGE_BYTES_MAX, NOT_HELD, TOKEN, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
-pub use pipeline::{Admission, PipelineFilter};
+pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
 use quorate::{Change, Index, NodeId, Outcome, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
 use quorate_client::{cluster_id, elsewhere};

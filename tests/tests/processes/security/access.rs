@@ -298,6 +298,15 @@ async fn levels_and_key_spaces_are_limited_to_the_rights_of_a_token() {
         let (succeeded, said) = run("shop", line);
         assert!(succeeded, "{line}: {said}");
     }
+    // A long write has a call of its own.
+    let long = async |client: Client| {
+        let client = client.at(quorate_kv::Level::Eventual);
+        client.put("shop/cart/long", vec![0; 100 << 10]).await
+    };
+    long(shop.clone()).await.unwrap();
+    assert!(is_denied(
+        &long(client(&cluster, "other")).await.unwrap_err()
+    ));
     // A write that changes nothing makes a client with a level ask for the revision.
     let causal = shop.at(quorate_kv::Level::Causal);
     assert!(!causal.delete("shop/none").await.unwrap().existed);

@@ -415,8 +415,7 @@ impl Client {
             .inner
             .watched
             .call_at_most_once(self.deadline(), |stub| {
-                let request = request.clone();
-                async move { stub.levels().write_available(request).await }
+                stub.write_available(request.clone())
             });
         let written = written.await.map_err(Failed::of_write)?;
         self.consistency.absorb(written.token)?;

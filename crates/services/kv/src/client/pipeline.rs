@@ -3,6 +3,8 @@
 //! An HTTP/2 stream of its own costs a request more than everything else that a member does for it. So the concurrent
 //! requests to one member share a stream, and those that are ready together share a frame.
 
+mod available;
+
 use super::{STOPPED, read_request};
 use crate::MESSAGE_BYTES_MAX;
 use crate::proto::extensions_client::ExtensionsClient;
@@ -11,7 +13,8 @@ use crate::proto::levels_client::LevelsClient;
 use crate::proto::pipeline_request::Kind as Asked;
 use crate::proto::pipeline_response::Kind as Answered;
 use crate::proto::{
-    GetRequest, GetResponse, PipelineRequest, PipelineResponse, WriteRequest, WriteResponse,
+    Failure, GetRequest, GetResponse, PipelineAvailableRequest, PipelineRequest, PipelineResponse,
+    WriteRequest, WriteResponse,
 };
 use crate::spaces::SIBLINGS_BYTES_MAX;
 use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt};
@@ -36,8 +39,32 @@ const LIFETIME: Duration = Duration::from_secs(1);
 /// A longer write gets a call of its own, so that short requests do not wait behind it.
 const WRITE_BYTES_MAX: usize = 16 << 10;
 
-type Caller = oneshot::Sender<Result<Answered, Status>>;
-type Call = (PipelineRequest, Caller);
+type Caller<R = PipelineRequest> = oneshot::Sender<Result<<R as Pipelined>::Answer, Status>>;
+type Call<R = PipelineRequest> = (R, Caller<R>);
+
+/// The request of a stream whose responses are matched by number.
+trait Pipelined {
+    type Response;
+    type Answer;
+
+    fn with_id(self, id: u64) -> Self;
+
+    /// The number of a response, and its result as a call of its own would have ended.
+    fn open(response: Self::Response) -> (u64, Result<Self::Answer, Status>);
+}
+
+impl Pipelined for PipelineRequest {
+    type Response = PipelineResponse;
+    type Answer = Answered;
+
+    fn with_id(self, id: u64) -> Self {
+        PipelineRequest { id, ..self }
+    }
+
+    fn open(PipelineResponse { id, kind }: PipelineResponse) -> (u64, Result<Answered, Status>) {
+        (id, outcome(kind))
+    }
+}
 
 /// The generated client of one member, with writes and gets that are pipelined.
 #[derive(Clone)]
@@ -57,6 +84,8 @@ struct Streams {
     cluster: Option<u64>,
     /// For writes in sessions that a member of release 0.2 has opened, which have no cluster id.
     unchecked: UnboundedSender<Call>,
+    /// For writes in available spaces.
+    available: UnboundedSender<Call<PipelineAvailableRequest>>,
 }
 
 impl Stub {
@@ -74,6 +103,7 @@ impl Stub {
                 main: closed.clone(),
                 cluster: None,
                 unchecked: closed,
+                available: unbounded_channel().0,
             })),
             runtime: Handle::current(),
         }
@@ -197,13 +227,13 @@ async fn run(mut member: KvClient<Channel>, calls: UnboundedReceiver<Call>, clus
 }
 
 /// Numbers the requests, and gives each caller its response or the reason why there is none.
-async fn exchange(
-    mut calls: UnboundedReceiver<Call>,
-    requests: UnboundedSender<PipelineRequest>,
-    responses: impl Stream<Item = Result<PipelineResponse, Status>>,
+async fn exchange<R: Pipelined>(
+    mut calls: UnboundedReceiver<Call<R>>,
+    requests: UnboundedSender<R>,
+    responses: impl Stream<Item = Result<R::Response, Status>>,
 ) {
     let (mut requests, mut responses) = (Some(requests), pin!(responses));
-    let mut waiting = BTreeMap::<u64, Caller>::new();
+    let mut waiting = BTreeMap::<u64, Caller<R>>::new();
     let mut ticks = interval_at(Instant::now() + LIFETIME, LIFETIME);
     let mut id = 0;
     let ended = loop {
@@ -213,15 +243,16 @@ async fn exchange(
                     id += 1;
                     waiting.insert(id, caller);
                     // An error means that the stream has ended, which its responses report.
-                    let _ = requests.send(PipelineRequest { id, ..request });
+                    let _ = requests.send(request.with_id(id));
                 }
                 _ => requests = None,
             },
             response = responses.next() => match response {
-                Some(Ok(PipelineResponse { id, kind })) => {
+                Some(Ok(response)) => {
+                    let (id, outcome) = R::open(response);
                     if let Some(caller) = waiting.remove(&id) {
                         // An error means that the caller has given up, here and below.
-                        let _ = caller.send(outcome(kind));
+                        let _ = caller.send(outcome);
                     }
                 }
                 Some(Err(status)) => break status,
@@ -229,7 +260,7 @@ async fn exchange(
             },
             _ = ticks.tick() => {
                 calls.close();
-                if requests.is_none() && waiting.values().all(Caller::is_closed) {
+                if requests.is_none() && waiting.values().all(oneshot::Sender::is_closed) {
                     return;
                 }
             }
@@ -248,7 +279,7 @@ async fn exchange(
     }
 }
 
-async fn refuse(calls: &mut UnboundedReceiver<Call>, reason: &Status) {
+async fn refuse<R: Pipelined>(calls: &mut UnboundedReceiver<Call<R>>, reason: &Status) {
     while let Some((_, caller)) = calls.recv().await {
         let _ = caller.send(Err(reason.clone()));
     }
@@ -257,11 +288,15 @@ async fn refuse(calls: &mut UnboundedReceiver<Call>, reason: &Status) {
 /// The response as a call of its own would have ended.
 fn outcome(kind: Option<Answered>) -> Result<Answered, Status> {
     match kind.ok_or_else(mismatch)? {
-        Answered::Failure(failure) => Err(match failure.leader {
-            Some(leader) => elsewhere(failure.message, &leader),
-            None => Status::new(failure.code.into(), failure.message),
-        }),
+        Answered::Failure(failure) => Err(to_status(failure)),
         answered => Ok(answered),
+    }
+}
+
+fn to_status(failure: Failure) -> Status {
+    match failure.leader {
+        Some(leader) => elsewhere(failure.message, &leader),
+        None => Status::new(failure.code.into(), failure.message),
     }
 }
 

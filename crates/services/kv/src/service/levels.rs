@@ -7,6 +7,7 @@
 //! | causal, session guarantees | the same | this member's state, once it covers the token's vector |
 //! | eventual | this member's state | this member's state |
 
+use super::pipeline::{AvailableFilter, Responses};
 use super::{KvService, invalid, mismatch, unless_refused};
 use crate::item::VALUE_BYTES_MAX;
 use crate::level::Level;
@@ -28,7 +29,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 /// The first pause of a request that waits for this member's log to catch up. It doubles.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -227,6 +228,7 @@ fn range(
 
 #[tonic::async_trait]
 impl Levels for LevelsService {
+    type PipelineAvailableStream = Responses<proto::PipelineAvailableResponse>;
     type ExportStream = ReceiverStream<Result<proto::ExportResponse, Status>>;
 
     async fn read(
@@ -312,6 +314,14 @@ impl Levels for LevelsService {
             token: Some((&token).into()),
             existed: before.is_ok_and(|(entry, _)| !policy.resolve(&entry).is_empty()),
         }))
+    }
+
+    async fn pipeline_available(
+        &self,
+        request: Request<Streaming<proto::PipelineAvailableRequest>>,
+    ) -> Result<Response<Self::PipelineAvailableStream>, Status> {
+        let filter = request.extensions().get::<AvailableFilter>().cloned();
+        Ok(Response::new(self.write_all(request.into_inner(), filter)))
     }
 
     async fn list_spaces(

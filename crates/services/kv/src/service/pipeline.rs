@@ -1,11 +1,18 @@
 //! Many writes and gets on one stream: the member's side.
 
+use super::levels::{LevelsService, bad_request};
 use super::{KvService, invalid};
 use crate::proto::kv_server::Kv;
+use crate::proto::levels_server::Levels;
+use crate::proto::pipeline_available_response::Kind as Written;
 use crate::proto::pipeline_request::Kind as Asked;
 use crate::proto::pipeline_response::Kind as Answered;
-use crate::proto::{Failure, PipelineRequest, PipelineResponse};
+use crate::proto::{
+    Failure, PipelineAvailableRequest, PipelineAvailableResponse, PipelineRequest,
+    PipelineResponse, WriteAvailableRequest, WriteAvailableResponse,
+};
 use crate::wire::Invalid;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
@@ -15,7 +22,10 @@ use tonic::{Request, Status, Streaming};
 /// Unanswered requests of one stream. Further ones are not read, so flow control holds their sender back.
 const IN_FLIGHT_MAX: usize = 4096;
 
-pub(super) type Responses = BoxStream<'static, Result<PipelineResponse, Status>>;
+/// The longest pipelined write in an available space. It bounds the memory of a stream whose writes wait for their tokens.
+const AVAILABLE_BYTES_MAX: usize = 64 << 10;
+
+pub(super) type Responses<R = PipelineResponse> = BoxStream<'static, Result<R, Status>>;
 
 /// The decision of a [`PipelineFilter`]: the request is executed unless the future fails. `None` admits it without the
 /// cost of a future.
@@ -30,6 +40,63 @@ impl PipelineFilter {
     /// A filter that calls `admit` for each request.
     pub fn new(admit: impl Fn(&PipelineRequest) -> Admission + Send + Sync + 'static) -> Self {
         PipelineFilter(Arc::new(admit))
+    }
+}
+
+type AdmitKey = dyn Fn(&Bytes) -> Result<(), Status> + Send + Sync;
+
+/// Like a [`PipelineFilter`], for the key of each pipelined write in an available space.
+#[derive(Clone)]
+pub struct AvailableFilter(Arc<AdmitKey>);
+
+impl AvailableFilter {
+    /// A filter that calls `admit` for each write.
+    pub fn new(admit: impl Fn(&Bytes) -> Result<(), Status> + Send + Sync + 'static) -> Self {
+        AvailableFilter(Arc::new(admit))
+    }
+}
+
+impl LevelsService {
+    /// Answers writes as they complete, until the client has no more or the replica stops.
+    pub(super) fn write_all(
+        &self,
+        requests: Streaming<PipelineAvailableRequest>,
+        filter: Option<AvailableFilter>,
+    ) -> Responses<PipelineAvailableResponse> {
+        let (service, replica) = (Arc::new(self.clone()), self.kv.replica.clone());
+        let respond = move |PipelineAvailableRequest { id, write }| {
+            let (service, filter) = (service.clone(), filter.clone());
+            async move {
+                let kind = Some(match service.write_one(write, filter).await {
+                    Ok(written) => Written::Written(written),
+                    Err(status) => Written::Failure(failure(&status)),
+                });
+                Ok(PipelineAvailableResponse { id, kind })
+            }
+        };
+        requests
+            .take_until(async move { replica.stopped().await })
+            .map_ok(respond)
+            .try_buffer_unordered(IN_FLIGHT_MAX)
+            .boxed()
+    }
+
+    async fn write_one(
+        &self,
+        write: Option<WriteAvailableRequest>,
+        filter: Option<AvailableFilter>,
+    ) -> Result<WriteAvailableResponse, Status> {
+        let write = write.ok_or_else(|| invalid(Invalid::Missing("a write")))?;
+        if let Some(AvailableFilter(admit)) = filter {
+            admit(&write.key)?;
+        }
+        if prost::Message::encoded_len(&write) > AVAILABLE_BYTES_MAX {
+            return Err(bad_request(format!(
+                "a pipelined write has at most {AVAILABLE_BYTES_MAX} bytes: use WriteAvailable"
+            )));
+        }
+        let written = self.write_available(Request::new(write)).await?;
+        Ok(written.into_inner())
     }
 }
 
@@ -51,7 +118,7 @@ impl KvService {
                     service
                         .answer(request, admission, cluster)
                         .await
-                        .unwrap_or_else(failure),
+                        .unwrap_or_else(|status| Answered::Failure(failure(&status))),
                 );
                 Ok(PipelineResponse { id, kind })
             }
@@ -85,10 +152,10 @@ impl KvService {
     }
 }
 
-fn failure(status: Status) -> Answered {
-    Answered::Failure(Failure {
+fn failure(status: &Status) -> Failure {
+    Failure {
         code: status.code().into(),
         message: status.message().to_owned(),
-        leader: quorate_client::named_leader(&status).map(str::to_owned),
-    })
+        leader: quorate_client::named_leader(status).map(str::to_owned),
+    }
 }

@@ -61,6 +61,8 @@ pub(super) fn config(id: NodeId, disk_id: u64) -> Config {
     let mut config = Config::new(id, [], disk_id);
     config.key_bytes_max = ID_BYTES + KEY_BYTES_MAX;
     config.value_bytes_max = VALUE_BYTES_MAX;
+    // Otherwise every write of a sequential client costs each peer a sync.
+    config.push_ticks = 1;
     config
 }
 
