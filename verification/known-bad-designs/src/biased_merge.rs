@@ -77,7 +77,8 @@ impl Machine for Replica {
                 *own = Stamped { time, ..stamped };
                 fx.arm(Round, 10..=10);
             }
-            Event::Receive { message, .. } => {
+            Event::Receive { from, message } => {
+                let has_news = !self.writers.is_superset(&message.writers);
                 self.writers.extend(message.writers);
                 for (field, theirs) in message.fields {
                     let own = self.fields.entry(field).or_insert(theirs);
@@ -86,6 +87,9 @@ impl Machine for Replica {
                         Rule::KeepsOwnInTie | Rule::PrefersSecond => theirs,
                         Rule::TotalOrder => theirs.max(*own),
                     };
+                }
+                if has_news {
+                    fx.send(from, self.clone());
                 }
             }
             Event::Timeout(Round) => {
@@ -147,7 +151,7 @@ pub fn keeping_own() -> Explained<KnownBadDesign<Scenario<Replica>>> {
         Rule::KeepsOwnInTie,
         "Replicas gossip a value with its timestamp, and take a received value only if its timestamp is later. The \
          mistake: two writes can have equal timestamps, and then each replica keeps its own. Look at how both ignore the \
-         other's value; the liveness check shows that they do so for ever.",
+         other's value, as they will in every later round.",
     )
 }
 

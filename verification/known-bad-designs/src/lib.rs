@@ -22,8 +22,7 @@ pub mod routing_by_service;
 use careless_saga::Flaw;
 use naive_paxos::Rule;
 use quorate_check::Entry;
-use quorate_machine::Machine;
-use quorate_model::{Configuration, LivenessCheck, Scenario};
+use quorate_model::Configuration;
 
 /// All known-bad designs.
 pub fn all() -> Vec<Box<dyn Configuration>> {
@@ -56,25 +55,13 @@ pub fn all() -> Vec<Box<dyn Configuration>> {
     ]
 }
 
-/// The known-bad designs whose mistake also shows as a fair cycle, in which replicas never converge or become quiet.
-pub fn never_settling() -> Vec<Box<dyn LivenessCheck>> {
-    fn failing<M: Machine>(scenario: Scenario<M>) -> Box<dyn LivenessCheck> {
-        Box::new(scenario.with_liveness(|liveness| liveness.must_fail(10_000)))
-    }
-    vec![
-        failing(biased_merge::scenario(biased_merge::Rule::KeepsOwnInTie)),
-        failing(biased_merge::scenario(biased_merge::Rule::PrefersSecond)),
-        failing(restamped_version::scenario(true)),
-    ]
-}
-
 /// The entry through which engines and commands find the known-bad designs.
 pub static ENTRY: Entry = Entry {
     name: "known-bad-designs",
     promise: "designs that are known to be wrong: each must violate its named property",
     tour: "an expiring lock without a token",
     configurations: |_| all(),
-    liveness: |_| never_settling(),
+    liveness: |_| Vec::new(),
     simulations: &[],
     refinement: None,
 };

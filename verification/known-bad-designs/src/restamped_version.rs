@@ -16,7 +16,7 @@ pub const TRAFFIC_STOPS: &str = "the traffic between the regions stops";
 
 const DESCRIPTION: &str = "Two regions replicate traces with version vectors. The mistake: a region stamps a received \
      version as its own write, so the version is new to its sender. Look at how the same spans return with a larger vector; \
-     the liveness check shows that they circulate for ever.";
+     every further hop does the same, so they circulate for ever.";
 
 /// A span that a client sends to a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -20,7 +20,7 @@ fn refuted(design: impl Configuration + 'static) -> (usize, String) {
 #[test]
 fn replicas_keep_their_own_values_in_a_tie() {
     let reason = r#"n1 has {"colour": Stamped { time: 5, value: "red" }}, and n2 has {"colour": Stamped { time: 5, value: "blue" }}"#;
-    assert_eq!(refuted(biased_merge::keeping_own()), (6, reason.into()));
+    assert_eq!(refuted(biased_merge::keeping_own()), (5, reason.into()));
 }
 
 #[test]
@@ -38,20 +38,22 @@ fn a_restamped_trace_returns_and_is_sent_again() {
 
 #[test]
 fn each_design_has_a_fair_cycle_that_never_settles() {
-    let designs = quorate_known_bad_designs::never_settling();
-    assert_eq!(designs.len(), 3);
-    for design in designs {
-        let report = design.check_liveness(Options::default()).unwrap();
+    fn assert_cycle<M: Machine>(scenario: Scenario<M>) {
+        let report = check_liveness(scenario, Options::default()).unwrap();
         let [property] = &report.properties[..] else {
             panic!("{report:?}");
         };
-        assert_eq!(property.verdict, Verdict::Refuted, "{report:?}");
+        assert_eq!(property.verdict, Verdict::Violated, "{report:?}");
         let lasso = property.trace.as_ref().unwrap().to_string();
+        let (_, cycle) = lasso.split_once("again and again").unwrap();
         assert!(
-            lasso.contains("n1 → n2") && lasso.contains("n2 → n1"),
+            cycle.contains("n1 → n2") && cycle.contains("n2 → n1"),
             "{lasso}"
         );
     }
+    assert_cycle(biased_merge::scenario(Rule::KeepsOwnInTie));
+    assert_cycle(biased_merge::scenario(Rule::PrefersSecond));
+    assert_cycle(restamped_version::scenario(true));
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub fn drawn(random: &mut Random) -> SimulatedModel<GossipModel> {
         "random scripts",
         Limits { max_lag, ..limits },
     ))
-    .think(Time::millis(400))
+    .think(Time::millis(1000))
     .optional(|_, _, request| matches!(request.command, Command::Cancel { .. }))
     .count("writes", |state, _| state.clients().history.len() as u64)
 }
