@@ -1,5 +1,7 @@
 //! What members record under kills, stops and broken networks is what was specified.
 
+use quorate::NodeId;
+use quorate::driver::event_logs;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::namespaces::Namespaces;
 use quorate_tests::wait::until;
@@ -163,8 +165,8 @@ async fn what_members_record_under_faults_conforms_to_the_specification() {
 
 /// Each of these is one line of one log.
 fn altered_logs_do_not(cluster: &Cluster) {
-    let dir = cluster.events(2);
-    let log = fs::read_dir(dir).unwrap().next().unwrap().unwrap().path();
+    let logs = event_logs(&cluster.events(2), NodeId(2), quorate_server::KV);
+    let log = logs.unwrap().remove(0);
     let text = fs::read_to_string(&log).unwrap();
     let lines: Vec<&str> = text.lines().collect();
     let at = lines.iter().position(|line| line.contains("persist "));
