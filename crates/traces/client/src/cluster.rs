@@ -56,7 +56,7 @@ pub fn describe_cluster(status: &Status) -> String {
             node.owned_slots,
             node.held_slots,
             node.accepted_spans,
-            state(node, status.leader)
+            state(node, status)
         );
     }
     text.push('\n');
@@ -114,14 +114,15 @@ pub fn activity(status: &Status) -> Vec<String> {
     lines
 }
 
-fn state(node: &NodeStatus, leader: Option<u32>) -> String {
+fn state(node: &NodeStatus, status: &Status) -> String {
     let mut state = String::from(match node.health {
         Health::Joining => "joining",
         Health::Up if node.problem.is_none() => "up",
         Health::Lost => "lost",
+        _ if node.id == status.node => "not ready",
         _ => "down",
     });
-    if leader == Some(node.id) {
+    if status.leader == Some(node.id) {
         state += ", leader";
     }
     if node.leaving {
@@ -132,6 +133,7 @@ fn state(node: &NodeStatus, leader: Option<u32>) -> String {
     }
     // The failure detector's verdict tells a crash from a broken link.
     if let Some(verdict) = node.state.as_deref()
+        && node.id != status.node
         && (verdict != "alive" || node.problem.is_some())
     {
         state += &format!(" [{}]", printable(verdict));
