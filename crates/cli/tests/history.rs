@@ -88,6 +88,7 @@ fn a_level_that_cannot_be_checked_is_an_error_only_if_it_was_named() {
     );
     assert_eq!(text.matches("holds").count(), 8, "{text}");
     check(&folder, "untimed --level linearizable", 2);
+    check(&folder, "untimed --level all", 2);
 }
 
 #[test]
@@ -121,4 +122,52 @@ fn a_check_that_reaches_its_limit_is_undecided() {
         text.contains("undecided: the time limit was reached"),
         "{text}"
     );
+}
+
+#[test]
+fn a_damaged_history_does_not_pass() {
+    let folder = files();
+    let partly_timed = format!("{STALE}\n{{\"session\": 1, \"start\": 45, \"steps\": []}}");
+    for (content, expected) in [
+        (partly_timed.as_str(), "line 5: expected the field \"end\""),
+        ("[]", "the history is empty"),
+        ("0 :invoke :read nil\n0 :okk :read 1", "read as jepsen-log"),
+        (
+            "0 :invoke :read nil\n0 :fail :read nil",
+            "nothing can be checked",
+        ),
+        (
+            "0 :invoke :read nil\n0 :invoke :read nil\n0 :ok :read nil",
+            "events are missing",
+        ),
+    ] {
+        fs::write(folder.path().join("damaged"), content).unwrap();
+        let text = check(&folder, "damaged", 2);
+        assert!(text.contains(expected), "{text}");
+    }
+    for (arguments, expected) in [
+        (
+            "damaged --allow-gaps",
+            "note: invocations without a completion",
+        ),
+        (
+            "damaged --allow-gaps --json",
+            "\"notes\":[\"invocations without",
+        ),
+        (
+            "knossos --initial 0 --ignore-nil-reads",
+            "ignored reads of nil: 1",
+        ),
+    ] {
+        let text = check(&folder, arguments, 0);
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
+fn a_diagram_is_written_only_in_the_format_of_its_name() {
+    let folder = files();
+    assert!(check(&folder, "stale --diagram x.png", 2).contains(".svg or .html"));
+    assert!(!folder.path().join("x.png").exists());
+    assert!(check(&folder, "untimed --diagram x.html", 0).contains("x.html was not written"));
 }

@@ -46,7 +46,7 @@ struct Layout {
 
 impl Layout {
     /// Returns `None` if there are too many operations.
-    fn new(violation: &Violation, label: impl Fn(usize, &Operation) -> String) -> Option<Self> {
+    fn new(violation: &Violation, label: impl Fn(String, &Operation) -> String) -> Option<Self> {
         let operations = &violation.history().operations;
         if operations.len() > OPERATIONS_MAX {
             return None;
@@ -57,7 +57,7 @@ impl Layout {
                 row: 0,
                 left: 0,
                 right: 0,
-                label: label(index, it),
+                label: label(violation.number(index), it),
                 outcome: it.outcome,
             })
             .collect();
@@ -154,19 +154,24 @@ fn spans(violation: &Violation) -> Vec<(u64, u64)> {
         .collect()
 }
 
-fn shorten(text: String) -> String {
-    match text.chars().count() > LABEL_LENGTH_MAX {
+/// Limits `text` to `length_max` characters, of which the last three are dots if it was longer.
+pub(crate) fn cut(text: String, length_max: usize) -> String {
+    match text.chars().count() > length_max {
         true => text
             .chars()
-            .take(LABEL_LENGTH_MAX - 3)
+            .take(length_max - 3)
             .chain("...".chars())
             .collect(),
         false => text,
     }
 }
 
-fn full_label(index: usize, operation: &Operation) -> String {
-    shorten(format!("#{} {operation}", index + 1))
+fn shorten(text: String) -> String {
+    cut(text, LABEL_LENGTH_MAX)
+}
+
+fn full_label(number: String, operation: &Operation) -> String {
+    shorten(format!("{number} {operation}"))
 }
 
 fn omission() -> String {
@@ -176,9 +181,7 @@ fn omission() -> String {
 /// Returns the diagram as lines of text. A bar that ends in `>` has an unknown outcome.
 pub(crate) fn text(violation: &Violation) -> String {
     let full = Layout::new(violation, full_label).filter(|layout| layout.width <= TEXT_WIDTH_MAX);
-    let Some(layout) =
-        full.or_else(|| Layout::new(violation, |index, _| format!("#{}", index + 1)))
-    else {
+    let Some(layout) = full.or_else(|| Layout::new(violation, |number, _| number)) else {
         return format!("  {}\n", omission());
     };
     let mut rows = vec![vec![' '; layout.width]; layout.rows.len()];

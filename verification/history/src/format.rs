@@ -4,6 +4,7 @@ mod datum;
 mod dbcop;
 mod jepsen;
 mod json;
+mod note;
 mod plain;
 
 use std::fmt;
@@ -11,6 +12,8 @@ use std::str::FromStr;
 
 use crate::{History, Value};
 use datum::{Datum, Parser, Syntax};
+pub use note::Note;
+use note::Notes;
 
 /// A file format for histories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +25,7 @@ pub enum Format {
     JepsenEdn,
     /// Jepsen's events in JSON, as elle-cli reads them.
     JepsenJson,
-    /// Jepsen's events as lines of `jepsen.log` or `history.txt`. Other lines are skipped.
+    /// Jepsen's events as lines of `jepsen.log` or `history.txt`. Other lines are skipped with a [`Note`].
     JepsenLog,
     /// AWDIT's text: `r KEY VALUE` or `w KEY VALUE`. Dashes end a transaction, and equals signs a session.
     Awdit,
@@ -90,8 +93,8 @@ impl Format {
                 })
             }
             ('{', _) | (')', None) => Some(Format::JepsenEdn),
-            _ if text.lines().any(jepsen::is_log_event) => Some(Format::JepsenLog),
-            ('#', _) => Some(Format::JepsenEdn),
+            _ if text.lines().any(jepsen::resembles_log_event) => Some(Format::JepsenLog),
+            ('#', _) if text.contains(":type") => Some(Format::JepsenEdn),
             _ => None,
         }
     }
@@ -129,7 +132,7 @@ impl FromStr for Format {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the fields are described by the messages")]
 pub enum ParseError {
-    /// The text has nothing but white space.
+    /// The text has no operations.
     #[error("the history is empty")]
     Empty,
     /// The text is in none of the formats.
@@ -141,6 +144,12 @@ pub enum ParseError {
     /// An object in the JSON format has a field that the format does not define.
     #[error("line {line}: unknown field {name}")]
     UnknownField { line: usize, name: Value },
+    /// An object has a field twice, so that one of the values would be lost.
+    #[error("line {line}: the field {name} is repeated")]
+    RepeatedField { line: usize, name: Value },
+    /// A completion in one of Jepsen's formats is that of another operation than its process invoked.
+    #[error("line {line}: the completion does not match the invocation at line {invocation}")]
+    Mismatched { line: usize, invocation: usize },
     /// The history is that of a data type that cannot be checked, such as a set or a bank.
     #[error("line {line}: the operation {name} is not supported; the operations are {supported}")]
     Unsupported {
@@ -158,38 +167,65 @@ fn without_byte_order_mark(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
-impl History {
-    /// Reads a history in any [`Format`].
+/// A history, with notes on the parts of its file that a check does not cover.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Parsed {
+    /// The operations of the file.
+    pub history: History,
+    /// At most one note of each kind.
+    pub notes: Vec<Note>,
+}
+
+impl Parsed {
+    /// Reads a history in the given format, or else in the one that [`Format::detect`] finds.
     ///
     /// # Errors
     ///
-    /// Fails if the format is not recognised, or as [`History::parse_as`] does.
-    pub fn parse(text: &str) -> Result<Self, ParseError> {
-        match Format::detect(text) {
-            Some(format) => Self::parse_as(text, format),
-            None if text.trim().is_empty() => Err(ParseError::Empty),
-            None => Err(ParseError::Unrecognised),
+    /// Fails if the format is not recognised, or if the text has no operations, is malformed, nests deeper than 64
+    /// levels, or has an unsupported operation.
+    pub fn new(text: &str, format: Option<Format>) -> Result<Self, ParseError> {
+        let text = without_byte_order_mark(text);
+        if text.trim().is_empty() {
+            return Err(ParseError::Empty);
         }
+        let format = format.or_else(|| Format::detect(text));
+        let mut notes = Notes::default();
+        let history = match format.ok_or(ParseError::Unrecognised)? {
+            Format::Json => json::parse(text),
+            Format::JepsenEdn => jepsen::parse_records(text, Syntax::Edn, &mut notes),
+            Format::JepsenJson => jepsen::parse_records(text, Syntax::Json, &mut notes),
+            Format::JepsenLog => jepsen::parse_log(text, &mut notes),
+            Format::Awdit => plain::parse_awdit(text),
+            Format::Plume => plain::parse_plume(text),
+            Format::DbcopJson => dbcop::parse_json(text),
+            Format::DbcopText => dbcop::parse_text(text),
+        }?;
+        if history.operations.is_empty() {
+            return Err(ParseError::Empty);
+        }
+        let notes = notes.finish(&history);
+        Ok(Parsed { history, notes })
+    }
+}
+
+impl History {
+    /// Reads a history in any [`Format`]. Use [`Parsed::new`] to learn what was skipped or is missing.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Parsed::new`] does.
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
+        Parsed::new(text, None).map(|parsed| parsed.history)
     }
 
     /// Reads a history in the given format.
     ///
     /// # Errors
     ///
-    /// Fails if the text is empty or malformed, nests deeper than 64 levels, or has an unsupported operation.
+    /// Fails as [`Parsed::new`] does.
     pub fn parse_as(text: &str, format: Format) -> Result<Self, ParseError> {
-        let text = without_byte_order_mark(text);
-        match format {
-            _ if text.trim().is_empty() => Err(ParseError::Empty),
-            Format::Json => json::parse(text),
-            Format::JepsenEdn => jepsen::parse_records(text, Syntax::Edn),
-            Format::JepsenJson => jepsen::parse_records(text, Syntax::Json),
-            Format::JepsenLog => jepsen::parse_log(text),
-            Format::Awdit => plain::parse_awdit(text),
-            Format::Plume => plain::parse_plume(text),
-            Format::DbcopJson => dbcop::parse_json(text),
-            Format::DbcopText => dbcop::parse_text(text),
-        }
+        Parsed::new(text, Some(format)).map(|parsed| parsed.history)
     }
 
     /// Returns the history in [`Format::Json`], with one operation on each line.

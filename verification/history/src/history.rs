@@ -234,8 +234,12 @@ impl History {
     }
 
     /// Removes the reads that returned [`Value::Nil`]. Knossos takes such a read for one whose result is unknown.
-    pub fn remove_nil_reads(&mut self) {
+    ///
+    /// Returns the number of reads that were removed from successful operations.
+    pub fn remove_nil_reads(&mut self) -> usize {
+        let mut count = 0;
         for operation in &mut self.operations {
+            let before = operation.steps.len();
             operation.steps.retain(|step| {
                 !matches!(
                     step,
@@ -245,7 +249,17 @@ impl History {
                     }
                 )
             });
+            if operation.outcome == Outcome::Ok {
+                count += before - operation.steps.len();
+            }
         }
+        count
+    }
+
+    /// Returns whether any step is known to have taken effect. Otherwise every level holds trivially.
+    pub fn has_successful_step(&self) -> bool {
+        let mut operations = self.operations.iter();
+        operations.any(|it| it.outcome == Outcome::Ok && !it.steps.is_empty())
     }
 
     /// Returns whether the operations have times, which linearizability needs.

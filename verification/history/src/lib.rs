@@ -48,7 +48,7 @@ mod violation;
 
 pub use budget::{Limit, Limits};
 pub use check::{CheckError, Verdict, check, check_within};
-pub use format::{Format, ParseError, UnknownFormat};
+pub use format::{Format, Note, ParseError, Parsed, UnknownFormat};
 pub use history::{History, Operation, Outcome, Step};
 pub use level::{Level, UnknownLevel};
 pub use value::Value;

@@ -15,12 +15,19 @@ const EXPLANATION_WORK: u64 = 10_000_000;
 /// The number of operations that the report in text lists.
 const LISTED_MAX: usize = 200;
 
+/// The length in characters at which the report in text cuts an operation as it was recorded.
+const RECORDED_LENGTH_MAX: usize = 400;
+
+/// Explains the mark of the operations that differ from the checked history.
+pub(crate) const REDUCED: &str = "* Steps and elements that do not matter are left out.";
+
 /// A small part of a history that violates a level. It is displayed as a report with a diagram.
 #[derive(Clone, Debug)]
 pub struct Violation {
     level: Level,
     history: History,
     origins: Vec<usize>,
+    recorded: Vec<Operation>,
     is_minimal: bool,
     reasons: Vec<String>,
     pub(crate) arrows: Vec<Arrow>,
@@ -53,6 +60,11 @@ impl Violation {
             level,
             history: small.decode(original),
             origins: small.entries.iter().map(|entry| entry.origin).collect(),
+            recorded: small
+                .entries
+                .iter()
+                .map(|entry| original.operations[entry.origin].clone())
+                .collect(),
             is_minimal,
             reasons,
             arrows: explainer.arrows,
@@ -75,6 +87,26 @@ impl Violation {
     /// Returns the index that each operation of [`Violation::history`] has in the checked history.
     pub fn origins(&self) -> &[usize] {
         &self.origins
+    }
+
+    /// Returns each operation of [`Violation::history`] as the checked history has it, with nothing left out.
+    pub fn recorded(&self) -> &[Operation] {
+        &self.recorded
+    }
+
+    /// Returns the recorded operation if the violation shows it differently.
+    pub(crate) fn reduced_from(&self, index: usize) -> Option<&Operation> {
+        Some(&self.recorded[index]).filter(|it| it.steps != self.history.operations[index].steps)
+    }
+
+    pub(crate) fn has_reduced_operations(&self) -> bool {
+        self.recorded != self.history.operations
+    }
+
+    /// Returns the number of an operation in reports, with a mark if it is reduced.
+    pub(crate) fn number(&self, index: usize) -> String {
+        let mark = self.reduced_from(index).map_or("", |_| "*");
+        format!("#{}{mark}", index + 1)
     }
 
     /// Returns false if a limit ended the minimisation, so that further steps may be removable.
@@ -139,13 +171,20 @@ impl fmt::Display for Violation {
         for (index, operation) in operations.iter().enumerate().take(LISTED_MAX) {
             writeln!(
                 f,
-                "  #{:<2} {operation}  ({})",
-                index + 1,
+                "  {:<3} {operation}  ({})",
+                self.number(index),
                 self.location(index, operation)
             )?;
+            if let Some(recorded) = self.reduced_from(index) {
+                let recorded = diagram::cut(recorded.to_string(), RECORDED_LENGTH_MAX);
+                writeln!(f, "      recorded as: {recorded}")?;
+            }
         }
         if operations.len() > LISTED_MAX {
             writeln!(f, "  and {} more", operations.len() - LISTED_MAX)?;
+        }
+        if self.has_reduced_operations() {
+            writeln!(f, "  {REDUCED}")?;
         }
         self.reasons
             .iter()

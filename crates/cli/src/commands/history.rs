@@ -5,10 +5,11 @@ use std::str::FromStr;
 use std::time::Duration;
 use std::{fs, io};
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use quorate_history::{
-    CheckError, Format, History, Level, Limits, Value, Verdict, Violation, check_within,
+    CheckError, Format, History, Level, Limits, Note, Parsed, Value, Verdict, Violation,
+    check_within,
 };
 use quorate_tool_support::{Failure, Outcome, parse_seconds, print};
 use serde_json::json;
@@ -44,6 +45,10 @@ pub(crate) struct CheckArgs {
     #[arg(long)]
     ignore_nil_reads: bool,
 
+    /// Accept a Jepsen history from which invocations or completions are missing.
+    #[arg(long)]
+    allow_gaps: bool,
+
     /// Give up a check after this many seconds; it is then undecided.
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = parse_seconds)]
     timeout: Duration,
@@ -52,8 +57,8 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..))]
     max_memory: u32,
 
-    /// Write the first violation to this file, as an image if its name ends in .svg and otherwise as a web page.
-    #[arg(long, value_name = "FILE")]
+    /// Write the first violation to this file, as an image (.svg) or a web page (.html).
+    #[arg(long, value_name = "FILE", value_parser = PathBufValueParser::new().try_map(diagram_path))]
     diagram: Option<PathBuf>,
 
     /// Print one JSON object for each file and level.
@@ -66,8 +71,9 @@ A history has reads, writes, appends and compare-and-sets, alone or in transacti
 each operation is an object such as
   {\"session\": \"anna\", \"start\": 0, \"end\": 10, \"steps\": [[\"write\", \"x\", 1]]}
 
-The exit status is 1 if a level is violated or undecided. It is 2 if a file is not a history, or lacks what a
-level needs, such as times for linearizability. `--level all` skips such levels.
+The exit status is 1 if a level is violated or undecided. It is 2 if a file is not a history, is
+damaged, or lacks what a requested level needs, such as times for linearizability. It is 4 if a file cannot
+be read or written.
 
 Examples:
   quorate history check store/latest/history.edn
@@ -83,6 +89,21 @@ fn level_names() -> PossibleValuesParser {
 fn format_parser() -> impl TypedValueParser<Value = Format> {
     PossibleValuesParser::new(Format::ALL.iter().map(|format| format.name()))
         .try_map(|name| name.parse::<Format>())
+}
+
+fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case(extension))
+}
+
+fn diagram_path(path: PathBuf) -> Result<PathBuf, &'static str> {
+    match ["svg", "html", "htm"]
+        .iter()
+        .any(|it| has_extension(&path, it))
+    {
+        true => Ok(path),
+        false => Err("the name must end in .svg or .html"),
+    }
 }
 
 type Checked = (Level, Result<Verdict, CheckError>);
@@ -104,6 +125,12 @@ impl HistoryCommand {
                 }
             }
         }
+        if let Some(path) = &arguments.diagram {
+            eprintln!(
+                "quorate: {} was not written, because no violation was found",
+                path.display()
+            );
+        }
         failure.map_or(Ok(outcome), Err)
     }
 }
@@ -115,13 +142,33 @@ fn unusable(file: &Path, why: impl std::fmt::Display) -> Failure {
 impl CheckArgs {
     /// Prints the verdicts for one file, and returns whether all levels hold.
     fn check_file(&mut self, file: &Path) -> Result<bool, Failure> {
-        let history = self.read(file)?;
+        let Parsed {
+            mut history, notes, ..
+        } = self.read(file)?;
+        let gap = notes.iter().find(|note| note.is_gap() && !self.allow_gaps);
+        let mut notes: Vec<String> = notes.iter().map(Note::to_string).collect();
+        if let Some(initial) = &self.initial {
+            history.initial = initial.clone();
+        }
+        if self.ignore_nil_reads {
+            notes.push(format!(
+                "ignored reads of nil: {}",
+                history.remove_nil_reads()
+            ));
+        }
+        if !history.has_successful_step() {
+            return Err(unusable(
+                file,
+                "nothing can be checked, because no step is known to have succeeded",
+            ));
+        }
         let mut limits = Limits::default();
         limits.time = self.timeout;
         limits.memory_bytes = (self.max_memory as usize).saturating_mul(1 << 20);
         let is_named = |name: &str| self.level.iter().any(|it| it == name);
         let is_default = self.level.is_empty();
-        let is_all = is_named(ALL) || (is_default && !history.is_timed());
+        let requests_all = is_named(ALL);
+        let is_all = requests_all || (is_default && !history.is_timed());
         let is_required = |level: Level| {
             is_named(level.name()) || (!is_all && is_default && level == Level::Linearizable)
         };
@@ -147,10 +194,10 @@ impl CheckArgs {
         let violation = verdicts().rev().find_map(Verdict::violation);
         if self.json {
             for result in &results {
-                print(&to_json(file, &history, result).to_string())?;
+                print(&to_json(file, &history, &notes, result).to_string())?;
             }
         } else {
-            print(&to_text(file, &history, &results))?;
+            print(&to_text(file, &history, &notes, &results))?;
             if let Some(violation) = violation {
                 print(&format!("\n{violation}\n"))?;
                 if self.initial.is_none()
@@ -166,10 +213,27 @@ impl CheckArgs {
         {
             write_diagram(&path, violation)?;
         }
-        Ok(verdicts().all(Verdict::holds))
+        if !verdicts().all(Verdict::holds) {
+            return Ok(false);
+        }
+        if let Some(gap) = gap {
+            return Err(unusable(
+                file,
+                format!("events are missing; {gap}. Use --allow-gaps to accept this"),
+            ));
+        }
+        // By default, a history without any times is not expected to show linearizability.
+        for (level, result) in &results {
+            if let Err(error) = result
+                && (requests_all || *level != Level::Linearizable)
+            {
+                return Err(unusable(file, format!("cannot check {level}: {error}")));
+            }
+        }
+        Ok(true)
     }
 
-    fn read(&self, file: &Path) -> Result<History, Failure> {
+    fn read(&self, file: &Path) -> Result<Parsed, Failure> {
         let text = match file == Path::new("-") {
             true => io::read_to_string(io::stdin()),
             false => fs::read_to_string(file),
@@ -181,28 +245,22 @@ impl CheckArgs {
             ),
             _ => Failure::local(format!("reading {}", file.display()))(error),
         })?;
-        let parsed = match self.input_format {
-            Some(format) => History::parse_as(&text, format),
-            None => History::parse(&text),
-        };
-        let mut history = parsed.map_err(|error| unusable(file, error))?;
-        if let Some(initial) = &self.initial {
-            history.initial = initial.clone();
-        }
-        if self.ignore_nil_reads {
-            history.remove_nil_reads();
-        }
-        Ok(history)
+        Parsed::new(&text, self.input_format).map_err(|error| {
+            match (self.input_format, Format::detect(&text)) {
+                (None, Some(format)) => unusable(
+                    file,
+                    format!("{error} (read as {format}; --input-format chooses another format)"),
+                ),
+                _ => unusable(file, error),
+            }
+        })
     }
 }
 
 const KNOSSOS_NOTE: &str = "Note: the history is linearizable under the assumptions of Knossos's examples: --initial 0 --ignore-nil-reads";
 
 fn write_diagram(path: &Path, violation: &Violation) -> Result<(), Failure> {
-    let text = match path
-        .extension()
-        .is_some_and(|it| it.eq_ignore_ascii_case("svg"))
-    {
+    let text = match has_extension(path, "svg") {
         true => violation.to_svg(),
         false => violation.to_html(),
     };
@@ -220,7 +278,7 @@ fn summary(result: &Result<Verdict, CheckError>) -> (&'static str, Option<String
     }
 }
 
-fn to_text(file: &Path, history: &History, results: &[Checked]) -> String {
+fn to_text(file: &Path, history: &History, notes: &[String], results: &[Checked]) -> String {
     let count = history.operations.len();
     let plural = if count == 1 { "" } else { "s" };
     let mut text = format!("{}: {count} operation{plural}", file.display());
@@ -237,10 +295,16 @@ fn to_text(file: &Path, history: &History, results: &[Checked]) -> String {
         text += &format!("\n  {level:width$}  {word}");
         text.extend(reason.map(|reason| format!(": {reason}")));
     }
+    text.extend(notes.iter().map(|note| format!("\n  note: {note}")));
     text
 }
 
-fn to_json(file: &Path, history: &History, (level, result): &Checked) -> serde_json::Value {
+fn to_json(
+    file: &Path,
+    history: &History,
+    notes: &[String],
+    (level, result): &Checked,
+) -> serde_json::Value {
     let (verdict, reason) = summary(result);
     let violation = result.as_ref().ok().and_then(Verdict::violation).map(|violation| {
         let operations = &violation.history().operations;
@@ -248,6 +312,7 @@ fn to_json(file: &Path, history: &History, (level, result): &Checked) -> serde_j
             "history": serde_json::from_str::<serde_json::Value>(&violation.history().to_json()).ok(),
             "indices": violation.origins(),
             "lines": operations.iter().map(|it| it.line).collect::<Vec<_>>(),
+            "recorded": violation.recorded().iter().map(ToString::to_string).collect::<Vec<_>>(),
             "minimal": violation.is_minimal(),
             "reasons": violation.reasons(),
         })
@@ -256,6 +321,7 @@ fn to_json(file: &Path, history: &History, (level, result): &Checked) -> serde_j
         "file": file.display().to_string(),
         "operations": history.operations.len(),
         "initial": serde_json::from_str::<serde_json::Value>(&history.initial.to_string()).ok(),
+        "notes": notes,
         "level": level.name(),
         "verdict": verdict,
         "reason": reason,

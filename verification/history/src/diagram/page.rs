@@ -1,6 +1,7 @@
 //! The diagram as an SVG image, and the report as a web page.
 
 use super::{Arrow, Bar, Layout, full_label, omission};
+use crate::violation::REDUCED;
 use crate::{Outcome, Violation};
 
 /// Sizes in pixels. The character width is that of a monospace font of 13 pixels.
@@ -40,9 +41,13 @@ pub(crate) fn html(violation: &Violation) -> String {
             escape(&operation.to_string()),
             escape(&violation.location(index, operation)),
         );
+        let recorded = violation
+            .reduced_from(index)
+            .map(|it| escape(&it.to_string()));
+        let recorded = recorded.map_or_else(String::new, |it| format!("<br/>recorded as: {it}"));
         format!(
-            "<tr><td>#{}</td><td>{steps}</td><td>{location}</td></tr>\n",
-            index + 1
+            "<tr><td>{}</td><td>{steps}{recorded}</td><td>{location}</td></tr>\n",
+            violation.number(index)
         )
     });
     let reasons = violation
@@ -120,7 +125,15 @@ pub(crate) fn svg(violation: &Violation) -> String {
             x + 42
         );
     }
-    image(violation, width, bottom + LEGEND_HEIGHT, &body)
+    let mut height = bottom + LEGEND_HEIGHT;
+    if violation.has_reduced_operations() {
+        body += &format!(
+            "<text x=\"8\" y=\"{:.0}\">{REDUCED}</text>\n",
+            height + LEGEND_HEIGHT / 2.0
+        );
+        height += LEGEND_HEIGHT;
+    }
+    image(violation, width, height, &body)
 }
 
 /// Connects two bars, given by their centres. Arrows in opposite directions, or of different kinds, do not overlap.

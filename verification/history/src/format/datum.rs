@@ -35,6 +35,22 @@ impl Datum {
         field.map(|(_, value)| value)
     }
 
+    /// Fails if this is a map that has a key twice.
+    pub(super) fn require_distinct_fields(&self, line: usize) -> Result<(), ParseError> {
+        let Datum::Map(fields) = self else {
+            return Ok(());
+        };
+        let mut names: Vec<&Datum> = fields.iter().map(|(name, _)| name).collect();
+        names.sort_unstable();
+        match names.windows(2).find(|pair| pair[0] == pair[1]) {
+            Some(pair) => Err(ParseError::RepeatedField {
+                line,
+                name: pair[0].to_value(),
+            }),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn text(&self) -> Option<&str> {
         match self {
             Datum::Text(text) => Some(text),
@@ -86,10 +102,10 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses the first datum of a text that begins at `line`, and ignores the remainder.
-    pub(super) fn first(mut self, line: usize) -> Result<Datum, ParseError> {
+    /// Parses the first datum of a text that begins at `line`, and returns it with the remainder.
+    pub(super) fn first(mut self, line: usize) -> Result<(Datum, &'a str), ParseError> {
         self.line = line;
-        self.datum(0)
+        Ok((self.datum(0)?, self.rest))
     }
 
     /// Parses a text that is exactly one datum.
@@ -115,7 +131,11 @@ impl<'a> Parser<'a> {
             };
             count += 1;
             match (has_more, self.peek(0)?) {
-                (true, _) => Ok(Some((self.line, self.datum(0)?))),
+                (true, _) => {
+                    let (line, record) = (self.line, self.datum(0)?);
+                    record.require_distinct_fields(line)?;
+                    Ok(Some((line, record)))
+                }
                 (false, None) => Ok(None),
                 (false, Some(_)) => Err(self.error("the end of the file")),
             }

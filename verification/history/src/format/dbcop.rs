@@ -18,6 +18,7 @@ fn transaction(session: usize, steps: Vec<Step>, is_committed: bool) -> Operatio
 /// Reads an array of sessions, which may be the field `data` of an object.
 pub(super) fn parse_json(text: &str) -> Result<History, ParseError> {
     let file = Parser::new(text, Syntax::Json).only()?;
+    file.require_distinct_fields(1)?;
     let sessions = file.field("data").unwrap_or(&file);
     json_sessions(sessions).ok_or(expected(
         1,
@@ -29,6 +30,7 @@ fn json_sessions(sessions: &Datum) -> Option<History> {
     let mut history = History::new();
     for (session, transactions) in (1..).zip(sessions.list()?) {
         for fields in transactions.list()? {
+            fields.require_distinct_fields(1).ok()?;
             let &Datum::Bool(is_committed) = fields.field("committed")? else {
                 return None;
             };
@@ -44,8 +46,12 @@ fn json_sessions(sessions: &Datum) -> Option<History> {
 }
 
 fn json_step(event: &Datum) -> Option<Step> {
+    if !matches!(event, Datum::Map(fields) if fields.len() == 1) {
+        return None;
+    }
     let read = event.field("Read");
     let access = read.or(event.field("Write"))?;
+    access.require_distinct_fields(1).ok()?;
     let key = access.field("variable")?.to_value();
     let value = access.field("version")?.to_value();
     Some(match read {

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use super::datum::{Datum, Parser, Syntax};
+use super::note::{Kind, Notes};
 use super::{ParseError, expected};
 use crate::{History, Operation, Outcome, Step, Value};
 
@@ -24,6 +25,9 @@ struct Event {
     value: Datum,
 }
 
+/// The index of an operation that has not completed, and its invocation.
+type Pending<'a> = (usize, &'a Event);
+
 /// Returns the outcome of the events of a type, or `None` if the type does not exist.
 fn outcome(kind: &str) -> Option<Option<Outcome>> {
     match kind.strip_prefix(':').unwrap_or(kind) {
@@ -35,10 +39,19 @@ fn outcome(kind: &str) -> Option<Option<Outcome>> {
     }
 }
 
-pub(super) fn parse_records(text: &str, syntax: Syntax) -> Result<History, ParseError> {
+pub(super) fn parse_records(
+    text: &str,
+    syntax: Syntax,
+    notes: &mut Notes,
+) -> Result<History, ParseError> {
     let mut events = Vec::new();
+    let (mut has_process, mut line_without_process) = (false, None);
     for record in Parser::new(text, syntax).records() {
         let (line, record) = record?;
+        match record.field("process") {
+            Some(_) => has_process = true,
+            None => line_without_process = line_without_process.or(Some(line)),
+        }
         let kind = record.field("type").and_then(Datum::text).and_then(outcome);
         let (Some(outcome), Datum::Map(fields)) = (kind, record) else {
             return Err(expected(
@@ -66,7 +79,10 @@ pub(super) fn parse_records(text: &str, syntax: Syntax) -> Result<History, Parse
         }
         events.push(event);
     }
-    history(events)
+    match line_without_process {
+        Some(line) if has_process => Err(expected(line, "a process, as the other events have")),
+        _ => history(events, notes),
+    }
 }
 
 /// Splits a line that ends in `PROCESS :TYPE :FUNCTION VALUE` into these four.
@@ -88,30 +104,63 @@ fn split_log_line(line: &str) -> Option<(&str, Option<Outcome>, &str, &str)> {
     None
 }
 
-pub(super) fn is_log_event(line: &str) -> bool {
-    split_log_line(line).is_some()
+/// Returns whether a line has at least two of the process, the type and the function of an event in their places.
+pub(super) fn resembles_log_event(line: &str) -> bool {
+    // Jepsen also logs its analysis, which quotes events as maps.
+    let words = line.split_whitespace();
+    let words = words.take_while(|word| !word.trim_start_matches(['[', '(']).starts_with('{'));
+    let words: Vec<&str> = [""].into_iter().chain(words).chain([""]).collect();
+    let is_damaged = words.windows(3).any(|words| {
+        let is_process = words[0].parse::<i128>().is_ok();
+        let is_type = words[1].starts_with(':') && outcome(words[1]).is_some();
+        let function = words[2].strip_prefix(':');
+        let is_function = function.is_some_and(|name| {
+            SUPPORTED
+                .split([',', ' '])
+                .any(|it| it == name && !it.is_empty())
+        });
+        (is_type && (is_process || is_function)) || (is_process && is_function && words[1] != ":f")
+    });
+    is_damaged || split_log_line(line).is_some()
 }
 
-pub(super) fn parse_log(text: &str) -> Result<History, ParseError> {
-    if !text.lines().any(is_log_event) {
-        return Err(expected(
-            1,
-            "lines that end in PROCESS :TYPE :FUNCTION VALUE",
-        ));
+pub(super) fn parse_log(text: &str, notes: &mut Notes) -> Result<History, ParseError> {
+    const EVENT: &str =
+        "one event PROCESS :TYPE :FUNCTION VALUE, whose type is invoke, ok, fail or info";
+    if !text.lines().any(resembles_log_event) {
+        return Err(expected(1, EVENT));
     }
     let mut events = Vec::new();
     for (line, text) in (1..).zip(text.lines()) {
         let Some((process, outcome, function, value)) = split_log_line(text) else {
+            if resembles_log_event(text) {
+                return Err(expected(line, EVENT));
+            }
+            if !text.trim().is_empty() {
+                notes.add(Kind::OtherLine, Some(line));
+            }
             continue;
         };
+        // A lost line break would hide the second event.
+        if split_log_line(value).is_some() {
+            return Err(expected(line, EVENT));
+        }
         // The nemesis logs free text, and so may a client that reports an error.
         let Ok(process) = process.parse().map(Value::Int) else {
+            notes.add(Kind::Nemesis, Some(line));
             continue;
         };
+        let is_unsuccessful = matches!(outcome, Some(Outcome::Failed | Outcome::Unknown));
+        let needs_value = !matches!(function, "acquire" | "release" | "delete");
         let value = match Parser::new(value, Syntax::Edn).first(line) {
-            Err(_) if matches!(outcome, Some(Outcome::Failed | Outcome::Unknown)) => Datum::Nil,
-            Err(_) if value.trim().is_empty() && function != "read" => Datum::Nil,
-            other => other?,
+            Err(_) if is_unsuccessful || (value.trim().is_empty() && !needs_value) => Datum::Nil,
+            Err(error) => return Err(error),
+            Ok((value, rest)) => {
+                if !is_unsuccessful && !rest.trim().is_empty() {
+                    notes.add(Kind::TrailingText, Some(line));
+                }
+                value
+            }
         };
         let function = Datum::Text(function.to_owned());
         events.push(Event {
@@ -123,17 +172,23 @@ pub(super) fn parse_log(text: &str) -> Result<History, ParseError> {
             value,
         });
     }
-    history(events)
+    history(events, notes)
 }
 
 /// Pairs invocations with completions.
-fn history(mut events: Vec<Event>) -> Result<History, ParseError> {
-    events.retain(|event| !matches!(&event.process, Value::Text(name) if name.contains("nemesis")));
+fn history(mut events: Vec<Event>, notes: &mut Notes) -> Result<History, ParseError> {
+    events.retain(|event| {
+        let is_nemesis = matches!(&event.process, Value::Text(name) if name.contains("nemesis"));
+        if is_nemesis {
+            notes.add(Kind::Nemesis, Some(event.line));
+        }
+        !is_nemesis
+    });
     let is_timed = events.iter().any(|event| event.outcome.is_none());
     let has_key_in_value = has_key_in_value(&events);
     let mut history = History::new();
     // For each process, its operation without a completion, and the time after its last completion.
-    let mut processes: HashMap<&Value, (Option<usize>, u64)> = HashMap::new();
+    let mut processes: HashMap<&Value, (Option<Pending<'_>>, u64)> = HashMap::new();
     for (time, event) in (1..).map(|index: u64| 2 * index).zip(&events) {
         let (pending, idle_since) = processes.entry(&event.process).or_default();
         let mut begin = |start| {
@@ -146,38 +201,83 @@ fn history(mut events: Vec<Event>) -> Result<History, ParseError> {
             });
             Ok::<_, ParseError>(history.operations.len() - 1)
         };
-        let (index, outcome) = match (event.outcome, pending.take()) {
-            (None, _) => {
-                *pending = Some(begin(time)?);
+        let (index, outcome, invocation) = match (event.outcome, pending.take()) {
+            (None, earlier) => {
+                if let Some((_, earlier)) = earlier {
+                    notes.add(Kind::LostCompletion, Some(earlier.line));
+                }
+                *pending = Some((begin(time)?, event));
                 continue;
             }
-            (Some(outcome), Some(index)) => (index, outcome),
-            // An `info` event without an invocation is a remark.
-            (Some(Outcome::Unknown), None)
-                if is_timed || !matches!(event.process, Value::Int(_)) =>
-            {
+            (Some(outcome), Some((index, invocation))) => (index, outcome, Some(invocation)),
+            (Some(Outcome::Unknown), None) if !matches!(event.process, Value::Int(_)) => {
+                notes.add(Kind::Remark, Some(event.line));
                 continue;
             }
-            // The file lacks the invocation, so the operation may have started at any time.
-            (Some(outcome), None) => (begin(*idle_since)?, outcome),
+            (Some(outcome), None) => {
+                if is_timed {
+                    notes.add(Kind::LostInvocation, Some(event.line));
+                }
+                // The value of an `info` event may be an error in place of the arguments.
+                if is_timed && outcome == Outcome::Unknown {
+                    continue;
+                }
+                // The operation may have started at any time since the previous one of its process.
+                (begin(*idle_since)?, outcome, None)
+            }
         };
         *idle_since = time + 1;
         let operation = &mut history.operations[index];
         operation.outcome = outcome;
         operation.end = (is_timed && outcome != Outcome::Unknown).then_some(time);
-        let is_read = |step: &Step| matches!(step, Step::Read { .. });
-        if outcome == Outcome::Ok
-            && (operation.steps.is_empty() || operation.steps.iter().any(is_read))
-        {
-            operation.steps = steps(event, has_key_in_value)?;
+        if let Some(invocation) = invocation {
+            complete(operation, invocation, event, has_key_in_value)?;
         }
     }
-    treat_empty_as_absent(&mut history);
+    for (_, invocation) in processes.into_values().filter_map(|(pending, _)| pending) {
+        notes.add(Kind::Unfinished, Some(invocation.line));
+    }
+    treat_empty_as_absent(&mut history, notes);
     refuse_collections(&events, &history)?;
     if begins_at_zero(&history) {
         history.initial = Value::Int(0);
     }
     Ok(history)
+}
+
+/// Takes the results of reads from the completion, which must otherwise agree with the invocation.
+fn complete(
+    operation: &mut Operation,
+    invocation: &Event,
+    completion: &Event,
+    has_key_in_value: bool,
+) -> Result<(), ParseError> {
+    let mismatched = ParseError::Mismatched {
+        line: completion.line,
+        invocation: invocation.line,
+    };
+    if completion.function != invocation.function && completion.function != Datum::Nil {
+        return Err(mismatched);
+    }
+    let is_read = |step: &Step| matches!(step, Step::Read { .. });
+    let has_results = operation.steps.is_empty() || operation.steps.iter().any(is_read);
+    if operation.outcome != Outcome::Ok || (!has_results && completion.value == Datum::Nil) {
+        return Ok(());
+    }
+    let steps = steps(completion, has_key_in_value)?;
+    // The invocation of a read may leave out the pair that has its key.
+    let is_key_known = !has_key_in_value || invocation.value != Datum::Nil;
+    let agree = |(invoked, completed): (&Step, &Step)| match is_read(invoked) {
+        true => is_read(completed) && (!is_key_known || invoked.key() == completed.key()),
+        false => invoked == completed,
+    };
+    let invoked = &operation.steps;
+    let is_same = invoked.len() == steps.len() && invoked.iter().zip(&steps).all(agree);
+    if !is_same && !invoked.is_empty() {
+        return Err(mismatched);
+    }
+    operation.steps = steps;
+    Ok(())
 }
 
 /// Returns whether every value is a pair of a key and the actual value, as `jepsen.independent` writes them.
@@ -311,7 +411,7 @@ fn refuse_collections(events: &[Event], history: &History) -> Result<(), ParseEr
 }
 
 /// Clients of strings and lists report an absent key as empty. That is unambiguous unless an empty value is written.
-fn treat_empty_as_absent(history: &mut History) {
+fn treat_empty_as_absent(history: &mut History, notes: &mut Notes) {
     let writes_empty = |step: &Step| match step {
         Step::Write { value, .. } | Step::Cas { new: value, .. } => value.is_empty(),
         _ => false,
@@ -324,11 +424,14 @@ fn treat_empty_as_absent(history: &mut History) {
     {
         return;
     }
-    for step in history.operations.iter_mut().flat_map(|it| &mut it.steps) {
-        if let Step::Read { value, .. } = step
-            && value.is_empty()
-        {
-            *value = Value::Nil;
+    for operation in &mut history.operations {
+        for step in &mut operation.steps {
+            if let Step::Read { value, .. } = step
+                && value.is_empty()
+            {
+                *value = Value::Nil;
+                notes.add(Kind::EmptyRead, operation.line);
+            }
         }
     }
 }

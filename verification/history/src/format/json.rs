@@ -7,7 +7,7 @@ use super::{ParseError, expected};
 use crate::{History, Operation, Outcome, Step, Value};
 
 pub(super) fn parse(text: &str) -> Result<History, ParseError> {
-    let mut history = History::new();
+    let (mut history, mut has_initial) = (History::new(), false);
     for record in Parser::new(text, Syntax::Json).records() {
         let (line, record) = record?;
         let Datum::Map(fields) = record else {
@@ -15,12 +15,33 @@ pub(super) fn parse(text: &str) -> Result<History, ParseError> {
         };
         match &fields[..] {
             [(name, initial)] if name.text() == Some("initial") => {
-                history.initial = initial.to_value()
+                if std::mem::replace(&mut has_initial, true) {
+                    let name = name.to_value();
+                    return Err(ParseError::RepeatedField { line, name });
+                }
+                history.initial = initial.to_value();
             }
             _ => history.push(operation(line, fields)?),
         }
     }
+    require_all_times_or_none(&history)?;
     Ok(history)
+}
+
+/// One missing time would rule out linearizability, and would change the order of every session.
+fn require_all_times_or_none(history: &History) -> Result<(), ParseError> {
+    let operations = || history.operations.iter();
+    let has_times = operations().any(|it| it.start.is_some() || it.end.is_some());
+    match operations().find(|it| has_times && !it.is_timed()) {
+        Some(operation) => Err(expected(
+            operation.line.unwrap_or(1),
+            match operation.start {
+                Some(_) => r#"the field "end", or the outcome "unknown" if there was no answer"#,
+                None => r#"the field "start", because the history has times"#,
+            },
+        )),
+        None => Ok(()),
+    }
 }
 
 fn operation(line: usize, fields: Vec<(Datum, Datum)>) -> Result<Operation, ParseError> {

@@ -126,7 +126,7 @@ fn json_is_read_and_written() {
     );
     assert_eq!(
         History::parse(&History::new().to_json()),
-        Ok(History::new())
+        Err(ParseError::Empty)
     );
 }
 

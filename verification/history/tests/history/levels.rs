@@ -92,12 +92,15 @@ fn a_stale_read_is_reported_without_the_other_operations() {
     let expected = "\
 linearizable is violated by 3 operations:
 
-  session anna  |- #1 write x = 1 -| |- #2 write x = 2 -|
-  session ben                                             |- #3 read x = 1 -|
+  session anna  |- #1 write x = 1 -| |- #2* write x = 2 -|
+  session ben                                              |- #3* read x = 1 -|
 
   #1  write x = 1  (session anna, operation 0)
-  #2  write x = 2  (session anna, operation 3)
-  #3  read x = 1  (session ben, operation 4)
+  #2* write x = 2  (session anna, operation 3)
+      recorded as: cas x from 1 to 2
+  #3* read x = 1  (session ben, operation 4)
+      recorded as: read y = 7; read x = 1
+  * Steps and elements that do not matter are left out.
 
   These requirements form a cycle:
   - #1 precedes #2, because it ended before #2 started.
@@ -214,4 +217,48 @@ fn steps_that_hide_the_order_of_versions_are_errors() {
             key: Value::from("z")
         }
     );
+}
+
+#[test]
+fn a_reduced_operation_is_marked_and_shown_as_recorded() {
+    let stale = |first: Step, second: Step, last: &[Step]| {
+        History::from_iter([
+            Operation::new("a", [first]).between(0, 1),
+            Operation::new("a", [second]).between(2, 3),
+            Operation::new("b", last.to_vec()).between(4, 5),
+        ])
+    };
+    let (append, write) = (Step::append, |value: u32| Step::write("k", value));
+    let text = |value: &str| Step::append("k", value);
+    for history in [
+        stale(append("k", 1), append("k", 2), &[Step::read("k", vec![1])]),
+        stale(text("x"), text("y"), &[Step::read("k", "x")]),
+        stale(write(1), write(2), &[Step::cas("k", 1, 3)]),
+        stale(
+            write(1),
+            write(2),
+            &[Step::write("j", 1), Step::read("k", 1)],
+        ),
+    ] {
+        let verdict = check(&history, Linearizable).unwrap();
+        let (violation, last) = (verdict.violation().unwrap(), &history.operations[2]);
+        assert_eq!(violation.recorded().last(), Some(last));
+        let report = violation.to_string();
+        assert!(
+            report.contains(&format!("recorded as: {last}\n")),
+            "{report}"
+        );
+        assert!(violation.to_html().contains("recorded as: "));
+        for report in [report, violation.to_svg()] {
+            assert!(
+                report.contains("* read k") && report.contains("are left out"),
+                "{report}"
+            );
+        }
+    }
+    let whole = check(
+        &stale(write(1), write(2), &[Step::read("k", 1)]),
+        Linearizable,
+    );
+    assert!(!whole.unwrap().to_string().contains('*'));
 }

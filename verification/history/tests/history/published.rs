@@ -7,7 +7,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use quorate_history::{History, Level, check};
+use quorate_history::{Level, Note, Parsed, check};
 
 /// Returns the folder that `variable` names, which must then exist, or else `default` if it exists.
 fn folder(variable: &str, default: Option<&str>) -> Option<PathBuf> {
@@ -41,8 +41,9 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 fn assert_verdict(path: &Path, level: Level, holds: bool) {
-    let history = History::parse(&std::fs::read_to_string(path).unwrap()).unwrap();
-    let verdict = check(&history, level).unwrap();
+    let parsed = Parsed::new(&std::fs::read_to_string(path).unwrap(), None).unwrap();
+    assert!(!parsed.notes.iter().any(Note::is_gap), "{}", path.display());
+    let verdict = check(&parsed.history, level).unwrap();
     let context = format!("{}, {level}: {verdict}", path.display());
     assert_eq!(
         (verdict.holds(), verdict.is_violated()),
