@@ -2,6 +2,7 @@
 
 mod guarantees;
 mod operations;
+mod refusals;
 mod sessions;
 
 use quorate_kv::client::is_not_upgraded;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
-use quorate_kv::client::{is_not_held, key_after};
+use quorate_kv::client::{is_not_held, key_after, refusals};
 use quorate_kv::{
     Client, ClientOptions, Context, Expected, Guard, Level, VALUE_BYTES_MAX, WriteOptions,
 };
@@ -50,8 +50,8 @@ pub(crate) struct KvArgs {
 }
 
 const HELP: &str = "\
-The exit status is 1 when a key does not exist or does not hold what was expected, and 3 when no leader
-can be reached.
+The exit status is 1 when a key or a key space does not exist or a key does not hold what was expected, and 3
+when no leader can be reached.
 
 `range --revision` prints in a last line the revision of what it has printed, and `watch --since REVISION` all changes
 after it. A watch goes on at another member when its own is lost. Members keep the latest changes only: a watch from before
@@ -277,9 +277,9 @@ impl KvArgs {
             }
             let (client, session) = match has_level {
                 true => self.consistency.apply(&client)?,
-                false => (client, None),
+                false => (client.with_space_timeouts(), None),
             };
-            let (key, is_write) = (self.request.key(), !self.request.only_reads());
+            let (key, is_write) = (self.request.read_key(), self.request.writes());
             let is_weak = self
                 .consistency
                 .level
@@ -289,13 +289,21 @@ impl KvArgs {
                     .make(&members, &client, self.client.timeout, printer, has_level);
             let made = tokio::select! {
                 made = made => made,
-                failure = levels::exceeded(&client, key, is_write), if !has_level => Err(failure),
+                failure = levels::exceeded(&client, key), if !has_level => Err(failure),
             };
             levels::save(session, &client)?;
             let made = match made {
                 Err(Failure::Client(error)) if is_not_held(&error) => {
                     eprintln!("quorate: {error}");
                     Ok(Outcome::Refuted)
+                }
+                Err(Failure::Client(error)) if !refusals(&error).is_empty() => {
+                    let what = match is_write {
+                        true => "the write was refused without effect",
+                        false => "the request was refused",
+                    };
+                    let reasons = refusals(&error).join("; ");
+                    Err(Failure::Cluster(format!("{what}: {reasons}")))
                 }
                 made => made,
             };
@@ -315,17 +323,15 @@ impl Request {
         !matches!(self, Watch { .. } | Snapshot(_) | Space(_) | Status)
     }
 
-    fn only_reads(&self) -> bool {
-        matches!(self, Request::Get { .. })
+    fn writes(&self) -> bool {
+        use Request::{Cas, Delete, Put, Txn};
+        matches!(self, Put { .. } | Delete { .. } | Cas { .. } | Txn(_))
     }
 
-    /// The one key that the request reads or writes.
-    fn key(&self) -> Option<String> {
+    /// The key of a request that reads one key.
+    fn read_key(&self) -> Option<String> {
         match self {
-            Request::Get { key, .. } | Request::Put { key, .. } | Request::Cas { key, .. } => {
-                Some(key.clone())
-            }
-            Request::Delete { key, .. } => key.clone(),
+            Request::Get { key, .. } => Some(key.clone()),
             _ => None,
         }
     }

@@ -15,6 +15,7 @@ mod levels;
 mod pipeline;
 mod sessions;
 mod spaces;
+mod timeouts;
 
 use crate::item::Item;
 use crate::state::{Command, Expected, WriteOptions};
@@ -37,6 +38,7 @@ pub use leases::is_not_held;
 pub use levels::{Entries, Entry};
 pub use quorate_client::{ClientError, Credentials, KeyPair, Tls, Token, Tried};
 pub use spaces::{Export, SavedValue, SpaceChanged};
+pub use timeouts::refusals;
 
 /// A request for one of [`Client::readers`].
 fn read_request<T>(message: T, any_member: bool) -> Request<T> {
@@ -533,6 +535,9 @@ impl Client {
         if self.consistency.level.is_some() {
             return Box::pin(self.write_at_level(command)).await;
         }
+        if self.consistency.has_space_timeouts {
+            return Box::pin(self.write_in_time(command)).await;
+        }
         Ok(self.write_issued(command).await?.0)
     }
 
@@ -585,7 +590,7 @@ impl Client {
             let (id, sequence) = (session.id(), session.next());
             let cluster = self.cluster.or(session.cluster());
             let attempt = |stub| attempt(stub, id, sequence, cluster);
-            let sent = self.inner.members.call(deadline, attempt_timeout, attempt);
+            let sent = self.ask_leader(deadline, attempt_timeout, attempt);
             let failed = match sent.await {
                 Ok(written) => return Ok((written, cluster)),
                 Err(failed) if leases::is_fenced(&failed) => return Err(failed.into()),
@@ -623,7 +628,7 @@ impl Client {
             let opened = stub.open_session(proto::OpenSessionRequest {}).await;
             opened.map(cluster_id::with_issuer)
         };
-        let opened = self.inner.members.call(deadline, attempt_timeout, open);
+        let opened = self.ask_leader(deadline, attempt_timeout, open);
         let (opened, cluster) = opened.await?;
         Ok(self.inner.sessions.adopt(opened.session, cluster))
     }

@@ -31,6 +31,7 @@ use keeper::Keeper;
 use probes::Probes;
 use quorate::{GroupError, GroupId, NodeId, Replica, RoleName};
 use quorate_client::elsewhere;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -38,6 +39,14 @@ use tonic::Status;
 
 /// The time for which a write waits for its quorum, in a space without a timeout.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The beginning of the message of [`refused_for_now`], by which clients tell it from a failed connection.
+pub(crate) const REFUSED: &str = "refused: ";
+
+/// A refusal without effect, after which a client asks another member or asks again.
+pub(crate) fn refused_for_now(why: impl Display) -> Status {
+    elsewhere(format!("{REFUSED}{why}"), "")
+}
 
 /// The key spaces on one member. Cheap to clone. It runs until its node is shut down.
 #[derive(Clone)]
@@ -110,6 +119,18 @@ impl Spaces {
         self.catalog()
     }
 
+    /// Refuses to answer from a map that may be older than the one which this member had before it started.
+    pub(crate) fn check_caught_up(&self) -> Result<(), Status> {
+        match self.0.keeper.has_caught_up() {
+            true => Ok(()),
+            false => Err(refused_for_now(format!(
+                "member {} has not caught up with a leader since it started, so it may lack acknowledged writes; \
+                 until then it serves only the AP key spaces that it knows",
+                self.0.replica.id().0
+            ))),
+        }
+    }
+
     pub(crate) fn available(&self) -> &Available {
         &self.0.available
     }
@@ -170,7 +191,7 @@ impl Demands<'_> {
             let why = format!(
                 "the key space needs a quorum of {quorum} members, and only {connected} are connected"
             );
-            return Err(elsewhere(why, ""));
+            return Err(refused_for_now(why));
         }
         let written = timeout_at(deadline, write).await.map_err(|_| late())??;
         if let Some(quorum) = self.quorum {

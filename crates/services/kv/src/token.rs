@@ -13,11 +13,58 @@ use quorate_gossip::Token as Vector;
 use std::fmt;
 use std::str::FromStr;
 
-/// The set of writes that a read of an available space reflects, as a version vector. A write
-/// [with this context](crate::Client::replacing) replaces exactly the versions that the read returned. The default
-/// context is empty: a write with it replaces nothing.
+/// The versions that a read of an available space has returned. A write [with this context](crate::Client::replacing)
+/// replaces exactly those, and is refused for a key that the read did not cover. The default context is empty: it fits
+/// every key, and a write with it replaces nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Context(pub(crate) Vector);
+pub struct Context {
+    cluster: u64,
+    /// The key that was read, or the first key of the range.
+    key: Bytes,
+    /// The end of the range, exclusive; empty for no upper bound.
+    end: Option<Bytes>,
+    /// The member's vector. It also covers the versions of keys that were not read.
+    vector: Vector,
+}
+
+impl Context {
+    pub(crate) fn new(cluster: u64, (key, end): (Bytes, Option<Bytes>), vector: Vector) -> Self {
+        Context {
+            cluster,
+            key,
+            end,
+            vector,
+        }
+    }
+
+    /// The vector of the versions that a write of `key` in `cluster` replaces.
+    pub(crate) fn versions_of(self, cluster: u64, key: &Bytes) -> Result<Vector, InvalidToken> {
+        let was_read = match &self.end {
+            None => *key == self.key,
+            Some(end) => *key >= self.key && (end.is_empty() || key < end),
+        };
+        match self == Context::default() || (was_read && self.cluster == cluster) {
+            true => Ok(self.vector),
+            false => Err(InvalidToken::OtherKey),
+        }
+    }
+
+    pub(crate) fn to_bytes(&self) -> Bytes {
+        let message = proto::ReadContext {
+            cluster: self.cluster,
+            key: self.key.clone(),
+            end: self.end.clone(),
+            vector: self.vector.to_bytes().into(),
+        };
+        message.encode_to_vec().into()
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidToken> {
+        let read = proto::ReadContext::decode(bytes).map_err(|_| InvalidToken::NoContext)?;
+        let vector = decode_vector(&read.vector).map_err(|_| InvalidToken::NoContext)?;
+        Ok(Context::new(read.cluster, (read.key, read.end), vector))
+    }
+}
 
 pub(crate) fn decode_vector(bytes: &[u8]) -> Result<Vector, InvalidToken> {
     Vector::from_bytes(bytes).map_err(|_| InvalidToken::Damaged)
@@ -105,9 +152,21 @@ impl SessionToken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidToken {
-    /// The text was not produced by this library, or was changed.
-    #[error("the text is damaged, or is not of this kind")]
+    /// The session token was not produced by this library, or was changed.
+    #[error(
+        "this is not a session token, or it is damaged; a new session begins with an empty token or a new file"
+    )]
     Damaged,
+    /// The context was not produced by this library, or was changed.
+    #[error(
+        "this is not a context, or it is incomplete; pass the whole context that a read of the key returned, which begins with {CONTEXT_TAG:?}"
+    )]
+    NoContext,
+    /// The context is from a read that did not cover the key which is written.
+    #[error(
+        "the context is from a read of another key or cluster, so the write could replace values that were never read; read this key and use its context"
+    )]
+    OtherKey,
     /// Another cluster has issued the token.
     #[error(
         "the session token belongs to another cluster; if the cluster was rebuilt or restored, start a new session"
@@ -149,7 +208,7 @@ impl TryFrom<proto::Token> for SessionToken {
 
 /// The text forms begin with their kind and version. The rest is the message and its CRC-32, in URL-safe base64.
 const TOKEN_TAG: &str = "s1.";
-const CONTEXT_TAG: &str = "c1.";
+const CONTEXT_TAG: &str = "c2.";
 
 fn to_text(tag: &str, message: &impl Message) -> String {
     let mut bytes = message.encode_to_vec();
@@ -183,7 +242,7 @@ impl FromStr for SessionToken {
 
 impl fmt::Display for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&to_text(CONTEXT_TAG, &Bytes::from(self.0.to_bytes())))
+        f.write_str(&to_text(CONTEXT_TAG, &self.to_bytes()))
     }
 }
 
@@ -191,7 +250,8 @@ impl FromStr for Context {
     type Err = InvalidToken;
 
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
-        decode_vector(&from_text::<Bytes>(CONTEXT_TAG, text)?).map(Context)
+        let bytes = from_text::<Bytes>(CONTEXT_TAG, text);
+        Context::from_bytes(&bytes.map_err(|_| InvalidToken::NoContext)?)
     }
 }
 
@@ -235,6 +295,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_context_fits_only_the_keys_and_the_cluster_of_its_read() {
+        for (end, fitting) in [(None, "b"), (Some("c"), "b bb"), (Some(""), "b bb c")] {
+            let context = Context::new(7, ("b".into(), end.map(Bytes::from)), Vector::default());
+            let context: Context = context.to_string().parse().unwrap();
+            let fits = |cluster, key| {
+                context
+                    .clone()
+                    .versions_of(cluster, &Bytes::from(key))
+                    .is_ok()
+            };
+            let keys = ["a", "b", "bb", "c"]
+                .into_iter()
+                .filter(|key| fits(7, *key));
+            assert_eq!(Vec::from_iter(keys).join(" "), fitting);
+            assert!(!fits(8, "b"));
+        }
+    }
+
     proptest! {
         #[test]
         fn a_token_survives_as_text_unless_it_is_cut(token in tokens(), cut in 1..9_usize) {
@@ -257,7 +336,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in "(s1\\.|c1\\.)?[ -~é]{0,40}") {
+        fn no_text_panics(text in "(s1\\.|c2\\.)?[ -~é]{0,40}") {
             let _ = (text.parse::<SessionToken>(), text.parse::<Context>(), text.parse::<Level>());
         }
     }

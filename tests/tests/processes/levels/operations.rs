@@ -11,23 +11,23 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Runs `quorate` in the cluster's directory. Returns the exit status, standard output and standard error.
-fn run(cluster: &Cluster, line: &str) -> (i32, String, String) {
+pub(super) fn run(cluster: &Cluster, line: &str) -> (i32, String, String) {
     crate::backups::run(cluster, cluster, line)
 }
 
 /// The output of a command that must succeed.
-fn done(cluster: &Cluster, line: &str) -> String {
+pub(super) fn done(cluster: &Cluster, line: &str) -> String {
     let (code, out, errors) = run(cluster, &format!("{line} --timeout 120"));
     assert_eq!(code, 0, "{line}: {errors}");
     out.trim_end().to_owned()
 }
 
-fn refused(cluster: &Cluster, line: &str, reason: &str) {
+pub(super) fn refused(cluster: &Cluster, line: &str, reason: &str) {
     let (code, _, errors) = run(cluster, line);
     assert!(code > 0 && errors.contains(reason), "{line}: {errors}");
 }
 
-fn with_conflicts(conflicts: Conflicts) -> Settings {
+pub(super) fn with_conflicts(conflicts: Conflicts) -> Settings {
     let mut settings = Settings::default();
     settings.conflicts = Some(conflicts);
     settings
@@ -80,7 +80,15 @@ async fn impossible_levels_and_contradictory_spaces_are_refused_with_the_reason(
         ("space define cart/b --kind ap", "would overlap"),
         ("space define cart/ --kind cp", "remove the space first"),
         ("space define user/ --kind ap", "must begin empty"),
+        ("space define saga/ --kind ap", "built-in service"),
+        ("space define s --kind ap", "built-in service"),
+        ("space define saga/a --kind ap", "built-in service"),
         ("space remove cart/", "--delete-keys"),
+        ("space remove cart", "no such key space"),
+        (
+            "put cart/anna 1 --level causal --context x",
+            "not a context",
+        ),
     ] {
         refused(&cluster, &format!("kv {line}"), reason);
     }

@@ -68,9 +68,9 @@ pub(super) fn save(file: Option<SessionFile>, client: &Client) -> Result<(), Fai
     saved.transpose().map(drop).map_err(unusable)
 }
 
-/// Returns the failure of a request without a level, once it has exceeded the timeout of the space of `key`. Such a
-/// request does not read the definitions itself.
-pub(super) async fn exceeded(client: &Client, key: Option<String>, is_write: bool) -> Failure {
+/// Returns the failure of a read without a level, once it has exceeded the timeout of the space of `key`. Such a
+/// read does not fetch the definitions itself.
+pub(super) async fn exceeded(client: &Client, key: Option<String>) -> Failure {
     let began = Instant::now();
     sleep(QUICK).await;
     if let Some(key) = key
@@ -85,10 +85,7 @@ pub(super) async fn exceeded(client: &Client, key: Option<String>, is_write: boo
             endpoint: format!("key space {}", text(&space.prefix)),
             answer: format!("no quorum answered within its timeout of {limit:?}"),
         }];
-        return Failure::Client(match is_write {
-            true => ClientError::Unknown { tried },
-            false => ClientError::Unavailable { tried },
-        });
+        return Failure::Client(ClientError::Unavailable { tried });
     }
     std::future::pending().await
 }

@@ -9,6 +9,8 @@ use quorate_kv::spaces::{Conflicts, Kind, Mode, Quorum, Settings, Space};
 use quorate_tool_support::{Failure, Outcome, insert, parse_seconds, print, text};
 use serde_json::{Map, Value, json};
 
+use super::levels::known_spaces;
+
 pub(super) const HELP: &str = "\
 A key space is all keys with one prefix. Keys outside every space are CP with a majority.
 
@@ -25,7 +27,7 @@ Examples:
 /// The subcommands of `quorate kv space`.
 #[derive(Debug, Subcommand)]
 pub(super) enum SpaceRequest {
-    /// Define a key space, or replace the settings of an existing one.
+    /// Define a key space, or replace all settings of an existing one: those not given return to their defaults.
     Define {
         /// The prefix of the keys.
         prefix: String,
@@ -75,7 +77,17 @@ impl SpaceRequest {
                     .mode(kind)
                     .and_then(|mode| Space::new(prefix, mode));
                 let space = space.map_err(|why| Failure::usage(why.to_string()))?;
+                let known = known_spaces(client).await;
                 let changed = client.define_space(&space).await?;
+                if let Some(old) = known.iter().find(|it| it.prefix == space.prefix)
+                    && changed.existed
+                    && old.mode != space.mode
+                {
+                    eprintln!(
+                        "quorate: all settings of the key space were replaced; they were: {}",
+                        old.mode
+                    );
+                }
                 let verb = if changed.existed {
                     "changed"
                 } else {
@@ -97,10 +109,16 @@ impl SpaceRequest {
                 delete_keys,
             } => {
                 let changed = client.remove_space(prefix, delete_keys).await?;
-                match changed.existed {
-                    true => report(&changed, json, "removed"),
-                    false => report(&changed, json, "there was no such key space"),
+                if changed.existed {
+                    return report(&changed, json, "removed");
                 }
+                match json {
+                    true => report(&changed, json, "").map(drop)?,
+                    false => eprintln!(
+                        "quorate: there is no such key space; `quorate kv space list` prints the prefixes"
+                    ),
+                }
+                Ok(Outcome::Refuted)
             }
         }
     }

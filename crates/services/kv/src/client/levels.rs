@@ -5,12 +5,13 @@
 //! which could replace a later write.
 
 use super::extensions::older_release;
+use super::timeouts::{Cutoff, GRACE};
 use super::{Client, ClientError, Page, Stub, is_not_upgraded};
 use crate::item::Item;
 use crate::level::Level;
 use crate::spaces::{Catalog, IMPOSSIBLE, Merge, Space};
 use crate::state::{Command, WriteOptions};
-use crate::token::{Context, SessionToken, decode_vector};
+use crate::token::{Context, SessionToken};
 use crate::{proto, wire};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -52,6 +53,10 @@ pub(super) struct Consistency {
     pub(super) level: Option<Level>,
     /// The end of the one operation that this clone was made for.
     pub(super) deadline: Option<Instant>,
+    /// The end of that operation's retries, if it is a write.
+    pub(super) cutoff: Option<Cutoff>,
+    /// Whether writes without a level obey the timeouts of their spaces.
+    pub(super) has_space_timeouts: bool,
     token: Arc<Mutex<SessionToken>>,
     merge: Option<Arc<dyn Merge>>,
     context: Option<Arc<Context>>,
@@ -135,7 +140,7 @@ impl Client {
 
     /// A clone of this client whose writes of available spaces replace only the versions in `context`, which is that of
     /// [a read](Entries::context). Without a context, a write replaces every version that its member has, including one
-    /// that arrived after the read.
+    /// that arrived after the read. A write of a key that the read did not cover fails with [`ClientError::Invalid`].
     pub fn replacing(&self, context: Context) -> Client {
         let mut client = self.clone();
         client.consistency.context = Some(Arc::new(context));
@@ -266,7 +271,7 @@ impl Client {
         });
         let read = read.await?;
         self.consistency.absorb(read.token)?;
-        let context = read.context.as_deref().map(decode_vector).transpose();
+        let context = read.context.as_deref().map(Context::from_bytes).transpose();
         let context = context
             .map_err(|why| ClientError::Unexpected(format!("the member's context: {why}")))?;
         let entry = |entry: proto::Entry| Entry {
@@ -278,7 +283,7 @@ impl Client {
             entries: read.entries.into_iter().map(entry).collect(),
             more: read.more,
             revision: read.revision,
-            context: context.map(Context),
+            context,
             left_out: Vec::new(),
         })
     }
@@ -348,7 +353,12 @@ impl Client {
         command: &Command,
     ) -> Result<proto::WriteResponse, ClientError> {
         let touched = catalog.touched_by(command);
-        let client = self.limited(began, touched.iter().filter_map(|it| it.mode.timeout()));
+        let timeouts = touched.iter().filter_map(|it| it.mode.timeout());
+        let mut client = self.limited(began, timeouts.map(|timeout| timeout + GRACE));
+        if touched.iter().any(|it| it.mode.timeout().is_some()) {
+            let cutoff = client.consistency.cutoff.insert(Cutoff::default());
+            cutoff.set(catalog, command, began);
+        }
         if touched.iter().any(|space| space.mode.is_available()) {
             if let Some((key, value)) = self.plain_write(command) {
                 return client.write_available(key, value).await;
@@ -409,7 +419,7 @@ impl Client {
             token: self.consistency.request_token(),
             key: key.clone(),
             value: value.cloned(),
-            context: context.as_ref().map(|context| context.0.to_bytes().into()),
+            context: context.as_ref().map(|context| context.to_bytes()),
         };
         let written = self
             .inner

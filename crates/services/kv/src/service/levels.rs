@@ -6,19 +6,22 @@
 //! | sequential | this member's state, once it has reached the token's revision | refused |
 //! | causal, session guarantees | the same | this member's state, once it covers the token's vector |
 //! | eventual | this member's state | this member's state |
+//!
+//! A member answers for ordered spaces only once it has caught up with a leader since it started.
 
 use super::pipeline::{AvailableFilter, Responses};
 use super::{KvService, invalid, mismatch, unless_refused};
+use crate::client::key_after;
 use crate::item::VALUE_BYTES_MAX;
 use crate::level::Level;
 use crate::proto;
 use crate::proto::levels_server::{Levels, LevelsServer};
 use crate::spaces::{
     Catalog, Defined, IMPOSSIBLE, Mode, NO_ORDER, Spaces, TOKEN_WAIT, behind, impossible, now_ms,
-    stored_key, user_key,
+    refused_for_now, stored_key, user_key,
 };
 use crate::state::{Map, Query, RANGE_BYTES_MAX, RANGE_ITEMS_MAX, Response as Answer};
-use crate::token::{SessionToken, decode_vector};
+use crate::token::{Context, SessionToken};
 use crate::wire::{self, Invalid};
 use bytes::Bytes;
 use futures_util::future::join;
@@ -96,11 +99,19 @@ impl LevelsService {
                 return Ok(result);
             }
             if Instant::now() >= deadline {
+                self.spaces.check_caught_up()?;
                 return Err(behind(self.kv.replica.id()));
             }
             sleep(pause).await;
             pause = PAUSE_MAX.min(2 * pause);
         }
+    }
+
+    fn lacks_definitions(&self) -> Status {
+        refused_for_now(format!(
+            "member {} has not applied the latest definitions of key spaces",
+            self.kv.replica.id().0
+        ))
     }
 
     async fn read_ordered(
@@ -112,7 +123,7 @@ impl LevelsService {
         let (answer, revision) = match level {
             Level::Linearizable => self.kv.read(query, true).await?,
             _ => {
-                // A restarted member begins at its snapshot, so even the session's own member may have to catch up.
+                self.spaces.check_caught_up()?;
                 let required = token.before_read(level).revision;
                 let caught_up = || async {
                     let (map, index) = self
@@ -125,11 +136,16 @@ impl LevelsService {
                     Ok((revision >= required).then_some((map, revision)))
                 };
                 let (map, revision) = self.wait_until(caught_up).await?;
-                match unless_refused(map.query(&query)) {
-                    Ok(answer) => (answer, Some(revision)),
-                    // The map and the durable catalog differ for a moment after a definition has changed.
-                    Err(_) => return Err(behind(self.kv.replica.id())),
+                // The map and the durable catalog differ for a moment after a definition has changed.
+                let answer = unless_refused(map.query(&query));
+                let answer = answer.map_err(|_| self.lacks_definitions())?;
+                // A key that the map lacks may be in a space whose keys have arrived before its definition.
+                let (available, known) = (self.spaces.available(), map.extended.spaces.version);
+                if !matches!(answer, Answer::Got(Some(_))) && available.has_space_after(known).await
+                {
+                    return Err(self.lacks_definitions());
                 }
+                (answer, Some(revision))
             }
         };
         let (items, more) = match answer {
@@ -160,16 +176,18 @@ impl LevelsService {
     ) -> Result<proto::ReadResponse, Status> {
         check_level(space, level)?;
         let (available, after) = (self.spaces.available(), token.before_read(level).vector);
-        let (entries, more, vector) = match query {
+        let (entries, more, vector, keys) = match query {
             Query::Get { key } => {
                 let (entry, vector) = available.get(stored_key(space.id, &key), after).await?;
-                let entry = resolved(key, space.policy().resolve(&entry));
-                (entry.into_iter().collect(), false, vector)
+                let entry = resolved(key.clone(), space.policy().resolve(&entry));
+                (entry.into_iter().collect(), false, vector, (key, None))
             }
             Query::Range { start, end, limit } => {
                 let snapshot = available.snapshot(after).await?;
                 let (entries, more) = range(&snapshot, space, &start, &end, limit);
-                (entries, more, snapshot.token().clone())
+                let last = entries.last().filter(|_| more);
+                let end = last.map_or(end, |last| key_after(&last.key));
+                (entries, more, snapshot.token().clone(), (start, Some(end)))
             }
         };
         token.spaces = token.spaces.max(space.id);
@@ -177,7 +195,7 @@ impl LevelsService {
         Ok(proto::ReadResponse {
             entries,
             more,
-            context: Some(vector.to_bytes().into()),
+            context: Some(Context::new(token.cluster, keys, vector).to_bytes()),
             ..proto::ReadResponse::default()
         })
     }
@@ -270,14 +288,16 @@ impl Levels for LevelsService {
         if value_bytes > VALUE_BYTES_MAX {
             return Err(invalid(Invalid::ValueTooLong(value_bytes)));
         }
-        let context = request.context.as_deref().map(decode_vector).transpose();
-        let context = context.map_err(|why| bad_request(format!("the context: {why}")))?;
+        let context = request.context.as_deref().map(Context::from_bytes);
+        let context = context.transpose().map_err(bad_request)?;
         let (mut token, catalog) = self.enter(request.token).await?;
         let Some(space) = catalog.available_of(&key) else {
             let why = format!("{IMPOSSIBLE} an ordered key space: write its keys with Kv.Write");
             return Err(bad_request(why));
         };
         check_level(space, level)?;
+        let context = context.map(|context| context.versions_of(token.cluster, &key));
+        let context = context.transpose().map_err(bad_request)?;
         let policy = space.policy();
         let operation = match request.value {
             None => policy.delete(),

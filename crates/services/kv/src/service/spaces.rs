@@ -99,6 +99,7 @@ impl LevelsService {
         let extension = match request.change {
             Some(Change::Define(space)) => {
                 let space = Space::try_from(space).map_err(bad_request)?;
+                space.check_reserved().map_err(bad_request)?;
                 if self.kv.replica.status().role == RoleName::Leader {
                     let members = self.kv.replica.voters().len();
                     space.mode.check_members(members).map_err(bad_request)?;

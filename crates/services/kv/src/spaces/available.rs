@@ -3,7 +3,7 @@
 //! A key is stored under the id of its space (8 bytes, big-endian) and then the whole key. Reads are answered by the
 //! machine's outputs, so they reflect only durable writes.
 
-use super::{Catalog, Conflicts, Defined, Mode};
+use super::{Catalog, Conflicts, Defined, Mode, refused_for_now};
 use crate::item::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::proto;
 use crate::state::Map;
@@ -208,7 +208,7 @@ impl Available {
             Refusal::Full { .. } | Refusal::TooManySiblings { .. } => {
                 Status::failed_precondition(reason.to_string())
             }
-            _ => elsewhere(format!("member {}: {reason}", self.me.0), ""),
+            _ => refused_for_now(format!("member {}: {reason}", self.me.0)),
         }
     }
 
@@ -248,7 +248,7 @@ impl Available {
         let mut writes = self.shared.writes.lock();
         if writes.paused_until.is_some_and(|end| Instant::now() < end) {
             let why = format!("member {} is about to be removed", self.me.0);
-            return Err(elsewhere(why, ""));
+            return Err(refused_for_now(why));
         }
         writes.in_flight += 1;
         Ok(InFlight(&self.shared.writes))
@@ -267,6 +267,14 @@ impl Available {
         let bytes = values.iter().map(Exported::size_bytes).sum();
         let import = |id| Command::Import { id, values };
         written(self.request(bytes, false, import).await?)
+    }
+
+    /// Whether gossip has delivered keys of a space that was defined after the catalog of `version`.
+    pub(crate) async fn has_space_after(&self, version: u64) -> bool {
+        let first = stored_key(version.saturating_add(1), &[]);
+        let has_keys =
+            move |it: &Gossip| it.store().data().list(&[], Some(&first)).next().is_some();
+        self.handle.look(has_keys).await.unwrap_or(false)
     }
 
     /// Deletes the keys of all spaces that were removed up to the version of `catalog`.
@@ -306,7 +314,7 @@ pub(crate) fn behind(member: NodeId) -> Status {
          session",
         member.0
     );
-    elsewhere(why, "")
+    refused_for_now(why)
 }
 
 pub(crate) fn now_ms() -> u64 {

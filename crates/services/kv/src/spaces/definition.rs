@@ -10,6 +10,9 @@ use std::time::Duration;
 /// The maximum number of key spaces.
 pub const SPACES_MAX: usize = 256;
 
+/// The prefix under which the saga service stores its state, with compare-and-swap and watches.
+const SAGAS: &str = "saga/";
+
 /// The longest timeout of a CP space.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
@@ -156,6 +159,11 @@ pub enum SpaceError {
         "a maximum lag of 0 makes every write wait for all members, which is not available: use a CP space with the quorum all"
     )]
     NoLag,
+    /// An AP space would have keys under this prefix, which a built-in service uses.
+    #[error(
+        "keys under {0:?} belong to a built-in service that needs one order of all writes, so an AP space cannot include them: use another prefix"
+    )]
+    Reserved(&'static str),
     /// The quorum is not a majority.
     #[error(
         "a quorum of {quorum} of {members} members is not a majority, so both sides of a partition could accept writes: use a larger quorum or an AP space"
@@ -242,6 +250,17 @@ impl Space {
         space
             .map_err(|_| SpaceError::Expected("an encoded key space"))?
             .try_into()
+    }
+
+    /// Checks that the space leaves the keys of built-in services in the log. Stored definitions are not checked, so that
+    /// a member can still load such a space and remove it.
+    pub(crate) fn check_reserved(&self) -> Result<(), SpaceError> {
+        let sagas = SAGAS.as_bytes();
+        let overlaps = self.prefix.starts_with(sagas) || sagas.starts_with(&self.prefix);
+        match overlaps && self.mode.is_available() {
+            true => Err(SpaceError::Reserved(SAGAS)),
+            false => Ok(()),
+        }
     }
 
     /// The prefix, for messages.

@@ -3,16 +3,21 @@
 //! A restarted member applies its log only from the last snapshot on, and only once a leader reports the commit index. So
 //! without a majority its map may lack the definitions. The file `key-spaces` in the data directory has the latest ones
 //! that the member has applied: an encoded `StoredSpaces`, and its CRC-32.
+//!
+//! For the same reason the map may lack keys that the member had before. The keeper therefore also records whether the
+//! member has caught up with a leader since it started.
 
 use super::{Available, Catalog};
 use crate::proto;
-use crate::state::Map;
+use crate::state::{Map, Query};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use quorate::{NodeId, Replica, RoleName};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -30,6 +35,7 @@ pub(super) struct Keeper {
     path: PathBuf,
     /// Always durable, so that a space which has accepted a write is known after a restart.
     catalog: Mutex<Catalog>,
+    has_caught_up: AtomicBool,
     /// Locked during a refresh.
     told: tokio::sync::Mutex<Told>,
 }
@@ -47,6 +53,7 @@ impl Keeper {
         let path = replica.node().options().data.join(FILE);
         let keeper = Arc::new(Keeper {
             catalog: Mutex::new(read(&path)),
+            has_caught_up: AtomicBool::new(false),
             told: Default::default(),
             replica,
             available,
@@ -56,7 +63,7 @@ impl Keeper {
         tokio::spawn(async move {
             tokio::select! {
                 () = running.follow() => {}
-                () = running.sweep() => {}
+                () = async { running.catch_up().await; running.sweep().await } => {}
                 () = running.replica.stopped() => {}
             }
         });
@@ -65,6 +72,23 @@ impl Keeper {
 
     pub(super) fn catalog(&self) -> Catalog {
         self.catalog.lock().clone()
+    }
+
+    /// Whether the map has had all that was committed when this member started.
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Acquire)
+    }
+
+    /// Returns after one linearizable read of this member's map. The end of its own log would not do as the goal,
+    /// because a new or restored member has an empty one.
+    async fn catch_up(&self) {
+        while self.replica.knows_leader().await {
+            let read = self.replica.read_here(Query::Get { key: Bytes::new() });
+            if read.await.is_ok() {
+                return self.has_caught_up.store(true, Ordering::Release);
+            }
+            sleep(POLL).await;
+        }
     }
 
     async fn follow(&self) {
