@@ -56,9 +56,16 @@ pub enum Record {
     Delete,
 }
 
-/// The source has the item on disk, and promises to replicate it.
+/// What a site reports.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Acknowledged;
+pub enum Output {
+    /// The source has the item on disk, and promises to replicate it.
+    Acknowledged,
+    /// The replica refuses requests from now on.
+    Refusing,
+    /// The replica takes requests again.
+    Serving,
+}
 
 impl Machine for Site {
     /// Whether the source gives up.
@@ -69,7 +76,7 @@ impl Machine for Site {
     type Record = Record;
     /// Whether the disk has the item.
     type Durable = bool;
-    type Output = Acknowledged;
+    type Output = Output;
 
     fn apply(has_item: &mut bool, record: &Record) {
         *has_item = *record == Record::Store;
@@ -83,10 +90,17 @@ impl Machine for Site {
         match event {
             Event::Command(Command::Write) => {
                 fx.persist(Record::Store);
-                fx.output(Acknowledged);
+                fx.output(Output::Acknowledged);
                 self.send(fx);
             }
-            Event::Command(command) => self.is_unavailable = command == Command::BeginOutage,
+            Event::Command(Command::BeginOutage) => {
+                self.is_unavailable = true;
+                fx.output(Output::Refusing);
+            }
+            Event::Command(Command::EndOutage) => {
+                self.is_unavailable = false;
+                fx.output(Output::Serving);
+            }
             Event::Receive { message, .. } => match message {
                 Message::Item if self.is_unavailable => fx.send(SOURCE, Message::Unavailable),
                 Message::Item => {
@@ -130,7 +144,8 @@ pub fn scenario(gives_up: bool) -> Scenario<Site> {
             _ => None,
         })
         .always(NOT_LOST, |state| {
-            let is_acknowledged = state.clients().outputs().next().is_some();
+            let mut outputs = state.clients().outputs();
+            let is_acknowledged = outputs.any(|output| *output == Output::Acknowledged);
             !is_acknowledged || state.nodes().any(|node| *node.durable())
         })
         .sometimes("the item has moved to the replica", |state| {
