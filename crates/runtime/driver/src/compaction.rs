@@ -10,8 +10,9 @@ use tokio::time::Instant;
 /// How often a driver looks how much its group holds back.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// A group that holds back less than this, one file of the log, is not compacted.
-pub(crate) const HELD_BACK_BYTES_MIN: u64 = 64 << 20;
+/// A group that holds back less than this is not compacted. The file with its first record does not count, so it is
+/// compacted at most once for each file of the log.
+pub(crate) const HELD_BACK_BYTES_MIN: u64 = 16 << 20;
 
 /// A group may hold back so many times the bytes that it needs: a higher number writes less, a lower one keeps less.
 const HELD_BACK_PER_NEEDED: u64 = 4;
