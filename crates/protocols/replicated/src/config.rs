@@ -18,7 +18,7 @@ pub struct Config<S: StateMachine> {
     pub election_ticks: Ticks,
     /// The time between two heartbeats, in ticks; well below the election timeout.
     pub heartbeat_ticks: u32,
-    /// How long a follower votes for no other node after a [promise](crate::Promise) to its leader, in ticks. A
+    /// How long a follower votes for no other node after a promise to its leader, in ticks. A
     /// restarted node votes for nobody for as long. Must be the same duration on every member, whatever its tick
     /// length; 0 if no leader uses leases.
     pub promise_ticks: u32,
