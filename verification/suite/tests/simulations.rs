@@ -59,7 +59,12 @@ fn protocols_hold_under_faults() {
 #[ignore = "rare states take a hundred runs; CI runs it"]
 fn simulations_reach_everything_that_they_count() {
     each_protocol(|protocol| {
-        let is_reached = |coverage: &Coverage| coverage.values().all(|count| *count > 0);
+        // SWIM has no clients: its timers drive it.
+        let is_exempt = |counter: &str| (protocol.name, counter) == ("swim", "requests");
+        let is_reached = |coverage: &Coverage| {
+            let mut counters = coverage.iter();
+            counters.all(|(counter, count)| *count > 0 || is_exempt(counter))
+        };
         let coverage = runs_until(protocol, is_reached);
         assert!(is_reached(&coverage), "{}: {coverage:?}", protocol.name);
     });
