@@ -42,7 +42,7 @@ pub async fn catch_up(setup: Setup, behind: usize, writers: usize) {
     eprintln!(
         "{behind} entries in {took:?}, from the process's start; {meanwhile} writes meanwhile"
     );
-    assert!(meanwhile > 0, "writes go on meanwhile");
+    assert!(meanwhile > 0, "no write succeeded during the catch-up");
     assert_eq!(
         cluster.leader().await,
         leader,
@@ -50,7 +50,7 @@ pub async fn catch_up(setup: Setup, behind: usize, writers: usize) {
     );
     let acknowledged = load.stop().await;
 
-    // It has them all: the others are not needed.
+    // Once the follower has caught up, every acknowledged write must survive the loss of the leader.
     cluster.caught_up(follower, cluster.applied().await).await;
     cluster.kill(leader.id);
     all_there(&client, &acknowledged).await;

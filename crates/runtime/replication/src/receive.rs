@@ -29,7 +29,7 @@ pub enum ReceiveError<E> {
 enum Arrival {
     /// Its items after this position are new.
     New(Position),
-    /// It was applied before, and may be acknowledged once that is on disk.
+    /// The batch has already been applied. It is acknowledged once its position is on disk.
     Duplicate(oneshot::Receiver<()>),
     Busy,
 }

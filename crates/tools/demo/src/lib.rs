@@ -53,9 +53,9 @@ enum Protocol {
     /// A key-value store on Raft: its leader is killed, and nothing is lost.
     #[value(alias = "raft")]
     Kv,
-    /// The same store and the same fault on Multi-Paxos.
+    /// A key-value store on Multi-Paxos: its leader is killed, and nothing is lost.
     MultiPaxos,
-    /// The same store and the same fault on ZAB, the protocol of ZooKeeper.
+    /// A key-value store on ZAB, ZooKeeper's protocol: its leader is killed, and nothing is lost.
     Zab,
     /// A chat over causal broadcast: a member is killed, and no answer comes before its question.
     Broadcast,

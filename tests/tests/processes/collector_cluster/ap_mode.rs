@@ -7,7 +7,7 @@ use super::{TRACES, all_have, said, sealed_with, spans};
 
 const AP: &str = "mode = \"ap\"\n";
 
-/// What a node answers to a search for all traces.
+/// Searches all traces at `node`, and returns the JSON of the answer as text.
 fn search(cluster: &CollectorCluster, node: usize) -> String {
     cluster.nodes[node]
         .json("/api/quorate/search?limit=1")

@@ -28,9 +28,9 @@ const FAILURES_MAX: usize = 2;
 /// The member at which an operation is made.
 #[derive(Clone, Copy)]
 pub(super) enum At {
-    /// It must answer.
+    /// A member that must answer the operation.
     Answering(u32),
-    /// It may refuse or remain silent.
+    /// A member that may refuse the operation, or not answer at all.
     Trying(u32),
 }
 
