@@ -264,6 +264,69 @@ fn zipkin_spans_keep_their_sides_endpoints_and_errors() {
     }
     let old = json!([{"traceId": "1", "id": "1", "binaryAnnotations": []}]);
     assert!(error(old.to_string().as_bytes()).contains("version 1"));
+    let received = json!({"timestamp": 1, "value": "sr", "endpoint": {"serviceName": "shop"}});
+    let untagged = json!([{"traceId": "1", "id": "1", "annotations": [received]}]);
+    assert!(error(untagged.to_string().as_bytes()).contains("version 1"));
+}
+
+/// A document in each format, on one line, with spans of this name.
+fn in_every_format(name: &str) -> [Value; 7] {
+    let otlp = serde_json::from_str::<Value>(&message(name)).unwrap();
+    [
+        otlp["resourceSpans"][0].clone(),
+        json!({"trace": otlp}),
+        json!({"batches": otlp["resourceSpans"]}),
+        otlp,
+        jaeger(name),
+        zipkin(name),
+        zipkin(name)[0].clone(),
+    ]
+}
+
+#[test]
+fn each_line_is_read_in_its_own_format() {
+    for first in in_every_format("one") {
+        for second in in_every_format("two") {
+            for before in ["", "{}\n", "[]\n", "{\"resourceLogs\":[]}\n"] {
+                let file = format!("{before}{first}\n{second}\n");
+                let batch = whole(file.as_bytes());
+                let mut names = names(&batch);
+                names.dedup();
+                assert_eq!(names, ["one", "two"], "{file}");
+            }
+        }
+    }
+}
+
+#[test]
+fn otlp_with_invalid_json_does_not_hide_another_format() {
+    let odd = message("odd").replace("\"name\"", "\"x\":NaN,\"name\"");
+    let otlp = format!("{odd}{}", message("one"));
+    assert_eq!(names(&whole(otlp.as_bytes())), ["odd", "one"]);
+    let file = parse(format!("{otlp}{}", jaeger("two")).as_bytes());
+    assert_eq!(names(&file.batch), ["one", "two", "two"]);
+    assert!(file.warnings[0].starts_with("lines 1 to 2: left out"));
+}
+
+#[test]
+fn documents_of_an_unknown_format_are_reported() {
+    let unknown = json!({"name": "two", "context": {"span_id": "0x1"}});
+    for known in in_every_format("one") {
+        let file = parse(format!("{unknown}\n{known}").as_bytes());
+        assert_eq!(
+            file.warnings,
+            ["line 1: left out, because its format is not known"]
+        );
+        // Zipkin's reader takes the document for a span with an invalid id.
+        let file = parse(format!("{known}\n{unknown}").as_bytes());
+        assert_eq!(
+            file.warnings.len() + file.batch.refused().total() as usize,
+            1,
+            "{known}"
+        );
+    }
+    let list = format!("[{},{}]", message("one"), jaeger("two"));
+    assert!(parse(list.as_bytes()).warnings[0].starts_with("1 of the 2 values"));
 }
 
 /// Replaces the value at a position, in the order in which the values are written.

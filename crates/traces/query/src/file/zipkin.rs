@@ -29,7 +29,7 @@ pub(super) fn convert(content: &[u8], warnings: &mut Vec<String>) -> Result<Byte
     for (at, raw) in raw.into_iter().enumerate() {
         let line = lines.of(raw);
         match serde_json::from_str::<Value>(raw.get()) {
-            Ok(span) if !span["binaryAnnotations"].is_null() => {
+            Ok(span) if is_version_1(&span) => {
                 return Err(
                     "the file is in version 1 of Zipkin's JSON; save the trace from /api/v2"
                         .to_owned(),
@@ -47,6 +47,13 @@ pub(super) fn convert(content: &[u8], warnings: &mut Vec<String>) -> Result<Byte
         }
     }
     otlp_from_json_lines(messages.as_bytes()).map_err(|error| error.to_string())
+}
+
+/// Version 1 has tags as `binaryAnnotations`, and names the service in each annotation instead of in the span.
+fn is_version_1(span: &Value) -> bool {
+    let has_endpoint = |annotation: &Value| !annotation["endpoint"].is_null();
+    !span["binaryAnnotations"].is_null()
+        || (span["localEndpoint"].is_null() && list(&span["annotations"]).iter().any(has_endpoint))
 }
 
 fn raw_spans(content: &str) -> serde_json::Result<Vec<&RawValue>> {
