@@ -105,6 +105,17 @@ walk("search: TraceQL", async (page) => {
   await seen(page, ".chart", "payments", "cart");
 }, { picture: "traceql", refused: true });
 
+walk("partial lists of services and operations say so", async (page) => {
+  const partial = (data, msg) => (route) => route.fulfill({ json: { data, errors: [{ code: 206, msg }] } });
+  await page.route("**/api/services", partial(["cart"], "Services are missing."));
+  await page.route("**/api/operations?*", partial([{ name: "get" }], "Operations are missing."));
+  await page.goto(`${base}/#/search?service=cart`);
+  await seen(page, ".filters", "Partial answer: Services are missing.", "Partial answer: Operations are missing.");
+  await page.goto(`${base}/#/search`);
+  await page.getByText("Operations are missing.").waitFor({ state: "detached" });
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+});
+
 walk("warnings and partial answers are shown", async (page) => {
   await page.route("**/api/quorate/**", async (route) => {
     const json = await (await route.fetch()).json();

@@ -84,13 +84,22 @@ export const operationMetrics = (signal) => get(`${OWN}/operations`, undefined, 
 /** Who calls whom. */
 export const serviceGraph = (signal) => get(`${OWN}/service-graph`, undefined, signal);
 
-/** Names of the services seen. */
-export const services = async (signal) => (await get("api/services", undefined, signal)).data ?? [];
+/** A list of Jaeger's API as `{names, warnings, complete}`, with each name once. */
+function listed(names, { errors }) {
+  const warnings = (errors ?? []).map((error) => error.msg);
+  return { names: [...new Set(names)], warnings, complete: warnings.length === 0 };
+}
 
-/** Names of a service's operations, each once. */
+/** The names of the services seen. */
+export async function services(signal) {
+  const answer = await get("api/services", undefined, signal);
+  return listed(answer.data ?? [], answer);
+}
+
+/** The names of a service's operations. */
 export async function operations(service, signal) {
-  const { data } = await get("api/operations", { service }, signal);
-  return [...new Set((data ?? []).map((operation) => operation.name))].sort();
+  const answer = await get("api/operations", { service }, signal);
+  return listed((answer.data ?? []).map((operation) => operation.name).sort(), answer);
 }
 
 /** Addresses of a trace in other forms. */

@@ -28,6 +28,7 @@ class SearchView {
   constructor(root) {
     this.aborter = new AbortController();
     this.lists = { services: h("datalist", { id: "services" }), operations: h("datalist", { id: "operations" }) };
+    this.listNotes = { services: h("div", { class: "list-note", hidden: true }), operations: h("div", { class: "list-note", hidden: true }) };
     this.form = this.drawForm();
     this.results = h("section", { class: "results", "aria-label": "Traces found", "aria-live": "polite" });
     root.append(h("div", { class: "search" }, this.form, h("div", { class: "search-main" }, this.drawQuery(), this.results), Object.values(this.lists)));
@@ -57,7 +58,9 @@ class SearchView {
       text("start", "From", { type: "datetime-local", step: "1" }), text("end", "To", { type: "datetime-local", step: "1" }));
     const form = h("form", { id: "filters", class: "filters", "aria-label": "Search", on: { submit: (event) => this.submit(event) } },
       text("service", "Service", { list: "services", placeholder: "any", type: "search", on: { change: () => this.offerOperations() } }),
+      this.listNotes.services,
       text("operation", "Operation", { list: "operations", placeholder: "any", type: "search" }),
+      this.listNotes.operations,
       text("tags", "Tags", { placeholder: "http.status_code=500 user=\"a b\"", title: "key=value, several with spaces between; quotes around values with spaces" }),
       h("div", { class: "pair" }, text("minDuration", "Longer than", { placeholder: "10ms" }), text("maxDuration", "Shorter than", { placeholder: "1.5s" })),
       choice("lookback", "Time", LOOKBACKS),
@@ -110,10 +113,16 @@ class SearchView {
     this.run();
   }
 
+  // Fills the suggestions of a field, and says below the field if they are partial.
+  offer(list, answer) {
+    this.lists[list].replaceChildren(...answer.names.map((value) => h("option", { value })));
+    this.listNotes[list].replaceChildren(warnings(answer));
+    this.listNotes[list].hidden = answer.complete;
+  }
+
   async offerServices() {
     try {
-      const names = await api.services(this.aborter.signal);
-      this.lists.services.replaceChildren(...names.map((value) => h("option", { value })));
+      this.offer("services", await api.services(this.aborter.signal));
     } catch {
       // Without the list the name is typed; the search itself says what is wrong.
     }
@@ -123,11 +132,11 @@ class SearchView {
     const service = this.form.elements.service.value.trim();
     if (service === this.operationsOf) return;
     this.operationsOf = service;
-    this.lists.operations.replaceChildren();
+    this.offer("operations", { names: [], complete: true });
     if (service === "") return;
     try {
-      const names = await api.operations(service, this.aborter.signal);
-      if (service === this.operationsOf) this.lists.operations.replaceChildren(...names.slice(0, 1000).map((value) => h("option", { value })));
+      const answer = await api.operations(service, this.aborter.signal);
+      if (service === this.operationsOf) this.offer("operations", answer);
     } catch {
       // As with services.
     }

@@ -225,6 +225,18 @@ pub trait TraceStore: Send + Sync + 'static {
     /// The operations of a service, of one kind or of all, sorted.
     fn operations(&self, service: &str, kind: Option<SpanKind>) -> Vec<(String, SpanKind)>;
 
+    /// Whether [`services`](TraceStore::services) may leave out services of stored traces, because of a limit on the number
+    /// or the length of names. The default implementation returns `false`.
+    fn lacks_services(&self) -> bool {
+        false
+    }
+
+    /// As [`lacks_services`](TraceStore::lacks_services), for the [operations](TraceStore::operations) of a service.
+    fn lacks_operations(&self, service: &str) -> bool {
+        let _ = service;
+        false
+    }
+
     /// Keys of attributes, a thousand at most for each scope, from the newest traces that can be read in 30 seconds. Use
     /// [`scan_keys`](TraceStore::scan_keys) to set the limits and to learn whether the list is complete.
     ///

@@ -54,12 +54,13 @@ fn list<T>(
 /// The store does not know its names by trace, so it lists all of them, whatever the node's share.
 pub(super) fn local_services(node: &mut Node<'_>) -> Result<Names, EngineError> {
     let mut services = BTreeSet::from_iter(node.source.store().services());
-    each_recent(node, Condition::True, &mut |service, _, _| {
+    let lacks_names = node.source.store().lacks_services();
+    let has_seen_all = each_recent(node, Condition::True, &mut |service, _, _| {
         if !services.contains(service) && services.len() <= NAMES_MAX {
             services.insert(service.to_owned());
         }
     })?;
-    warn_if_full(node, services.len());
+    warn_if_partial(node, services.len(), lacks_names && !has_seen_all);
     Ok(services.into_iter().map(|name| (name, 0)).collect())
 }
 
@@ -72,24 +73,25 @@ pub(super) fn local_operations(
     let stored = node.source.store().operations(service, wanted).into_iter();
     let mut operations: Names = stored.map(|(name, kind)| (name, kind as u8)).collect();
     let condition = Condition::Service(Text::Equals(service.to_owned()));
-    each_recent(node, condition, &mut |of, name, kind| {
+    let lacks_names = node.source.store().lacks_operations(service);
+    let has_seen_all = each_recent(node, condition, &mut |of, name, kind| {
         let fits = of == service && wanted.is_none_or(|wanted| wanted == kind);
         if fits && operations.len() <= NAMES_MAX {
             operations.insert((name.to_owned(), kind as u8));
         }
     })?;
-    warn_if_full(node, operations.len());
+    warn_if_partial(node, operations.len(), lacks_names && !has_seen_all);
     Ok(operations)
 }
 
 /// Visits the service, the name and the kind of open spans, and of as many stored spans as [`RECENT`] allows.
 ///
-/// The store's lists come from summaries, which leave out names beyond the first 64 of a trace.
+/// This finds names that the store's bounded lists lack. Returns whether all stored spans were visited.
 fn each_recent(
     node: &mut Node<'_>,
     condition: Condition,
     each: &mut dyn FnMut(&str, &str, SpanKind),
-) -> Result<(), EngineError> {
+) -> Result<bool, EngineError> {
     node.each_open(&mut |_, spans| {
         for span in spans {
             each(span.service, span.name, span.kind);
@@ -99,7 +101,8 @@ fn each_recent(
     scan.condition = condition;
     scan.deadline = node.deadline;
     let end = Instant::now() + RECENT;
-    node.source.store().scan_columns(&scan, &mut |columns| {
+    let mut is_stopped = false;
+    let scanned = node.source.store().scan_columns(&scan, &mut |columns| {
         let mut is_seen = vec![false; columns.classes.len()];
         for number in &columns.class {
             if !std::mem::replace(&mut is_seen[*number as usize], true) {
@@ -107,17 +110,22 @@ fn each_recent(
                 each(&class.service, &class.name, class.kind);
             }
         }
-        match Instant::now() < end {
-            true => Next::Continue,
-            false => Next::Stop,
+        is_stopped = Instant::now() >= end;
+        match is_stopped {
+            true => Next::Stop,
+            false => Next::Continue,
         }
     })?;
-    Ok(())
+    Ok(!is_stopped && scanned.partial.is_none())
 }
 
-fn warn_if_full(node: &mut Node<'_>, names: usize) {
+fn warn_if_partial(node: &mut Node<'_>, names: usize, lacks_names: bool) {
     if names >= NAMES_MAX {
         let warning = format!("The list has {NAMES_MAX} names or more, so some may be missing.");
         node.report.warn(warning);
+    } else if lacks_names {
+        node.report.warn(
+            "Some names may be missing, because there are too many services or span names, or they are too long. A search still finds them.",
+        );
     }
 }

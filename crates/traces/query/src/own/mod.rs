@@ -172,12 +172,15 @@ async fn service_graph(State(asker): State<Asker>) -> Result<Response, Failed> {
     Ok(report.await?)
 }
 
-/// A report of statistics, which is marked as partial if there are `gaps`.
+/// A report of statistics, which is marked as partial if there are `gaps`. The headers also have the report's own
+/// warnings, which are about names beyond its limits.
 fn with_gaps(mut report: serde_json::Value, gaps: &[String]) -> Response {
+    let own = report["warnings"].as_array().into_iter().flatten();
+    let own = own.filter_map(|warning| warning.as_str().map(str::to_owned));
+    let all: Vec<String> = gaps.iter().cloned().chain(own).collect();
     if !gaps.is_empty() {
-        let others = report["warnings"].as_array().cloned().unwrap_or_default();
-        report["warnings"] = gaps.iter().map(|gap| json!(gap)).chain(others).collect();
+        report["warnings"] = json!(all);
         report["complete"] = json!(false);
     }
-    warnings::http(as_json(report.to_string()), gaps)
+    warnings::http(as_json(report.to_string()), &all)
 }

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Request;
 use prost::Message;
 use quorate_query::engine::{self, EngineError, Partial};
-use quorate_query::{Limits, jaeger_storage, proto, tempopb};
+use quorate_query::{Limits, Source, jaeger_storage, proto, tempopb};
 use quorate_trace::wire::encode;
 use serde_json::json;
 
@@ -390,9 +390,76 @@ async fn operations_beyond_those_of_a_summary_are_listed() {
     let names: Vec<_> = (0..100).map(|number| format!("step {number}")).collect();
     let spans = (1..).zip(&names);
     let spans = spans.map(|(id, name)| ("shop", &**name, 1, id, id - 1, 0, 1, json!({})));
-    let router = router_of(Node::with([otlp(1, &spans.collect::<Vec<_>>())]));
-    let listed = json(&router, "/api/services/shop/operations", &[]).await;
+    let node = without_scans(Node::with([otlp(1, &spans.collect::<Vec<_>>())]));
+    let listed = json(&router_of(node), "/api/services/shop/operations", &[]).await;
     assert_eq!(listed["total"], 100);
+    assert!(listed["errors"].is_null());
+}
+
+/// A node that lists only the names in its store's table, as if its traces were too many to scan.
+fn without_scans(mut node: Node) -> Node {
+    node.time_limit = Duration::ZERO;
+    node
+}
+
+#[tokio::test]
+async fn every_list_of_names_reports_names_that_a_node_left_out() {
+    const REASON: &str = "Some names may be missing";
+    let long = "x".repeat(513);
+    let trace = |id, service, name| otlp(id, &[(service, name, 2, 1, 0, 0, 5, json!({}))]);
+    let wordy = || Node::with([trace(2, "shop", &*long), trace(3, &*long, "GET /")]);
+    let cluster = |second| Cluster {
+        nodes: vec![Node::with([small(1), trace(4, "cart", "GET /")]), second],
+        assignment: |_| 0,
+        unreachable: None,
+    };
+    let partial = cluster(without_scans(wordy())).router(Limits::default());
+    let whole = cluster(without_scans(Node::with([small(2)]))).router(Limits::default());
+    let shop = [("service", "shop")];
+    for (path, place) in [
+        ("/api/services", "/errors/0/msg"),
+        ("/api/services/shop/operations", "/errors/0/msg"),
+        ("/api/operations", "/errors/0/msg"),
+        ("/api/v3/services", "/warnings/0"),
+        ("/api/v3/operations", "/warnings/0"),
+    ] {
+        let answer = call(&partial, path, &shop).await;
+        assert!(warning(&answer).starts_with(REASON), "{path}");
+        assert_eq!(answer.json().pointer(place), Some(&json!(warning(&answer))));
+        let answer = call(&whole, path, &shop).await;
+        assert_eq!((warning(&answer), answer.json().pointer(place)), ("", None));
+    }
+    for path in [
+        "/tempo/api/search/tag/service.name/values",
+        "/tempo/api/v2/search/tag/resource.service.name/values",
+    ] {
+        let answer = call(&partial, path, &[]).await;
+        assert!(warning(&answer).starts_with(REASON), "{path}");
+        assert_eq!(answer.json()["metrics"]["totalJobs"], 2);
+        assert_eq!(warning(&call(&whole, path, &[]).await), "");
+    }
+    let request = jaeger_storage::GetOperationsRequest {
+        service: "shop".to_owned(),
+        ..Default::default()
+    };
+    for method in ["GetServices", "GetOperations"] {
+        let path = format!("/jaeger.storage.v2.TraceReader/{method}");
+        assert!(warning(&rpc(&partial, &path, &request).await.0).starts_with(REASON));
+        assert_eq!(warning(&rpc(&whole, &path, &request).await.0), "");
+    }
+    let other = call(&partial, "/api/services/cart/operations", &[]).await;
+    assert_eq!(warning(&other), "");
+}
+
+#[tokio::test]
+async fn statistics_report_operations_that_are_counted_together() {
+    let (node, long) = (Node::new(), "x".repeat(5_000));
+    let batch = scan(otlp(1, &[("shop", &*long, 2, 1, 0, 0, 5, json!({}))]));
+    node.span_metrics()
+        .observe(&batch.spans().collect::<Vec<_>>());
+    let answer = call(&router_of(node), "/api/quorate/operations", &[]).await;
+    assert!(warning(&answer).contains("Some operations of"));
+    assert_eq!(answer.json()["warnings"], json!([warning(&answer)]));
 }
 
 #[test]

@@ -237,6 +237,17 @@ impl TraceStore for EmbeddedStore {
         operations.unwrap_or_default()
     }
 
+    fn lacks_services(&self) -> bool {
+        let tree = self.tree.read_recursive();
+        tree.as_ref().is_none_or(Tree::lacks_services)
+    }
+
+    fn lacks_operations(&self, service: &str) -> bool {
+        let tree = self.tree.read_recursive();
+        tree.as_ref()
+            .is_none_or(|tree| tree.lacks_operations(service))
+    }
+
     fn tag_keys(&self) -> Result<TagKeys, StoreError> {
         self.read_long(Tree::tag_keys)
     }

@@ -8,6 +8,7 @@
 //!                         s, block number           → the summaries of the block, compressed together
 //!                         i, block number           → its entry: counts, and bounds of its traces
 //!                         j, ...                    → the search index
+//!                         g, ...                    → marks that the table of names lacks some of its names
 //!                         b                         → when the partition was begun
 //!                         l                         → marks the lowest partition number ever used
 //!                         p                         → the store's position when the partition was begun
@@ -157,8 +158,8 @@ impl Tree {
         write_journal_anew(dir)?;
         let heads = db.keyspace("traces", small_values)?;
         let names_keyspace = db.keyspace("names", small_values)?;
-        let names = Names::open(&names_keyspace)?;
         let mut partitions = Partition::open_all(&db)?;
+        let names = Names::open(&names_keyspace, &partitions)?;
         let mark = Mark::open(dir, &partitions)?;
         if partitions.is_empty() {
             partitions.push(Partition::create_first(&db)?);
@@ -425,6 +426,14 @@ impl TraceStore for Tree {
 
     fn operations(&self, service: &str, kind: Option<SpanKind>) -> Vec<(String, SpanKind)> {
         self.names.read().operations(service, kind)
+    }
+
+    fn lacks_services(&self) -> bool {
+        self.names.read().lacks_services()
+    }
+
+    fn lacks_operations(&self, service: &str) -> bool {
+        self.names.read().lacks_operations(service)
     }
 
     fn tag_keys(&self) -> Result<TagKeys, StoreError> {

@@ -1,6 +1,6 @@
 //! One write to the store: fragments become blocks, which are committed in one batch.
 
-use ahash::{HashMap, HashSet};
+use ahash::HashMap;
 use bytes::Bytes;
 use fjall::PersistMode;
 use quorate_trace::TraceId;
@@ -50,7 +50,7 @@ struct Put<'s, 'f> {
     finished_segments: Vec<(Arc<Partition>, Segment)>,
     /// The spans of this put by block and row, which cannot be read from the tree yet.
     spans: HashMap<(u64, u32), Bytes>,
-    names: HashSet<names::Used>,
+    names: names::News,
     batch: fjall::OwnedWriteBatch,
 }
 
@@ -66,7 +66,7 @@ impl<'s, 'f> Put<'s, 'f> {
             heads: HashMap::default(),
             open: HashMap::default(),
             finished: Vec::new(),
-            names: HashSet::default(),
+            names: names::News::default(),
             batch: store.db.batch().durability(Some(PersistMode::SyncData)),
         }
     }
@@ -222,6 +222,9 @@ impl<'s, 'f> Put<'s, 'f> {
     /// Makes it durable, then visible.
     fn commit(mut self) -> Result<(), StoreError> {
         self.close_idle_segments()?;
+        for (partition, _, _) in self.open.values() {
+            self.names.write_gaps(&mut self.batch, partition);
+        }
         for number in self.open.keys().copied().collect::<Vec<_>>() {
             self.close(number)?;
         }
@@ -229,9 +232,8 @@ impl<'s, 'f> Put<'s, 'f> {
             self.batch
                 .insert(&self.store.heads, *trace.bytes(), head.encode());
         }
-        for used in &self.names {
-            used.write(&mut self.batch, &self.store.names_keyspace);
-        }
+        self.names
+            .write_names(&mut self.batch, &self.store.names_keyspace);
         let partitions = self
             .finished
             .iter()
@@ -259,8 +261,7 @@ impl<'s, 'f> Put<'s, 'f> {
         }
         self.writer.segments = self.segments;
         if !self.names.is_empty() {
-            let mut names = self.store.names.write();
-            self.names.into_iter().for_each(|used| names.add(used));
+            self.store.names.write().apply(self.names);
         }
         Ok(())
     }

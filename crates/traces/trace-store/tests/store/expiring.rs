@@ -166,3 +166,41 @@ fn the_files_of_what_expired_are_removed() {
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
 }
+
+#[test]
+fn lists_lack_names_until_their_traces_expire_also_after_a_restart() {
+    let long: &'static str = "x".repeat(513).leak();
+    let temp = tempfile::tempdir().unwrap();
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    let lacks = |store: &EmbeddedStore| {
+        let of = |service| store.lacks_operations(service);
+        [store.lacks_services(), of(long), of("wordy"), of("plain")]
+    };
+    let named = |number, service, name| Trace::new(number, 2, 0).named(service, name).fragment(1);
+    store
+        .put(&[named(1, "plain", "get"), named(2, "wordy", long)])
+        .unwrap();
+    assert_eq!(lacks(&store), [false, false, true, false]);
+    assert!(store.services().contains(&"wordy".to_owned()));
+    store.put(&[named(3, long, "get")]).unwrap();
+    assert_eq!(lacks(&store), [true, true, true, false]);
+    drop(store);
+
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    assert_eq!(lacks(&store), [true, true, true, false]);
+    let all_but = |bytes| Retention {
+        max_age: FOREVER,
+        max_bytes: store.figures().stored_bytes - bytes,
+    };
+    // The first expiry only ends the partition.
+    assert_eq!(store.expire(&all_but(0)).unwrap().traces, 0);
+    store.put(&[named(4, "wordy", "get")]).unwrap();
+    assert_eq!(lacks(&store), [true, true, true, false]);
+    assert_eq!(store.expire(&all_but(1)).unwrap().traces, 3);
+    assert_eq!(lacks(&store), [false; 4]);
+    drop(store);
+    assert_eq!(
+        lacks(&EmbeddedStore::open(temp.path()).unwrap()),
+        [false; 4]
+    );
+}
