@@ -52,11 +52,11 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
     cluster
         .says(
             1,
-            "n1 uses the consensus protocol zab for g1, but n3 uses multi-paxos",
+            "n1 uses the consensus protocol zab, but n3 uses multi-paxos",
         )
         .await;
     cluster
-        .says(3, "n3 uses the consensus protocol multi-paxos for g1")
+        .says(3, "n3 uses the consensus protocol multi-paxos, but")
         .await;
     // The member has taken part in nothing, so its directory may still change its protocol.
     cluster.kill(3);
@@ -85,6 +85,8 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
     );
 
     fs::remove_dir_all(cluster.data(3)).unwrap();
+    let save = "backup save file --config member3.toml";
+    assert_refused(&cluster, save, 4, "has no records of the key-value store");
     let restore = "member restore --config member3.toml";
     assert_refused(
         &cluster,
@@ -139,11 +141,16 @@ async fn features_of_raft_are_refused_by_name_on_other_protocols() {
         assert_refused(
             &cluster,
             "cluster hand-over",
-            3,
+            2,
             &lacks("leadership hand-over"),
         );
-        for line in ["member add 4", "member remove 3", "member remove 3 --force"] {
-            assert_refused(&cluster, line, 3, &lacks("membership changes"));
+        for line in [
+            "member add 4",
+            "member remove 3",
+            "member remove 3 --force",
+            "member replace 3 4",
+        ] {
+            assert_refused(&cluster, line, 2, &lacks("membership changes"));
         }
         let request = quorate_kv::proto::ChangeMembersRequest {
             remove: vec![3],
@@ -169,7 +176,7 @@ async fn features_of_raft_are_refused_by_name_on_other_protocols() {
         assert_refused(
             &cluster,
             "backup save file --config member3.toml",
-            4,
+            2,
             &lacks("salvaging a data directory"),
         );
         assert_refused(&cluster, "conform .", 2, &lacks("quorate conform"));

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
+use quorate::SalvageError;
 use quorate_admin::Cluster;
 use quorate_admin::backup::{
     self, BackupError, Contents, Groups, Restore, Restored, Scope, Source,
@@ -250,9 +251,13 @@ fn failure(error: BackupError) -> Failure {
             source,
         } => Failure::local(format!("{action} {}", path.display()))(source),
         BackupError::Client(error) => error.into(),
-        BackupError::IsDirectory(_) | BackupError::WouldNarrow(_) => {
-            Failure::usage(error.to_string())
-        }
+        BackupError::IsDirectory(_)
+        | BackupError::WouldNarrow(_)
+        | BackupError::Salvage(SalvageError::Unsupported(_)) => Failure::usage(error.to_string()),
+        BackupError::Salvage(SalvageError::Nothing { data, group: KV }) => Failure::fault(format!(
+            "{} has no records of the key-value store",
+            data.display()
+        )),
         BackupError::Invalid { .. } | BackupError::Salvage(_) => Failure::fault(error.to_string()),
         error => Failure::Cluster(error.to_string()),
     }

@@ -1,6 +1,7 @@
 //! `quorate cluster`: a local cluster, the status of a cluster, and leadership transfer.
 
 use clap::{Args, Subcommand};
+use quorate::Unsupported;
 use quorate_admin::{MemberStatus, STATUS_TIMEOUT, Survey};
 use quorate_demo::LocalArgs;
 use quorate_kv::{Client, ClientOptions, Credentials};
@@ -120,6 +121,10 @@ async fn hand_over(
     survey: &Survey,
     to: Option<u32>,
 ) -> Result<Outcome, Failure> {
+    if let Some(consensus) = survey.consensus() {
+        Unsupported::check(consensus, Unsupported::HAND_OVER)
+            .map_err(|error| Failure::usage(error.to_string()))?;
+    }
     let leader = survey.leader().and_then(|leader| {
         let mut members = survey.members.iter();
         members.find(|seen| seen.id == Some(leader) && seen.answer.is_ok())

@@ -7,7 +7,7 @@ use crate::founding::FoundingError;
 use crate::identity::{Incarnation, Start};
 use crate::protocols::Protocols;
 use crate::{Malformed, proto, versions};
-use quorate_machine::{GroupId, NodeId};
+use quorate_machine::NodeId;
 use quorate_tls::HandshakeError;
 use std::ops::RangeInclusive;
 
@@ -121,9 +121,8 @@ pub(crate) enum Refusal {
         me: NodeId,
         ours: RangeInclusive<u32>,
     },
-    #[error("{peer} uses the consensus protocol {theirs} for {group}, but {me} uses {ours}")]
+    #[error("{peer} uses the consensus protocol {theirs}, but {me} uses {ours}")]
     Protocol {
-        group: GroupId,
         peer: NodeId,
         theirs: String,
         me: NodeId,
@@ -203,9 +202,8 @@ impl Hello {
             let meant = self.to;
             return Err(Refusal::NotMe { peer, meant, me });
         }
-        if let Some((group, ours, theirs)) = ours.protocols.conflict(&self.protocols) {
+        if let Some((_, ours, theirs)) = ours.protocols.conflict(&self.protocols) {
             return Err(Refusal::Protocol {
-                group,
                 peer,
                 theirs: theirs.to_owned(),
                 me,

@@ -138,6 +138,7 @@ fn report(progress: Progress) {
 fn failure(error: ChangeError) -> Failure {
     match error {
         ChangeError::Client(error) => error.into(),
+        ChangeError::Unsupported(_) => Failure::usage(error.to_string()),
         ChangeError::WouldLoseData(_) => Failure::Cluster(format!(
             "{error}. To continue anyway, and lose this data: --force"
         )),
