@@ -300,12 +300,12 @@ fn each_line_is_read_in_its_own_format() {
 
 #[test]
 fn otlp_with_invalid_json_does_not_hide_another_format() {
-    let odd = message("odd").replace("\"name\"", "\"x\":NaN,\"name\"");
+    let odd = message("odd").replace("\r\n{", "{\"x\":NaN,");
     let otlp = format!("{odd}{}", message("one"));
     assert_eq!(names(&whole(otlp.as_bytes())), ["odd", "one"]);
     let file = parse(format!("{otlp}{}", jaeger("two")).as_bytes());
     assert_eq!(names(&file.batch), ["one", "two", "two"]);
-    assert!(file.warnings[0].starts_with("lines 1 to 2: left out"));
+    assert!(file.warnings[0].starts_with("line 1: left out"));
 }
 
 #[test]

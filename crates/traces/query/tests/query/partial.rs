@@ -407,14 +407,16 @@ async fn every_list_of_names_reports_names_that_a_node_left_out() {
     const REASON: &str = "Some names may be missing";
     let long = "x".repeat(513);
     let trace = |id, service, name| otlp(id, &[(service, name, 2, 1, 0, 0, 5, json!({}))]);
-    let wordy = || Node::with([trace(2, "shop", &*long), trace(3, &*long, "GET /")]);
+    let wordy = Node::with([trace(2, "shop", &*long), trace(3, &*long, "GET /")]);
+    // The first node's time limit applies to all.
+    let first = || without_scans(Node::with([small(1), trace(4, "cart", "GET /")]));
     let cluster = |second| Cluster {
-        nodes: vec![Node::with([small(1), trace(4, "cart", "GET /")]), second],
+        nodes: vec![first(), second],
         assignment: |_| 0,
         unreachable: None,
     };
-    let partial = cluster(without_scans(wordy())).router(Limits::default());
-    let whole = cluster(without_scans(Node::with([small(2)]))).router(Limits::default());
+    let partial = cluster(wordy).router(Limits::default());
+    let whole = cluster(Node::with([small(2)])).router(Limits::default());
     let shop = [("service", "shop")];
     for (path, place) in [
         ("/api/services", "/errors/0/msg"),
