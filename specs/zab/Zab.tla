@@ -277,11 +277,14 @@ OnNotification(t, m) ==
         u == IF hasGivenUp THEN [t EXCEPT !.n.role = Looking(FALSE)] ELSE t
     IN  IF u.n.role.kind # "Looking" THEN u
         ELSE IF Less(Append(Credentials(u.n), u.self), Append(m.credentials, m.from))
-        THEN Send(u, m.from, "FollowerInfo", NoFields)
+        THEN Send(u, m.from, "FollowerInfo", [replyTo |-> m.epoch])
         ELSE IF u.n.role.abstains THEN u ELSE Notify(u, m.from)
 
+\* Support counts only in the epoch in which it was requested.
 OnFollowerInfo(t, m) ==
-    IF t.n.role.kind # "Looking" \/ t.n.role.abstains \/ m.from \in t.n.role.supporters THEN t
+    IF \/ m.replyTo # t.n.accepted
+       \/ t.n.role.kind # "Looking" \/ t.n.role.abstains \/ m.from \in t.n.role.supporters
+    THEN t
     ELSE LET u == [t EXCEPT !.n.role.supporters = @ \cup {m.from}, !.n.role.highest = Max(@, m.epoch)]
          IN  IF IsQuorum(u.n.role.supporters \cup {t.self}) THEN Lead(u, u.n.role.highest) ELSE u
 

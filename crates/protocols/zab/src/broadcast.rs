@@ -1,10 +1,10 @@
 //! Phase 3, broadcast: from a client's command to its delivery on every member.
 //!
-//! Commands gather until [`Timer::Propose`] fires at the end of the driver's turn. They then become one record, and one
+//! Commands are queued until [`Timer::Propose`] fires at the end of the driver's turn. They then become one record, and one
 //! proposal for each follower. Proposals are pipelined up to a window, and carry the commit index.
 //!
-//! Only members whose current epoch is the leader's acknowledge. So a majority of acknowledgements commits
-//! transactions of earlier epochs too, and a new leader needs no transaction of its own for that.
+//! A member sends acknowledgements only after it has made the leader's epoch its current epoch. A majority of them
+//! therefore also commits the transactions of earlier epochs, and a new leader needs no no-op transaction as in Raft.
 
 use crate::{
     Command, Config, Epoch, Learner, Message, Output, Phase, Role, Stage, StateMachine, Timer, Zab,
@@ -62,7 +62,7 @@ impl<S: StateMachine> Zab<S> {
             let entries = leader.proposals.drain();
             let entries = entries.map(|payload| Entry { term, payload }).collect();
             self.append(self.log.last().index, entries, fx);
-            // This arrives once the record is durable, and counts the leader's own disk.
+            // The leader receives its own acknowledgement once the record is durable, and only then counts itself.
             self.acknowledge(config.id, 0, fx);
         }
         for peer in config.peers() {
@@ -89,7 +89,8 @@ impl<S: StateMachine> Zab<S> {
         fx.arm(Timer::Heartbeat, ticks..=ticks);
     }
 
-    /// Sends a synchronized follower what its window allows, and at least an empty proposal if `must_send`.
+    /// Sends new transactions to a synchronized follower, up to the flow control window. With `must_send`, an empty
+    /// proposal is sent if there are no transactions to send.
     fn stream(
         &mut self,
         config: &Config<S>,
@@ -126,7 +127,7 @@ impl<S: StateMachine> Zab<S> {
         let from = base.max(*matched);
         let in_flight = self.log.after(from).take((sent.0 - from.0) as usize);
         let mut bytes = batch::size_bytes::<S>(in_flight);
-        // One more message fits, however long it is.
+        // The limit is checked before a batch is added, so it leaves room for one more batch.
         let bytes_max = config.batch_bytes.saturating_mul(batch::WINDOW_BATCHES - 1);
         loop {
             let in_flight = (sent.0 - matched.0) as usize;
@@ -173,7 +174,7 @@ impl<S: StateMachine> Zab<S> {
         if known < entries.len() {
             let after = prev.index.plus(known);
             if after != self.log.last().index {
-                return; // A leader never contradicts its own proposals.
+                return; // Ignore a proposal that conflicts with the log. A correct leader never sends one.
             }
             entries.drain(..known);
             self.append(after, entries, fx);
@@ -233,7 +234,7 @@ impl<S: StateMachine> Zab<S> {
         self.answer_reads(config, fx);
     }
 
-    /// Commits what a majority has acknowledged. The first such majority establishes the leader.
+    /// Commits the transactions that a majority has acknowledged. The first majority also establishes the leader.
     fn advance_commit(&mut self, fx: &mut Effects<Self>) {
         if let Role::Leading(leader) = &mut self.role
             && let Some(durable) = leader.reached(|of| of.matched)
@@ -259,7 +260,8 @@ impl<S: StateMachine> Zab<S> {
         }
     }
 
-    /// Answers the reads whose round a majority has acknowledged: no later epoch was discovered before they arrived.
+    /// Answers the reads whose round a majority has acknowledged. The acknowledgements prove that no later leader had
+    /// completed discovery when the read arrived.
     fn answer_reads(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         if let Role::Leading(leader) = &mut self.role
             && !leader.reads.is_empty()

@@ -1,8 +1,8 @@
-//! Phase 1, discovery: a majority accepts a new epoch. Also the ways in which an epoch ends.
+//! Phase 1, discovery: a majority accepts a new epoch. This module also makes a leader step down.
 //!
 //! A member promises an epoch to one prospective leader, and stores that before it answers. So at most one leader
-//! completes the discovery of an epoch. After its promise a member acknowledges nothing of earlier epochs, so its report
-//! covers all that it will ever have acknowledged in them.
+//! completes the discovery of an epoch. After its promise, a member rejects proposals of earlier epochs, so its report
+//! includes every transaction that it acknowledged in those epochs.
 //!
 //! In the paper, the leader fetches the most recent history of the majority. Here, as in ZooKeeper, it must already have
 //! it: a member that reports a more recent history is not counted.
@@ -15,16 +15,16 @@ use crate::{
 use quorate_machine::{Effects, NodeId};
 use quorate_replicated::{Consensus, Payload, Request};
 
-/// A leader with a slow disk stays out of the election for so many election timeouts.
+/// The number of election timeouts for which a leader that stepped down because of a slow disk is not a candidate.
 const ABSTENTION_TIMEOUTS: u32 = 2;
 
 impl<S: StateMachine> Zab<S> {
-    /// Becomes the prospective leader of an epoch above its own and `highest`.
+    /// Becomes the prospective leader of a new epoch, which is greater than both the accepted epoch and `highest`.
     pub(crate) fn lead(&mut self, config: &Config<S>, highest: Epoch, fx: &mut Effects<Self>) {
         let highest = highest.max(self.epochs.accepted);
         let epoch = highest.next();
         if epoch == highest {
-            return; // The last epoch must not be used twice.
+            return; // The epoch counter is exhausted, and an epoch must not be reused.
         }
         self.accept(epoch, Some(config.id), fx);
         self.change_role(Role::Leading(Leader::new(config, self.log.last())), fx);
@@ -37,11 +37,14 @@ impl<S: StateMachine> Zab<S> {
     fn accept(&mut self, epoch: Epoch, promised: Option<NodeId>, fx: &mut Effects<Self>) {
         (self.epochs.accepted, self.epochs.promised) = (epoch, promised);
         fx.persist(Record::Epochs(self.epochs));
-        // Two leaders may divide the same state into different parts.
+        // Discard a partly received snapshot, because the next leader may split the same state into different parts.
         self.incoming.take_if(|incoming| incoming.leader.is_some());
     }
 
-    /// Follows the sender of a leader's message if its epoch allows that. Returns whether the message is to be handled.
+    /// Checks the epoch of a message from `leader`, and becomes its follower if the epoch is acceptable.
+    ///
+    /// Returns `false` if the message must be ignored: its epoch is old, or the sender is still in discovery and this
+    /// member has not promised the epoch to it.
     pub(crate) fn follow(
         &mut self,
         config: &Config<S>,
@@ -68,7 +71,7 @@ impl<S: StateMachine> Zab<S> {
             };
             self.change_role(role, fx);
         }
-        // An election is decided by credentials, so followers may all time out at once.
+        // Credentials decide an election, so the timeout needs to be random only if elections are disabled.
         let (least, most) = (*config.election_ticks.start(), *config.election_ticks.end());
         let most = if config.pre_vote { least } else { most };
         fx.arm(Timer::Election, least..=most);
@@ -85,13 +88,13 @@ impl<S: StateMachine> Zab<S> {
         if is_discovered {
             fx.send_before_sync(to, message);
         } else {
-            // This waits until the leader's own promise and history are durable. So any answer proves that they are,
-            // and the leader can count itself without an acknowledgement.
+            // The message is held until the leader's own promise and history are durable. Any answer therefore proves
+            // that they are durable, and the leader can count itself without an acknowledgement.
             fx.send(to, message);
         }
     }
 
-    /// Sends this member's report to its leader, once all that it describes is durable.
+    /// Sends this member's report to its leader, once the reported state is durable.
     pub(crate) fn report(&self, leader: NodeId, fx: &mut Effects<Self>) {
         let report = Report {
             credentials: self.credentials(),
@@ -115,7 +118,7 @@ impl<S: StateMachine> Zab<S> {
         let is_stale = learner.matched.is_some_and(|matched| {
             report.credentials.epoch < epoch || report.credentials.last.index < matched
         });
-        // Each proposal after a gap is answered with the same report, and one answer to them is enough.
+        // A follower sends the same report for every proposal after a gap. Send the next step only for the first one.
         let is_sent = true;
         if is_stale || learner.stage == (Stage::Synchronizing { report, is_sent }) {
             return;
@@ -152,7 +155,8 @@ impl<S: StateMachine> Zab<S> {
         }
     }
 
-    /// A member has accepted a later epoch, so it can never follow this leader. Only a new epoch can include it.
+    /// Steps down because a member has accepted a later epoch. That member can never follow this leader, so a new
+    /// epoch is needed to include it.
     pub(crate) fn on_rejected(
         &mut self,
         config: &Config<S>,
@@ -165,7 +169,7 @@ impl<S: StateMachine> Zab<S> {
         }
     }
 
-    /// Steps down if discovery has failed, if no majority answers, or if other members would serve much faster.
+    /// Steps down if discovery has failed, if no majority answers, or if the leader's disk is much slower than the others.
     pub(crate) fn on_quorum_timeout(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let Role::Leading(leader) = &mut self.role else {
             return;
@@ -179,7 +183,8 @@ impl<S: StateMachine> Zab<S> {
             };
             self.look(Election::abstaining(), ticks, fx);
         } else if is_slow {
-            // A check that follows at once finds no answers. The disk thus changes only a duration, not the model.
+            // Repeat the check immediately. It will find no new answers, and the leader will step down. This way a slow
+            // disk changes only a timer's duration, which the model checker ignores, and needs no state in the model.
             fx.arm(Timer::Quorum, 0..=0);
         } else {
             Self::expect_quorum(config, fx);

@@ -5,10 +5,12 @@
 //! election. The support of a majority makes a prospective leader. Members that have a leader do not answer, so a
 //! member that was cut off does not disturb the others when it returns.
 //!
-//! Support is no promise and is not stored. Several members can become prospective leaders; discovery decides.
+//! Support is not binding and is not stored, so several members can become prospective leaders. Discovery then lets at
+//! most one of them lead each epoch. Support expires when the supported member accepts another epoch.
+//!
 //! Without [`Config::pre_vote`] the election is skipped, and every member that times out tries discovery.
 
-use crate::{Config, Epoch, Message, Role, StateMachine, Timer, Zab, Zxid};
+use crate::{Config, Epoch, Message, Role, StateMachine, Timer, Zab, Zxid, notation};
 use quorate_machine::{Effects, NodeId, Ticks};
 use std::fmt;
 
@@ -32,7 +34,8 @@ impl Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "current {}, last {:?}", self.epoch, self.last)
+        let (current, last) = (notation::epoch(self.epoch), notation::zxid(self.last));
+        write!(f, "current {current}, last {last}")
     }
 }
 
@@ -44,7 +47,8 @@ pub struct Election {
     pub supporters: Vec<NodeId>,
     /// The highest epoch that a supporter has accepted.
     pub accepted: Epoch,
-    /// A leader that has stepped down does not compete for one round, or it would be elected again.
+    /// Whether this member is not a candidate in this round. A leader that has stepped down abstains for one round,
+    /// because it would otherwise be elected again.
     pub is_abstaining: bool,
 }
 
@@ -56,7 +60,7 @@ impl Election {
         }
     }
 
-    /// Whether ending the round early loses nothing.
+    /// Whether the round can be restarted early without discarding support or ending an abstention.
     pub(crate) fn is_idle(&self) -> bool {
         self.supporters.is_empty() && !self.is_abstaining
     }
@@ -66,7 +70,8 @@ impl Election {
     }
 }
 
-/// The length of a round. Notifications disturb no leader, so rounds are shorter than the election timeout.
+/// The length of an election round. Members with a leader ignore notifications, so a round can safely be shorter
+/// than the election timeout.
 pub(crate) fn retry_ticks<S: StateMachine>(config: &Config<S>) -> Ticks {
     config.first_election_ticks(false)
 }
@@ -93,7 +98,7 @@ impl<S: StateMachine> Zab<S> {
         }
     }
 
-    /// Gives up the present role, and begins a round that lasts `ticks`.
+    /// Changes to [`Role::Looking`], and begins an election round that lasts `ticks`.
     pub(crate) fn look(&mut self, election: Election, ticks: Ticks, fx: &mut Effects<Self>) {
         self.change_role(Role::Looking(election), fx);
         fx.arm(Timer::Election, ticks);
@@ -124,8 +129,8 @@ impl<S: StateMachine> Zab<S> {
             return;
         };
         if (credentials, from) > (self.credentials(), config.id) {
-            let accepted = self.epochs.accepted;
-            fx.send(from, Message::FollowerInfo { accepted });
+            let (reply_to, accepted) = (accepted, self.epochs.accepted);
+            fx.send(from, Message::FollowerInfo { accepted, reply_to });
         } else if !election.is_abstaining {
             self.notify(from, fx);
         }
@@ -136,8 +141,14 @@ impl<S: StateMachine> Zab<S> {
         config: &Config<S>,
         from: NodeId,
         accepted: Epoch,
+        reply_to: Epoch,
         fx: &mut Effects<Self>,
     ) {
+        // Ignore support from an election that has already produced an epoch. The sender may follow that epoch's leader
+        // by now, and a further epoch would depose it. ZooKeeper likewise discards votes with an old `electionEpoch`.
+        if reply_to != self.epochs.accepted {
+            return;
+        }
         let Role::Looking(election) = &mut self.role else {
             return;
         };
@@ -152,8 +163,9 @@ impl<S: StateMachine> Zab<S> {
         if !election.is_won(config) {
             return;
         }
-        // Among more than three members, two prospective leaders can split the promises so that both fail. The better
-        // one has more supporters, so it waits less and is first (ZooKeeper's `finalizeWait`).
+        // With more than three members, two prospective leaders can split the promises so that neither gets a majority.
+        // A candidate therefore waits one heartbeat interval for each missing supporter. The best candidate has the most
+        // supporters, so it starts discovery first (compare ZooKeeper's `finalizeWait`).
         let missing = config.members.len() - 1 - election.supporters.len();
         if missing == 0 || config.members.len() <= 3 {
             let accepted = election.accepted;

@@ -63,7 +63,7 @@ struct Primary<C> {
     delivered: Option<Index>,
 }
 
-/// What all members have proposed and delivered so far. Crashes do not affect it.
+/// The transactions that all members have proposed and delivered so far. Crashes do not affect it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct History<C> {
     primaries: BTreeMap<Epoch, Primary<C>>,
@@ -79,7 +79,7 @@ impl<C> Default for History<C> {
     }
 }
 
-/// A member before a step, without its log.
+/// The part of a member's state before a step that [`History::observe`] needs. It avoids copying the log.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     commit: Index,
@@ -88,7 +88,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// The mark of a member as it is now.
+    /// Records the present state of a member.
     pub fn of<S: StateMachine>(zab: &Zab<S>) -> Self {
         let leader = zab.leading().filter(|l| l.phase != Phase::Discovery);
         Mark {

@@ -1,4 +1,4 @@
-//! The volatile state of a leader, and what it knows of each member.
+//! The volatile state of a leader, including the progress of each member.
 
 use crate::{Config, Epoch, Report, Role, StateMachine, Zab, Zxid};
 use quorate_machine::{NodeId, committed_by_majority};
@@ -19,28 +19,28 @@ pub enum Phase {
     Broadcast,
 }
 
-/// What a leader sends to a member next.
+/// The state of replication to one member, which decides the leader's next message to that member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Stage {
-    /// The leader needs the member's report.
+    /// The leader has no usable [`Report`] from the member, and requests one with each heartbeat.
     Unknown,
-    /// The member is sent one step of synchronization at a time.
+    /// The leader sends one synchronization step at a time, and waits for the member's next report.
     Synchronizing {
         /// The member's last report.
         report: Report,
-        /// Whether the step for this report was sent since the last heartbeat.
+        /// Whether the step for this report was sent since the last heartbeat. If so, a duplicate report is ignored.
         is_sent: bool,
     },
-    /// The member is sent proposals without waiting for its answers.
+    /// The member is synchronized. The leader sends it proposals without waiting for acknowledgements.
     Streaming {
-        /// The last transaction that was sent.
+        /// The index of the last transaction that was sent to the member.
         sent: Index,
     },
 }
 
 impl Stage {
-    /// The report of a member that is being synchronized.
+    /// Returns the member's last report while it is being synchronized, and `None` in the other stages.
     pub fn report(&self) -> Option<Report> {
         match *self {
             Stage::Synchronizing { report, .. } => Some(report),
@@ -49,19 +49,21 @@ impl Stage {
     }
 }
 
-/// A member as its leader knows it. The leader has one for itself too, which stays in [`Stage::Unknown`].
+/// The leader's record of one member's progress. ZooKeeper calls the members that a leader serves *learners*.
+///
+/// The leader also keeps a record for itself, to count its own disk. That record stays in [`Stage::Unknown`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Learner {
-    /// The member.
+    /// The member's id.
     pub member: NodeId,
-    /// What the member is sent next.
+    /// The state of replication to the member.
     pub stage: Stage,
-    /// The end of the member's durable history; `None` until it has acknowledged the leader.
+    /// The highest index that the member has acknowledged as durable; `None` until its first `Ack` in this epoch.
     pub matched: Option<Index>,
     /// The latest read round that the member has acknowledged.
     pub round: u64,
-    /// Whether the member has answered since the last check of the quorum.
+    /// Whether the member has answered since the last quorum check.
     pub is_active: bool,
 }
 
@@ -69,14 +71,15 @@ pub struct Learner {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader<S: StateMachine> {
     pub(crate) phase: Phase,
-    /// The end of the history with which the epoch began.
+    /// The last zxid of the initial history, which is the history that the leader had when it began the epoch.
     pub(crate) initial: Zxid,
-    /// One for each member, ascending.
+    /// One record for each member, including the leader, sorted by id.
     pub(crate) learners: Vec<Learner>,
     pub(crate) proposals: Proposals<S>,
     pub(crate) reads: Reads<S>,
     /// The latest read round that was sent.
     pub(crate) round: u64,
+    /// Detects that the leader's disk is much slower than the followers' disks.
     pub(crate) race: DiskRace,
 }
 
@@ -100,17 +103,17 @@ impl<S: StateMachine> Leader<S> {
         }
     }
 
-    /// The phase.
+    /// The phase that the leader has reached.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// The end of the history with which the epoch began.
+    /// The last zxid of the history that the leader had when it began the epoch.
     pub fn initial(&self) -> Zxid {
         self.initial
     }
 
-    /// All members, in ascending order.
+    /// The progress of all members, including the leader, sorted by id.
     pub fn learners(&self) -> &[Learner] {
         &self.learners
     }
@@ -133,34 +136,40 @@ impl<S: StateMachine> Leader<S> {
         self.learners.iter_mut().find(|of| of.member == member)
     }
 
-    /// The reports of the members that are being synchronized and still answer.
+    /// Returns the reports of the members that are being synchronized and have answered since the last quorum check.
     pub(crate) fn synchronizing(&self) -> impl Iterator<Item = Report> {
         let active = self.learners.iter().filter(|of| of.is_active);
         active.filter_map(|of| of.stage.report())
     }
 
-    /// The highest value that a majority has reached.
+    /// Returns the highest `v` such that `value` is at least `v` for a majority of the members.
+    ///
+    /// For a boolean `value`, the result is whether it is true for a majority.
     pub(crate) fn reached<T: Ord + Copy + Default>(&self, value: impl Fn(&Learner) -> T) -> T {
         let mut values: Vec<T> = self.learners.iter().map(value).collect();
         committed_by_majority(&mut values).unwrap_or_default()
     }
 
-    /// Returns whether a majority has answered since the last call.
+    /// Returns whether a majority, including the leader, has answered since the last call, and resets the record of answers.
     pub(crate) fn check_quorum(&mut self, config: &Config<S>) -> bool {
         let is_majority = self.reached(|of| of.is_active || of.member == config.id);
         self.learners.iter_mut().for_each(|of| of.is_active = false);
         is_majority
     }
 
-    /// Whether the next check of the quorum would fail only because of the slow disks of the `delayed` members.
+    /// Returns whether the quorum check must be postponed, because it would fail only due to slow disks.
+    ///
+    /// `delayed` lists the members whose messages are waiting for a disk sync.
     pub(crate) fn waits_for(&self, config: &Config<S>, delayed: &[NodeId]) -> bool {
         let has_answered = |of: &Learner| of.is_active || of.member == config.id;
+        // In discovery, `NewEpoch` is sent only after the leader's own sync, so no member can have answered before it.
         let is_unannounced = self.phase == Phase::Discovery && delayed.contains(&config.id);
         let may_answer = |of: &Learner| has_answered(of) || delayed.contains(&of.member);
         is_unannounced || (!self.reached(has_answered) && self.reached(may_answer))
     }
 
-    /// Allows unanswered steps to be repeated, and compares the leader's disk with the others. `last` ends the log.
+    /// Starts a heartbeat interval. Unanswered synchronization steps may be sent again, and an established leader
+    /// compares the progress of its disk with that of the followers. `last` is the last index of the leader's log.
     pub(crate) fn on_heartbeat(&mut self, config: &Config<S>, last: Index) {
         for learner in &mut self.learners {
             if let Stage::Synchronizing { is_sent, .. } = &mut learner.stage {
@@ -177,7 +186,9 @@ impl<S: StateMachine> Leader<S> {
 }
 
 impl<S: StateMachine> Zab<S> {
-    /// Records that `from` has answered. Returns `None` unless this member leads `epoch`.
+    /// Marks `from` as active for the next quorum check, and returns its record.
+    ///
+    /// Returns `None` if this member is not the leader of `epoch`, in which case the answer must be ignored.
     pub(crate) fn answered(
         &mut self,
         config: &Config<S>,

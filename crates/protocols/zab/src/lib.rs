@@ -36,6 +36,7 @@ mod election;
 pub mod invariants;
 mod leader;
 mod message;
+pub mod notation;
 mod restore;
 mod snapshot;
 mod storage;
@@ -147,7 +148,9 @@ impl<S: StateMachine> Zab<S> {
                 accepted,
                 credentials,
             } => self.on_notification(config, from, accepted, credentials, fx),
-            Message::FollowerInfo { accepted } => self.on_follower_info(config, from, accepted, fx),
+            Message::FollowerInfo { accepted, reply_to } => {
+                self.on_follower_info(config, from, accepted, reply_to, fx);
+            }
             Message::NewEpoch { .. } => self.report(from, fx),
             Message::AckEpoch { epoch, report } => {
                 self.on_ack_epoch(config, from, epoch, report, fx);
@@ -248,7 +251,7 @@ impl<S: StateMachine> Machine for Zab<S> {
 
     fn waits_for(&self, config: &Config<S>, timer: Timer, delayed: &[NodeId]) -> bool {
         match (timer, &self.role) {
-            // The messages of this member's next election would wait for its disk too.
+            // A new election round would not help while this member's disk is slow, because its messages would be held too.
             (Timer::Election, _) => delayed.contains(&config.id),
             (Timer::Quorum, Role::Leading(leader)) => leader.waits_for(config, delayed),
             _ => false,
@@ -272,7 +275,7 @@ impl<S: StateMachine> Machine for Zab<S> {
         let Epochs {
             accepted, current, ..
         } = sender.epochs;
-        // After a later epoch has been accepted, its leader may have truncated the history.
+        // Skip the check once the sender has accepted a later epoch, whose leader may have truncated the history.
         accepted > message.epoch()
             || accepted == message.epoch()
                 && match *message {
@@ -339,7 +342,8 @@ impl<S: StateMachine> Consensus<S> for Zab<S> {
     }
 
     fn commit_timer(&self) -> Option<Timer> {
-        // Heartbeats also measure the leader's disk, and repeat the steps of a synchronization.
+        // Heartbeats also time the leader's disk and repeat synchronization steps, so the timer must not be fired early
+        // while either is in progress.
         let leader = self.leading()?;
         let is_free = !leader.race.is_running() && leader.synchronizing().next().is_none();
         (self.is_established() && is_free).then_some(Timer::Heartbeat)

@@ -1,5 +1,6 @@
 //! The messages and timers of ZAB. The names are those of ZooKeeper's packets.
 
+use crate::notation::{self, transactions, zxid};
 use crate::{Credentials, Epoch, Zxid};
 use quorate_replicated::{Entry, Index, Part};
 use std::fmt;
@@ -18,7 +19,7 @@ impl fmt::Debug for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.credentials.fmt(f)?;
         match self.receiving {
-            Some((at, parts)) => write!(f, ", {parts} parts of {at:?}"),
+            Some((at, parts)) => write!(f, ", {parts} parts of {}", zxid(at)),
             None => Ok(()),
         }
     }
@@ -39,15 +40,18 @@ pub enum Message<C> {
     FollowerInfo {
         /// The sender's accepted epoch, which the new one must exceed.
         accepted: Epoch,
+        /// The accepted epoch in the notification that this message answers. The support is valid only in that epoch.
+        reply_to: Epoch,
     },
-    /// The sender leads `epoch`, or tries to, and asks for a [`Report`]. Also the heartbeat before broadcast.
+    /// The sender leads `epoch`, or tries to, and asks for a [`Report`]. It is also the heartbeat to a member
+    /// that is not synchronized yet.
     NewEpoch {
         /// The leader's epoch.
         epoch: Epoch,
         /// Whether discovery is complete, so that no other member can lead the epoch.
         is_discovered: bool,
     },
-    /// The sender has accepted `epoch`. Also the answer to each step of synchronization, and to a gap in the proposals.
+    /// The sender has accepted `epoch`. It also answers each synchronization step, and a gap in the proposals, with this.
     AckEpoch {
         /// The leader's epoch.
         epoch: Epoch,
@@ -91,7 +95,7 @@ pub enum Message<C> {
         /// The end of the history that this message applies to.
         last: Zxid,
     },
-    /// New transactions of an established leader. Without any, it serves as ZooKeeper's UPTODATE, COMMIT and PING.
+    /// New transactions of an established leader. Without transactions, it serves as ZooKeeper's UPTODATE, COMMIT and PING.
     Propose {
         /// The leader's epoch.
         epoch: Epoch,
@@ -120,7 +124,7 @@ impl<C> Message<C> {
     pub fn epoch(&self) -> Epoch {
         match *self {
             Message::Notification { accepted, .. }
-            | Message::FollowerInfo { accepted }
+            | Message::FollowerInfo { accepted, .. }
             | Message::Rejected { accepted } => accepted,
             Message::NewEpoch { epoch, .. }
             | Message::AckEpoch { epoch, .. }
@@ -133,7 +137,7 @@ impl<C> Message<C> {
         }
     }
 
-    /// For a leader's message: its epoch, and whether the leader has completed discovery.
+    /// Returns the epoch and whether discovery is complete if a leader sent this message, and `None` otherwise.
     pub(crate) fn leadership(&self) -> Option<(Epoch, bool)> {
         match *self {
             Message::NewEpoch {
@@ -153,7 +157,7 @@ impl<C> Message<C> {
         }
     }
 
-    /// Two messages with half of the transactions each.
+    /// Splits a DIFF or a proposal into two messages with half of the transactions each.
     pub(crate) fn split(&self) -> Option<[Self; 2]>
     where
         C: Clone,
@@ -178,24 +182,32 @@ impl<C> Message<C> {
 /// A short form, for counterexamples and scripts.
 impl<C: fmt::Debug> fmt::Debug for Message<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let epoch = self.epoch();
+        let epoch = notation::epoch(self.epoch());
         match self {
             Message::Notification { credentials, .. } => {
                 write!(f, "Notification({epoch}, {credentials:?})")
             }
-            Message::FollowerInfo { .. } => write!(f, "FollowerInfo({epoch})"),
+            Message::FollowerInfo { reply_to, .. } => {
+                let reply_to = notation::epoch(*reply_to);
+                write!(f, "FollowerInfo({epoch}, reply to {reply_to})")
+            }
             Message::NewEpoch { is_discovered, .. } => match is_discovered {
                 true => write!(f, "NewEpoch({epoch}, discovered)"),
                 false => write!(f, "NewEpoch({epoch})"),
             },
             Message::AckEpoch { report, .. } => write!(f, "AckEpoch({epoch}, {report:?})"),
             Message::Rejected { .. } => write!(f, "Rejected({epoch})"),
-            Message::Trunc { last, to, .. } => write!(f, "Trunc({epoch}, {last:?} to {to:?})"),
-            Message::Diff { prev, entries, .. } => {
-                write!(f, "Diff({epoch}, after {prev:?}, {entries:?})")
+            Message::Trunc { last, to, .. } => {
+                write!(f, "Trunc({epoch}, {} to {})", zxid(*last), zxid(*to))
             }
-            Message::Snap { part, .. } => write!(f, "Snap({epoch}, {part:?})"),
-            Message::NewLeader { last, .. } => write!(f, "NewLeader({epoch}, last {last:?})"),
+            Message::Diff { prev, entries, .. } => {
+                let (prev, entries) = (zxid(*prev), transactions(prev.index, entries));
+                write!(f, "Diff({epoch}, after {prev}, {entries})")
+            }
+            Message::Snap { part, .. } => write!(f, "Snap({epoch}, {})", notation::part(part)),
+            Message::NewLeader { last, .. } => {
+                write!(f, "NewLeader({epoch}, last {})", zxid(*last))
+            }
             Message::Propose {
                 prev,
                 entries,
@@ -204,10 +216,13 @@ impl<C: fmt::Debug> fmt::Debug for Message<C> {
                 ..
             } => write!(
                 f,
-                "Propose({epoch}, after {prev:?}, {entries:?}, commit {commit}, round {round})"
+                "Propose({epoch}, after {}, {}, commit {}, round {round})",
+                zxid(*prev),
+                transactions(prev.index, entries),
+                commit.0
             ),
             Message::Ack { matched, round, .. } => {
-                write!(f, "Ack({epoch}, matched {matched}, round {round})")
+                write!(f, "Ack({epoch}, matched {}, round {round})", matched.0)
             }
         }
     }
@@ -217,7 +232,8 @@ impl<C: fmt::Debug> fmt::Debug for Message<C> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Timer {
-    /// A follower gives up its silent leader, or a member without a leader begins the next round of the election.
+    /// A follower has received nothing from its leader for too long, or a member without a leader begins the next
+    /// round of the election.
     Election,
     /// A leader sends heartbeats, and repeats unanswered messages.
     Heartbeat,

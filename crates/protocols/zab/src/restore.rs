@@ -1,10 +1,11 @@
 //! Recovery of a member that has lost its disk, from the disks of all other members.
 //!
-//! - **History.** A leader counts only acknowledgements of transactions that it has itself. So every transaction that
-//!   was committed with the lost disk is on another one, and then also in the history with the highest credentials. The
-//!   member copies that history together with its current epoch.
-//! - **Promise.** A prospective leader stores its epoch before it asks for promises. So the highest accepted epoch of
-//!   the others is the last in which a lost promise can count. The member accepts that epoch, and promises it to nobody.
+//! - **History.** A leader counts only acknowledgements of transactions that it has itself. So every transaction whose
+//!   majority included the lost disk is also on another disk, and therefore in the history with the highest credentials.
+//!   The member copies that history together with its current epoch.
+//! - **Promise.** A prospective leader stores its epoch before it asks for promises. So the lost disk cannot have
+//!   promised an epoch above the highest that the others have accepted. The member accepts that epoch, and refuses to
+//!   promise it to any prospective leader.
 
 use crate::storage::{part_records, tail_records};
 use crate::{Config, Durable, Epochs, Record, StateMachine};

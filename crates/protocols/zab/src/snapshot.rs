@@ -1,6 +1,6 @@
 //! Log compaction: a member's own snapshots, and the snapshot that a leader sends in a SNAP.
 //!
-//! Both are written part by part, beside the member's other work. Until the last part is durable, the old history
+//! Both are written part by part, interleaved with the member's other work. Until the last part is durable, the old history
 //! remains in effect, so a crash in between loses nothing (ZOOKEEPER-3642). Snapshots cover only delivered transactions,
 //! so no leader ever needs to truncate one.
 
@@ -23,7 +23,7 @@ impl<S: StateMachine> Zab<S> {
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let at = self.log.position(self.commit);
         let is_possible = S::snapshots().is_some() && at.index > self.log.base().index;
-        // With a new snapshot, the transfer would have to begin again.
+        // A new snapshot would restart any SNAP that this leader is sending.
         let is_sending = self.leading().is_some_and(|leader| {
             let mut reports = leader.synchronizing();
             reports.any(|report| needs_snapshot(&self.log, report.credentials.last))
@@ -104,8 +104,9 @@ impl<S: StateMachine> Zab<S> {
         self.snapshot = Some(Arc::new(snapshot));
     }
 
-    /// The whole durable state as records, so that a short log does not keep the disk from releasing those of other
-    /// groups. Empty if the state is too large for one step, or if a snapshot is being written.
+    /// Returns the whole durable state as records. Rewriting a short log lets the storage release old segments that it
+    /// shares with other groups. The result is empty if the state is too large for one step, or if a snapshot is being
+    /// written.
     pub(crate) fn compacted(&self, config: &Config<S>) -> Vec<Record<S::Command>> {
         let (at, snapshot) = (self.log.base(), self.snapshot.as_deref());
         let payloads = self.log.entries().map(|entry| &entry.payload);

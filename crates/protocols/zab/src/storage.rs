@@ -1,11 +1,12 @@
-//! The records of a member, and the durable state that they add up to.
+//! The records of a member, and the durable state that results from applying them.
 
-use crate::{Config, Credentials, Epoch, StateMachine, Zxid};
+use crate::{Config, Credentials, Epoch, StateMachine, Zxid, notation};
 use quorate_machine::NodeId;
 use quorate_replicated::{Entry, Index, Log, Part, Saved, Snapshot, batch};
+use std::fmt;
 
 /// The two epochs that a member stores (ZooKeeper's `acceptedEpoch` and `currentEpoch`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Epochs {
     /// The member ignores the leaders of all earlier epochs.
@@ -17,8 +18,18 @@ pub struct Epochs {
     pub current: Epoch,
 }
 
+impl fmt::Debug for Epochs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "accepted {}", notation::epoch(self.accepted))?;
+        if let Some(leader) = self.promised {
+            write!(f, " for {leader}")?;
+        }
+        write!(f, ", current {}", notation::epoch(self.current))
+    }
+}
+
 /// One durable write.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Record<C> {
     /// Replaces the epochs.
@@ -30,17 +41,36 @@ pub enum Record<C> {
         /// The new transactions.
         entries: Vec<Entry<C>>,
     },
-    /// A snapshot begins. Once it is complete, the records before this one are released, so the epochs follow it.
+    /// A snapshot begins. Earlier records are released when it completes, so the epochs are written again after this record.
     SnapshotBegun {
         /// The last transaction that the snapshot covers.
         at: Zxid,
-        /// Whether it is of the member's own state. A leader's snapshot has no effect until it is complete.
+        /// Whether the member took the snapshot itself. A leader's snapshot has no effect until it is complete.
         is_own: bool,
     },
     /// The next part of the snapshot that has begun.
     SnapshotPart(Box<Part>),
     /// The snapshot is complete, and the log begins after it.
     SnapshotComplete,
+}
+
+/// A short form, for counterexamples and scripts.
+impl<C: fmt::Debug> fmt::Debug for Record<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Record::Epochs(epochs) => write!(f, "Epochs({epochs:?})"),
+            Record::Append { after, entries } => {
+                let entries = notation::transactions(*after, entries);
+                write!(f, "Append(after {}, {entries})", after.0)
+            }
+            Record::SnapshotBegun { at, is_own } => {
+                let source = if *is_own { "own" } else { "received" };
+                write!(f, "SnapshotBegun({}, {source})", notation::zxid(*at))
+            }
+            Record::SnapshotPart(part) => write!(f, "SnapshotPart({})", notation::part(part)),
+            Record::SnapshotComplete => f.write_str("SnapshotComplete"),
+        }
+    }
 }
 
 /// The state that survives a crash.
@@ -78,7 +108,8 @@ impl<C: Clone + Eq> Durable<C> {
             Record::SnapshotBegun { at, is_own } => {
                 self.saved.begin(*at);
                 if *is_own && !self.log.contains(*at) {
-                    // The records before this one were released, so the rest of the snapshot follows.
+                    // The earlier records were released, which happens only after the snapshot is complete. Its parts
+                    // therefore follow this record.
                     self.log = Log::starting_after(*at);
                 }
             }
@@ -92,7 +123,8 @@ impl<C: Clone + Eq> Durable<C> {
     }
 }
 
-/// The records that replace everything after `after` by what `log` has there. There is at least one.
+/// Returns the records that replace the stored transactions after `after` by those of `log`. The result is never
+/// empty, so that it truncates the stored history even if `log` has no such transactions.
 pub(crate) fn tail_records<S: StateMachine>(
     config: &Config<S>,
     log: &Log<S::Command>,

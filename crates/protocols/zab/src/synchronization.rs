@@ -9,7 +9,7 @@
 //! | lacks some of the leader's initial history | DIFF: the next batch |
 //! | otherwise | NEWLEADER |
 //!
-//! The follower can crash between any two steps, and then takes part in elections with what it has. Two rules make
+//! The follower can crash between any two steps, and then takes part in elections with a partial history. Two rules make
 //! every intermediate state safe. A step never removes a transaction of the leader's history, which includes all
 //! committed ones. And the current epoch changes last: a follower with the new epoch and an incomplete history would win
 //! elections against members with the complete one (ZOOKEEPER-4643).
@@ -19,7 +19,7 @@ use quorate_machine::{Effects, NodeId};
 use quorate_replicated::{Entry, Index, Log, batch};
 
 impl<S: StateMachine> Zab<S> {
-    /// Sends `peer` the step that follows from its report.
+    /// Sends `peer` the next synchronization step, which is chosen from its last report.
     pub(crate) fn synchronize(&mut self, config: &Config<S>, peer: NodeId, fx: &mut Effects<Self>) {
         let Role::Leading(leader) = &mut self.role else {
             return;
@@ -56,7 +56,8 @@ impl<S: StateMachine> Zab<S> {
         } else {
             Message::NewLeader { epoch, last }
         };
-        // The epoch and the initial history were durable before discovery began, and a snapshot is committed.
+        // The message need not wait for the disk: the epoch and the initial history were durable before `NewEpoch` was
+        // sent, and a snapshot contains only committed transactions.
         fx.send_before_sync(peer, message);
     }
 
@@ -113,7 +114,7 @@ impl<S: StateMachine> Zab<S> {
     ) {
         self.log.splice(after, entries.iter().cloned());
         fx.persist(Record::Append { after, entries });
-        // Delayed messages can supply the transactions that a SNAP was begun for.
+        // Abandon a SNAP in progress if delayed messages have supplied the transactions that it covers.
         self.incoming
             .take_if(|i| i.leader.is_some() && self.log.contains(i.snapshot.at));
     }

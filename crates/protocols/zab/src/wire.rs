@@ -24,7 +24,10 @@ impl<C: Wire> Wire for Message<C> {
                 packet.last = Some(credentials.last.into());
                 packet::NOTIFICATION
             }
-            Message::FollowerInfo { .. } => packet::FOLLOWER_INFO,
+            Message::FollowerInfo { reply_to, .. } => {
+                packet.reply_to = reply_to.0;
+                packet::FOLLOWER_INFO
+            }
             Message::NewEpoch { is_discovered, .. } => {
                 packet.is_discovered = *is_discovered;
                 packet::NEW_EPOCH
@@ -83,7 +86,10 @@ impl<C: Wire> Wire for Message<C> {
                 accepted: epoch,
                 credentials: credentials()?,
             },
-            packet::FOLLOWER_INFO => Message::FollowerInfo { accepted: epoch },
+            packet::FOLLOWER_INFO => Message::FollowerInfo {
+                accepted: epoch,
+                reply_to: Term(packet.reply_to),
+            },
             packet::NEW_EPOCH => Message::NewEpoch {
                 epoch,
                 is_discovered: packet.is_discovered,

@@ -4,7 +4,7 @@ use quorate_machine::NodeId;
 use quorate_scripts::consensus::{Op, Register, Replicas, ScriptedConsensus};
 use quorate_scripts::{Cluster, Handled, Node, Result, parse};
 use quorate_zab::invariants::{History, Mark};
-use quorate_zab::{Record, Timer, Zab};
+use quorate_zab::{Timer, Zab};
 
 struct Ensemble(History<Op>);
 
@@ -15,7 +15,7 @@ impl ScriptedConsensus for Ensemble {
         Ensemble(History::default())
     }
 
-    /// `heartbeats n1 100` lets so many intervals pass, in which all messages arrive and no disk syncs.
+    /// `heartbeats n1 100` lets 100 heartbeat intervals pass, in which all messages arrive and no disk syncs.
     fn command(cluster: &mut Cluster<Replicas<Self>>, words: &[&str]) -> Result<Handled> {
         let ["heartbeats", node, count] = words else {
             return Ok(Handled::No);
@@ -31,14 +31,6 @@ impl ScriptedConsensus for Ensemble {
         (key == "current").then(|| zab.epochs().current.0.to_string())
     }
 
-    fn describe_record(record: &Record<Op>) -> String {
-        match record {
-            Record::Epochs(of) => format!("accepted {}, current {}", of.accepted, of.current),
-            Record::Append { after, entries } => format!("{entries:?} after {after}"),
-            other => format!("{other:?}"),
-        }
-    }
-
     fn stepped(
         &mut self,
         before: &Self::Machine,
@@ -51,5 +43,5 @@ impl ScriptedConsensus for Ensemble {
 
 quorate_scripts::scripts! { Replicas<Ensemble>:
     four_phases highest_zxid primary_order interrupted_synchronization interrupted_snap
-    reads flow_control lost_disk slow_disk
+    reads flow_control lost_disk slow_disk stale_support
 }

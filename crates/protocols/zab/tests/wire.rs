@@ -35,7 +35,7 @@ proptest! {
         epochs.promised = flag.then_some(NodeId(n[7] as u32));
         for message in [
             Message::Notification { accepted: epoch, credentials },
-            Message::FollowerInfo { accepted: epoch },
+            Message::FollowerInfo { accepted: epoch, reply_to: at.term },
             Message::NewEpoch { epoch, is_discovered: flag },
             Message::AckEpoch { epoch, report },
             Message::Rejected { accepted: epoch },

@@ -3,7 +3,7 @@
 use crate::liveness;
 use crate::simulation::ZabRun;
 use quorate_check::Entry;
-use quorate_model::{boxed, liveness_checks};
+use quorate_model::boxed;
 use quorate_simulator::{Simulated, run};
 use quorate_verify_consensus::simulation::{Group, Mutant};
 
@@ -15,7 +15,7 @@ pub static ENTRY: Entry = Entry {
     promise: "one history on all nodes, in primary order; clients see one linearizable object, despite crashes",
     tour: "synchronization by TRUNC and DIFF",
     configurations: |scope| boxed(crate::scope(scope)),
-    liveness: |scope| liveness_checks(liveness::scope(scope)),
+    liveness: liveness::scope,
     simulations: &[
         Simulated {
             name: "zab",

@@ -24,7 +24,7 @@ pub use scopes::scope;
 
 use quorate_replicated::{Consensus, Entry, Index, StateMachine};
 use quorate_verify_consensus::Inspect;
-use quorate_zab::{Durable, Role, Zab, Zxid};
+use quorate_zab::{Durable, Role, Zab, Zxid, notation};
 
 /// The access of the shared checks to ZAB's log and disk.
 pub struct ZabProtocol;
@@ -51,11 +51,25 @@ impl<S: StateMachine> Inspect<S> for ZabProtocol {
 
 /// Examples of the notation in [`display`] and in messages, for the explorer's legend.
 const NOTATION: &[(&str, &str)] = &[
-    ("t2", "epoch 2"),
-    ("i3@t2", "a zxid: the transaction at index 3, from epoch 2"),
-    ("accepted t3", "the node ignores leaders before epoch 3"),
-    ("current t2", "the leader of epoch 2 synchronized it last"),
-    ("t2:s1000#0=1", "epoch 2: session 1000 appends the digit 1"),
+    ("e2", "epoch 2; outputs call it a term and write t2"),
+    (
+        "e2:3",
+        "a zxid: epoch 2, counter 3; the counter is also the log index, which outputs write i3",
+    ),
+    ("accepted e3", "the node ignores leaders of epochs before 3"),
+    (
+        "accepted e3 for n1",
+        "the node has also promised epoch 3 to n1",
+    ),
+    (
+        "current e2",
+        "the node was last synchronized by the leader of epoch 2",
+    ),
+    (
+        "e2:3 s1000#0=1",
+        "transaction e2:3: session 1000 appends the digit 1",
+    ),
+    ("commit 3", "the transactions up to counter 3 are committed"),
 ];
 
 /// A node in one line.
@@ -65,7 +79,12 @@ fn display<S: StateMachine>(zab: &Zab<S>) -> String {
         (Role::Following { leader, .. }, _) => format!("follows {leader}"),
         _ => "looking".to_owned(),
     };
-    let (epochs, log, commit) = (zab.epochs(), zab.log(), zab.commit());
-    let (accepted, current) = (epochs.accepted, epochs.current);
-    format!("{role} · accepted {accepted} · current {current} · {log:?} · commit {commit}")
+    let (epochs, log) = (zab.epochs(), zab.log());
+    format!(
+        "{role} · accepted {} · current {} · {} · delivered {}",
+        notation::epoch(epochs.accepted),
+        notation::epoch(epochs.current),
+        notation::history(log),
+        notation::zxid(log.position(zab.commit())),
+    )
 }

@@ -8,14 +8,18 @@
 //! All timers are strongly fair. They are due only while nothing is in flight, so under weak fairness the heartbeats of
 //! one prospective leader could keep every other timer from firing.
 //!
-//! Epochs only grow, so elections that fail for ever would not be a cycle. Instead, no election timer is due after
-//! [`EPOCHS_MAX`]. A run that needs more epochs then ends without a leader, which is a violation. That limits the
-//! configurations: among three nodes, the delayed messages of one premature timeout can use up all of these epochs.
+//! Epochs only grow, so elections that fail for ever are not a cycle, but a run that exceeds the bound `new epochs`. If
+//! any run exceeds it, the properties without a counterexample are reported as undecided. A property that holds
+//! therefore holds for any number of epochs.
 
+use crate::safety::EPOCHS;
 use crate::{Disks, NOTATION, ZabProtocol, display};
 use quorate_machine::{NodeId, majority};
 use quorate_model::liveness::Moment;
-use quorate_model::{Envelope, Fairness, Liveness, Pattern, Scope, State};
+use quorate_model::{
+    Bound, Bounds, Category, CheckError, Covered, Envelope, Explorable, Fairness, Liveness,
+    LivenessCheck, LivenessReport, Options, Pattern, Scope, State, Trace, Tuning, Verdict,
+};
 use quorate_replicated::{Config, Consensus, Payload, Replicated, SessionId};
 use quorate_verify_consensus::Digits;
 use quorate_verify_consensus::liveness::{
@@ -23,14 +27,15 @@ use quorate_verify_consensus::liveness::{
 };
 use quorate_zab::{Durable, Phase, Timer, Zab};
 
-/// The number of new epochs within which a leader must be established for good.
-pub const EPOCHS_MAX: u64 = 4;
+/// The default bound on new epochs. No run of the configurations below reaches it.
+const EPOCHS_MAX: u64 = 8;
 
 /// The limits of one configuration. Nodes run with the production settings.
 #[derive(Clone)]
-pub struct ZabLiveness {
+struct ZabLiveness {
     shared: Limits,
     disks: Disks,
+    epochs: u64,
 }
 
 /// Whether `peer` can count in the discovery of `leader`, whose id is `id`.
@@ -64,11 +69,7 @@ impl Progress for ZabLiveness {
         let quorum = majority(state.nodes().len());
         model.is_at_rest(state)
             && match zab.leading() {
-                None => {
-                    let last = model.own().disks.epoch().0 + EPOCHS_MAX;
-                    let mut all = state.machines();
-                    all.all(|zab| zab.leading().is_none() && zab.term().0 < last)
-                }
+                None => state.machines().all(|zab| zab.leading().is_none()),
                 Some(leader) if leader.phase() == Phase::Discovery => {
                     let all = state.machines();
                     all.filter(|peer| can_count(peer, moment.node, zab)).count() < quorum
@@ -96,8 +97,21 @@ impl Progress for ZabLiveness {
             .fair(Pattern::timers_of("Quorum"), Fairness::Strong)
     }
 
+    fn bounds(&self) -> Bounds {
+        let mut bounds = self.shared.bounds();
+        bounds.own.push((EPOCHS, self.epochs));
+        bounds
+    }
+
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
-        self.shared.set(name, limit)
+        match name {
+            EPOCHS => Bound::assign(&mut self.epochs, limit),
+            _ => self.shared.set(name, limit),
+        }
+    }
+
+    fn node_exceeds(&self, zab: &Zab<Digits>) -> Option<&'static str> {
+        (zab.term().0.saturating_sub(self.disks.epoch().0) > self.epochs).then_some(EPOCHS)
     }
 
     // A message that has no effect must leave the network, or the system is never at rest.
@@ -118,10 +132,79 @@ impl Progress for ZabLiveness {
     }
 }
 
+/// A configuration whose properties are undecided if a run exceeds the bound on epochs.
+///
+/// The checker alone would report that they hold for the other runs, which would hide elections that fail for ever.
+struct EpochBounded(Box<Model<ZabLiveness>>);
+
+impl LivenessCheck for EpochBounded {
+    fn title(&self) -> &str {
+        self.0.title()
+    }
+
+    fn limits(&self) -> Vec<Bound> {
+        LivenessCheck::limits(&*self.0)
+    }
+
+    fn check_liveness(self: Box<Self>, options: Options) -> Result<LivenessReport, CheckError> {
+        let covered = self.check_liveness_covered(options, &Tuning::default())?;
+        Ok(covered.report)
+    }
+
+    fn check_liveness_covered(
+        self: Box<Self>,
+        options: Options,
+        tuning: &Tuning,
+    ) -> Result<Covered<LivenessReport>, CheckError> {
+        let limit = self.0.own().epochs;
+        let mut covered = self.0.check_liveness_covered(options, tuning)?;
+        if covered.coverage.count(Category::CutOff, EPOCHS) == 0 {
+            return Ok(covered);
+        }
+        let reason =
+            format!("the bound `{EPOCHS}: {limit}` cuts off runs whose elections may never end");
+        for finding in &mut covered.report.properties {
+            if matches!(finding.verdict, Verdict::Holds | Verdict::Survived) {
+                finding.verdict = Verdict::Undecided;
+                finding.trace = Some(Trace {
+                    nodes: Vec::new(),
+                    reason: Some(reason.clone()),
+                    steps: Vec::new(),
+                    in_flight: Vec::new(),
+                    cycle: None,
+                });
+            }
+        }
+        Ok(covered)
+    }
+
+    fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
+        self.0.liveness_explorable()
+    }
+
+    fn change_bound(&mut self, name: &str, limit: u64) -> bool {
+        self.0.change_bound(name, limit)
+    }
+}
+
 /// The configurations of a scope.
-pub fn scope(scope: Scope) -> Vec<Model<ZabLiveness>> {
-    let model =
-        |name, shared, disks, missing| Model::new(name, ZabLiveness { shared, disks }, missing);
+pub fn scope(scope: Scope) -> Vec<Box<dyn LivenessCheck>> {
+    let bounded = |model| Box::new(EpochBounded(Box::new(model))) as Box<dyn LivenessCheck>;
+    models(scope).into_iter().map(bounded).collect()
+}
+
+fn models(scope: Scope) -> Vec<Model<ZabLiveness>> {
+    let model = |name, shared, disks, missing| {
+        Model::new(
+            name,
+            ZabLiveness {
+                shared,
+                disks,
+                epochs: EPOCHS_MAX,
+            },
+            missing,
+        )
+    };
     let holds = |name, shared, disks| model(name, shared, disks, Missing::Nothing(Vec::new()));
     let without = |label, property, pattern| (label, property, pattern, Fairness::None);
     let (three, two) = (Limits::default, || Limits::default().nodes(2));
@@ -139,43 +222,53 @@ pub fn scope(scope: Scope) -> Vec<Model<ZabLiveness>> {
         APPLIED,
         Pattern::timers_of("Heartbeat"),
     )]);
+    let mut quick = vec![
+        model("elections", three(), empty, election_needs),
+        holds("elections with a diverged node", three(), diverged),
+        holds(
+            "a diverged node and a command",
+            three().commands(1),
+            diverged,
+        ),
+        holds(
+            "a snapshot and a lost message",
+            three().losses(1),
+            Disks::Compacted,
+        ),
+        model(
+            "two nodes, a command and a lost message",
+            command().losses(1),
+            empty,
+            loss_needs,
+        ),
+        holds(
+            "two nodes, a command and a crash",
+            command().crashes(1),
+            empty,
+        ),
+        holds(
+            "two nodes and a premature timeout",
+            command().untimely(1),
+            empty,
+        ),
+        model(
+            "acknowledgements that are always lost",
+            two(),
+            empty,
+            Missing::Losses("Ack"),
+        ),
+    ];
     match scope {
-        Scope::Quick | Scope::Ci => vec![
-            model("elections", three(), empty, election_needs),
-            holds("elections with a diverged node", three(), diverged),
-            holds(
-                "a diverged node and a command",
-                three().commands(1),
-                diverged,
-            ),
-            holds(
-                "a snapshot and a lost message",
-                three().losses(1),
-                Disks::Compacted,
-            ),
-            model(
-                "two nodes, a command and a lost message",
-                command().losses(1),
+        Scope::Quick => quick,
+        Scope::Ci => {
+            // The rival elections after this timeout can use five epochs.
+            quick.push(holds(
+                "three nodes and a premature timeout",
+                three().untimely(1),
                 empty,
-                loss_needs,
-            ),
-            holds(
-                "two nodes, a command and a crash",
-                command().crashes(1),
-                empty,
-            ),
-            holds(
-                "two nodes and a premature timeout",
-                command().untimely(1),
-                empty,
-            ),
-            model(
-                "acknowledgements that are always lost",
-                two(),
-                empty,
-                Missing::Losses("Ack"),
-            ),
-        ],
+            ));
+            quick
+        }
         Scope::Deep => vec![
             holds("three nodes and a crash", three().crashes(1), empty),
             holds(

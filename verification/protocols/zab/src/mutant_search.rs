@@ -1,10 +1,7 @@
 //! Looks for a mutant of ZAB: see `quorate_model::search_mutant`.
 
-use quorate_model::liveness_checks;
 use quorate_verify_zab::{liveness, scope};
 
 fn main() -> std::process::ExitCode {
-    quorate_model::search_mutant_with_liveness(scope, |scope| {
-        liveness_checks(liveness::scope(scope))
-    })
+    quorate_model::search_mutant_with_liveness(scope, liveness::scope)
 }

@@ -397,7 +397,9 @@ impl Terms for Specified {
             Message::Notification {
                 credentials: of, ..
             } => ("Notification", vec![("credentials", credentials(*of))]),
-            Message::FollowerInfo { .. } => ("FollowerInfo", Vec::new()),
+            Message::FollowerInfo { reply_to, .. } => {
+                ("FollowerInfo", vec![("replyTo", Value::number(reply_to.0))])
+            }
             Message::NewEpoch { is_discovered, .. } => {
                 ("NewEpoch", vec![("discovered", (*is_discovered).into())])
             }

@@ -8,7 +8,7 @@ use quorate_verify_consensus::{Digits, Limits, Model, Safety};
 use quorate_zab::invariants::{History, Mark};
 use quorate_zab::{Durable, Message, Timer, Zab};
 
-const EPOCHS: &str = "new epochs";
+pub(crate) const EPOCHS: &str = "new epochs";
 const HEARTBEATS: &str = "heartbeats";
 const EVENTS_DURING_SYNC: &str = "events during a sync";
 

@@ -32,6 +32,9 @@ pub(crate) struct Packet {
     pub(crate) parts: u64,
     #[prost(message, optional, tag = "11")]
     pub(crate) part: Option<Part>,
+    /// The accepted epoch in the notification that the message answers.
+    #[prost(uint64, tag = "12")]
+    pub(crate) reply_to: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
