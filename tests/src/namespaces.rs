@@ -11,6 +11,8 @@
 //! ```
 
 use rand::Rng;
+use std::fs::File;
+use std::io;
 use std::process::Command;
 
 /// Where members listen: for their peers and for clients. Nobody else is in their namespaces.
@@ -24,6 +26,27 @@ pub struct Namespaces {
     /// The first three bytes of all addresses.
     subnet: String,
     count: u32,
+    /// Shared with all other tests that change the host's interfaces; see [`keep_interfaces_unchanged`].
+    _lock: File,
+}
+
+/// Waits until no test has namespaces, and lets none create any until the returned file is closed.
+///
+/// The bridge and one end of each link are interfaces of the host. Whenever one of them appears, goes down or disappears,
+/// Chromium aborts its requests with `ERR_NETWORK_CHANGED`, even those to the loopback address.
+///
+/// # Errors
+///
+/// If the lock file cannot be created or locked.
+pub fn keep_interfaces_unchanged() -> io::Result<File> {
+    lock_interfaces(File::lock)
+}
+
+fn lock_interfaces(lock: fn(&File) -> io::Result<()>) -> io::Result<File> {
+    let user = rustix::process::getuid().as_raw();
+    let file = File::create(std::env::temp_dir().join(format!("quorate-interfaces-{user}.lock")))?;
+    lock(&file)?;
+    Ok(file)
 }
 
 impl Namespaces {
@@ -47,6 +70,7 @@ impl Namespaces {
             tag: format!("q{number:04x}"),
             subnet: format!("10.{}.{}", 192 + number / 256, number % 256),
             count,
+            _lock: lock_interfaces(File::lock_shared).map_err(|error| error.to_string())?,
         };
         let Namespaces { tag, subnet, .. } = &network;
         ip(&format!("link add {tag}br type bridge"))?;

@@ -1,6 +1,7 @@
 //! The web page, walked through in a headless browser.
 
 use quorate_tests::collector::Collector;
+use quorate_tests::namespaces::keep_interfaces_unchanged;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -16,6 +17,7 @@ fn run(program: &str, arguments: &[&str], dir: &Path) -> Output {
 #[tokio::test]
 #[ignore = "needs Node.js and Chromium; run with --ignored"]
 async fn every_view_of_the_web_page_shows_what_was_sent() {
+    let _interfaces = keep_interfaces_unchanged().unwrap();
     let collector = Collector::with("[assembly]\nquiet = \"1s\"\ndeadline = \"15s\"\n").await;
     let dir = collector.dir().join("web");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/web");
