@@ -4,7 +4,7 @@
 //! not know a request refuses it.
 
 use quorate::NodeId;
-use quorate_ledger::{Excerpt, LedgerId, Message, Position, Slots};
+use quorate_ledger::{Excerpt, LedgerId, Position, Slots};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -34,8 +34,6 @@ pub(crate) enum Request {
     },
     /// The attachment has spans for a ledger that the node owns. The reply is a `Result<(), Refusal>`.
     Spans(LedgerId),
-    /// Messages of the ledger machine, with one attachment for each entry. The reply is empty.
-    Deliver(Vec<Message>),
     /// Asks for the entries of a fenced ledger after a position. The reply is the last position that was read, with
     /// the matching parts of the entries as attachments.
     Read { excerpt: Excerpt, after: Position },

@@ -34,6 +34,7 @@ mod admin;
 mod archive;
 mod backfill;
 mod call;
+mod deliver;
 mod directory;
 mod engine;
 mod epochs;

@@ -18,6 +18,8 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
+use tokio::sync::mpsc::Receiver;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -83,10 +85,16 @@ impl Connection {
     }
 
     pub(crate) async fn call(&mut self, envelope: Envelope) -> Result<Envelope, CallError> {
-        match tokio::time::timeout(CALL_TIMEOUT, self.0.call(envelope)).await {
-            Ok(reply) => Ok(reply?.into_inner()),
-            Err(_) => Err(CallError::new("the node does not answer")),
-        }
+        reply_to(self.0.call(envelope)).await
+    }
+}
+
+async fn reply_to(
+    call: impl Future<Output = Result<tonic::Response<Envelope>, tonic::Status>>,
+) -> Result<Envelope, CallError> {
+    match tokio::time::timeout(CALL_TIMEOUT, call).await {
+        Ok(reply) => Ok(reply?.into_inner()),
+        Err(_) => Err(CallError::new("the node does not answer")),
     }
 }
 
@@ -169,6 +177,22 @@ impl Peers {
         })
     }
 
+    fn known_peer(&self, node: NodeId) -> Result<Peer, CallError> {
+        let peer = self.peer(node);
+        peer.ok_or_else(|| CallError::new(format!("node {} is not known", node.0)))
+    }
+
+    /// Streams envelopes of ledger messages until their sender is dropped, and returns when the node has received all.
+    pub(crate) async fn deliver(
+        &self,
+        node: NodeId,
+        envelopes: Receiver<Envelope>,
+    ) -> Result<(), CallError> {
+        let Connection(mut client) = self.known_peer(node)?.data;
+        reply_to(client.deliver(ReceiverStream::new(envelopes))).await?;
+        Ok(())
+    }
+
     /// An envelope from this node.
     pub(crate) fn envelope(&self, to: NodeId, body: Bytes, attachments: Vec<Bytes>) -> Envelope {
         Envelope {
@@ -188,8 +212,7 @@ impl Peers {
         request: &Request,
         attachments: Vec<Bytes>,
     ) -> Result<(R, Vec<Bytes>), CallError> {
-        let peer = self.peer(node);
-        let peer = peer.ok_or_else(|| CallError::new(format!("node {} is not known", node.0)))?;
+        let peer = self.known_peer(node)?;
         let mut connection = match request {
             Request::Probe { .. } => peer.probes,
             _ => peer.data,

@@ -13,8 +13,8 @@ use quorate_ownership::{Command, Response};
 use quorate_tls::{CertificateDer, check_name, host};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use tonic::Status;
 use tonic::service::Routes;
+use tonic::{Status, Streaming};
 
 type Reply = Result<(Bytes, Vec<Bytes>), Status>;
 
@@ -32,15 +32,15 @@ impl Node for Service {
         &self,
         request: tonic::Request<Envelope>,
     ) -> Result<tonic::Response<Envelope>, Status> {
-        let shared = self.0.upgrade();
-        let shared = shared.ok_or_else(|| Status::unavailable("the node has stopped"))?;
+        let shared = self.shared()?;
         let certificates = request.peer_certs();
         let envelope = request.into_inner();
         let from = NodeId(envelope.from);
         let request: Request = decode(&envelope.body).map_err(invalid)?;
         let address = match &request {
             Request::Join { address, .. } => address.clone(),
-            _ => shared.check_caller(&envelope, &request)?,
+            Request::Probe { .. } => shared.check_caller(&envelope, true)?,
+            _ => shared.check_caller(&envelope, false)?,
         };
         if shared.options.tls.is_some() {
             check_certificate(certificates.as_deref().map(Vec::as_slice), &address)?;
@@ -52,10 +52,37 @@ impl Node for Service {
                     .join(&envelope.cluster, token, &address, copies)
                     .await?
             }
-            request => answer(&shared, from, request, envelope.attachments).await?,
+            request => answer(&shared, request, envelope.attachments).await?,
         };
         let reply = shared.peers.envelope(from, body, attachments);
         Ok(tonic::Response::new(reply))
+    }
+
+    async fn deliver(
+        &self,
+        request: tonic::Request<Streaming<Envelope>>,
+    ) -> Result<tonic::Response<Envelope>, Status> {
+        let certificates = request.peer_certs();
+        let mut envelopes = request.into_inner();
+        // The peer address that the certificate was found to name.
+        let mut certified = None;
+        while let Some(envelope) = envelopes.message().await? {
+            let shared = self.shared()?;
+            let address = shared.check_caller(&envelope, false)?;
+            if shared.options.tls.is_some() && certified.as_ref() != Some(&address) {
+                check_certificate(certificates.as_deref().map(Vec::as_slice), &address)?;
+                certified = Some(address);
+            }
+            shared.receive(envelope)?;
+        }
+        Ok(tonic::Response::new(Envelope::default()))
+    }
+}
+
+impl Service {
+    fn shared(&self) -> Result<Arc<Shared>, Status> {
+        let shared = self.0.upgrade();
+        shared.ok_or_else(|| Status::unavailable("the node has stopped"))
     }
 }
 
@@ -71,7 +98,7 @@ pub(crate) fn check_certificate(
 
 impl Shared {
     /// Checks that the caller is a member and means this node. Returns the caller's peer address.
-    fn check_caller(&self, envelope: &Envelope, request: &Request) -> Result<String, Status> {
+    fn check_caller(&self, envelope: &Envelope, is_probe: bool) -> Result<String, Status> {
         let cluster = &self.replica.node().options().cluster;
         if envelope.cluster != *cluster {
             return Err(Status::failed_precondition(format!(
@@ -80,7 +107,7 @@ impl Shared {
             )));
         }
         // A probe is answered with this node's id, from which the caller learns that its peer was replaced.
-        if !matches!(request, Request::Probe { .. }) {
+        if !is_probe {
             if envelope.to != self.id.0 {
                 return Err(Status::unavailable(format!(
                     "node {} answers at the address of node {}",
@@ -93,10 +120,31 @@ impl Shared {
         address.ok_or_else(|| Status::unavailable(format!("node {} is not known", envelope.from)))
     }
 
+    /// Steps the ledger messages in an envelope.
+    fn receive(self: &Arc<Self>, envelope: Envelope) -> Result<(), Status> {
+        let messages: Vec<Message> = decode(&envelope.body).map_err(invalid)?;
+        let is_entry = |message: &&Message| matches!(message, Message::Append { .. });
+        if messages.iter().filter(is_entry).count() != envelope.attachments.len() {
+            return Err(Status::invalid_argument("an entry has no attachment"));
+        }
+        self.peers.clock.merge(&envelope.clock);
+        let fences = messages.iter().filter_map(|message| match *message {
+            Message::Fence { ledger, source } => self.begin_span(ledger, "fence", Some(source)),
+            _ => None,
+        });
+        let fences: Vec<_> = fences.collect();
+        let from = NodeId(envelope.from);
+        self.engine.receive(from, messages, envelope.attachments);
+        for span in fences {
+            self.end_span(Some(span));
+        }
+        Ok(())
+    }
+
     /// Until the table has recorded this start, the data directory may be an outdated copy.
     fn check_started(&self) -> Result<(), Status> {
         match *self.stage.borrow() {
-            Stage::Starting => Err(Status::unavailable("the node is still starting")),
+            Stage::Starting => Err(still_starting()),
             Stage::Running | Stage::Stopping => Ok(()),
         }
     }
@@ -148,12 +196,7 @@ impl Shared {
     }
 }
 
-async fn answer(
-    shared: &Arc<Shared>,
-    from: NodeId,
-    request: Request,
-    mut attachments: Vec<Bytes>,
-) -> Reply {
+async fn answer(shared: &Arc<Shared>, request: Request, mut attachments: Vec<Bytes>) -> Reply {
     let own = Arc::clone(shared);
     match request {
         Request::Join { .. } => Err(Status::invalid_argument("a member cannot join")),
@@ -162,24 +205,6 @@ async fn answer(
             let spans = attachments.pop().unwrap_or_default();
             let accepted = shared.accept_part(ledger, spans).await;
             Ok((encode(&accepted), Vec::new()))
-        }
-        Request::Deliver(messages) => {
-            let is_entry = |message: &&Message| matches!(message, Message::Append { .. });
-            if messages.iter().filter(is_entry).count() != attachments.len() {
-                return Err(Status::invalid_argument("an entry has no attachment"));
-            }
-            let fences = messages.iter().filter_map(|message| match *message {
-                Message::Fence { ledger, source } => {
-                    shared.begin_span(ledger, "fence", Some(source))
-                }
-                _ => None,
-            });
-            let fences: Vec<_> = fences.collect();
-            shared.engine.receive(from, messages, attachments);
-            fences
-                .into_iter()
-                .for_each(|span| shared.end_span(Some(span)));
-            Ok(Default::default())
         }
         Request::Read { excerpt, after } => {
             let read = blocking(move || own.read_page(&excerpt, after)).await;
@@ -201,6 +226,10 @@ async fn answer(
             Ok((Bytes::new(), vec![answer.map_err(unavailable)?]))
         }
     }
+}
+
+pub(crate) fn still_starting() -> Status {
+    Status::unavailable("the node is still starting")
 }
 
 fn invalid(error: impl ToString) -> Status {

@@ -256,7 +256,14 @@ impl node_server::Node for Listening {
             // An error means that another node was first.
             let _ = self.heard.try_send(address);
         }
-        Err(tonic::Status::unavailable("the node is still starting"))
+        Err(serve::still_starting())
+    }
+
+    async fn deliver(
+        &self,
+        _: tonic::Request<tonic::Streaming<Envelope>>,
+    ) -> Result<tonic::Response<Envelope>, tonic::Status> {
+        Err(serve::still_starting())
     }
 }
 

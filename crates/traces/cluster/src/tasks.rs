@@ -1,12 +1,10 @@
 //! The effects of the ledger machine that take time: sending messages, storing revisions and reporting to the table.
 
-use crate::call::{PAGE_BYTES, Request};
+use crate::deliver::deliver;
 use crate::engine::{Revisions, TICK, Task};
 use crate::peers::CallError;
 use crate::{Shared, blocking};
-use bytes::Bytes;
-use quorate::NodeId;
-use quorate_ledger::{Command, LedgerId, Message, Position, Report};
+use quorate_ledger::{Command, LedgerId, Position, Report};
 use quorate_trace_store::{Fragment, decode_fragments};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +17,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Ticks between releases of entries on a node that has no traffic.
 const UPKEEP_TICKS: u32 = 10;
-
-/// The most messages in one call.
-const MESSAGES_MAX: usize = 4096;
 
 /// Runs the machine's tasks and timers until the node stops.
 pub(crate) async fn run(shared: Arc<Shared>, mut queue: UnboundedReceiver<Task>) {
@@ -64,29 +59,6 @@ async fn perform(shared: Arc<Shared>, task: Task) {
             () = shared.take_over(&writer, excerpt) => {}
         },
         Task::Report(report) => submit(&shared, report).await,
-    }
-}
-
-/// Sends messages to a peer. One call is in flight at a time, which keeps their order and batches them.
-async fn deliver(shared: &Shared, peer: NodeId, mut queue: UnboundedReceiver<(Message, Bytes)>) {
-    while let Some(first) = queue.recv().await {
-        let (mut messages, mut entries, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut next = Some(first);
-        while let Some((message, entry)) = next {
-            messages.push(message);
-            if matches!(message, Message::Append { .. }) {
-                bytes += entry.len();
-                entries.push(entry);
-            }
-            let has_room = bytes < 4 * PAGE_BYTES && messages.len() < MESSAGES_MAX;
-            next = has_room.then(|| queue.try_recv().ok()).flatten();
-        }
-        let request = Request::Deliver(messages);
-        if let Err(error) = shared.peers.call::<()>(peer, &request, entries).await {
-            tracing::debug!(peer = peer.0, %error, "cannot send to a holder");
-            while queue.try_recv().is_ok() {}
-            shared.engine.command(Command::Disconnected { peer });
-        }
     }
 }
 
