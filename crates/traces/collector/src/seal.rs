@@ -42,20 +42,13 @@ const SMALL_BYTES: u64 = 64 << 10;
 /// How long a sealer rests when nothing is due.
 const REST: Duration = Duration::from_millis(50);
 
-/// How long a sealer of a cluster node rests after a round that was not full. Every round costs several messages and syncs on
-/// each holder, however few traces it has.
-const CLUSTER_REST: Duration = Duration::from_millis(200);
-
-/// How long a sealer rests when the store took nothing.
+/// How long it rests when the store took nothing.
 const FAILURE_REST: Duration = Duration::from_millis(500);
 
 /// Seals until `stop`; for a thread of its own, since the store blocks.
 pub(crate) fn run(pipeline: &Arc<Pipeline>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         match round(pipeline) {
-            Ok(traces) if traces < ROUND_TRACES && can_batch(pipeline) => {
-                std::thread::sleep(CLUSTER_REST);
-            }
             Ok(0) => std::thread::sleep(REST),
             Ok(_) => {}
             Err(error) => {
@@ -65,12 +58,6 @@ pub(crate) fn run(pipeline: &Arc<Pipeline>, stop: &AtomicBool) {
             }
         }
     }
-}
-
-/// Whether this is a cluster node with enough free memory to let due traces wait for a larger round.
-fn can_batch(pipeline: &Pipeline) -> bool {
-    let used = pipeline.assembly.bytes().max(pipeline.requests.bytes());
-    pipeline.cluster.get().is_some() && used < pipeline.config.assembly.memory.as_u64() / 2
 }
 
 /// Why revisions were not stored.
