@@ -32,6 +32,7 @@ pub fn encode_adjusted(spans: &[Span<'_>], adjustment: Adjustment) -> Bytes {
     let messages: Vec<Option<Vec<u8>>> = spans.iter().map(adjusted).collect();
     let spans = spans.iter().zip(&messages).map(|(span, message)| Span {
         bytes: message.as_deref().unwrap_or(span.bytes),
+        has_trace_state: span.has_trace_state || message.is_some(),
         ..*span
     });
     encode(&spans.collect::<Vec<_>>())

@@ -141,6 +141,18 @@ impl<'a> Reader<'a> {
         Ok(&self.bytes[from..to])
     }
 
+    /// Reads the next field if it is length-delimited, and its tag and length take one byte each. Otherwise the position
+    /// stays as it is.
+    #[inline]
+    pub(super) fn short_field(&mut self) -> Option<(u32, &'a [u8])> {
+        let [tag @ 0x0a..0x80, length @ ..0x80, rest @ ..] = self.bytes.get(self.at..)? else {
+            return None;
+        };
+        let content = rest.get(..usize::from(*length)).filter(|_| tag & 7 == 2)?;
+        self.at += 2 + content.len();
+        Some((u32::from(tag >> 3), content))
+    }
+
     #[inline]
     pub(super) fn fixed64(&mut self) -> Result<u64, Malformed> {
         self.array().map(u64::from_le_bytes)

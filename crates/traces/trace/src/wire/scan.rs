@@ -33,6 +33,7 @@ struct Entry {
     section: u32,
     kind: SpanKind,
     status: StatusCode,
+    has_trace_state: bool,
 }
 
 /// One `ScopeSpans`: what its spans have in common.
@@ -204,6 +205,7 @@ impl Batch {
                 service
             },
             flags: entry.flags,
+            has_trace_state: entry.has_trace_state,
             namespace: self.slice(section.namespace),
             bytes: self.slice(entry.bytes),
             body: &self.body,
@@ -388,7 +390,7 @@ impl<'a> Scan<'a> {
         let (mut trace_id, mut span_id, mut parent): (&[u8], &[u8], &[u8]) = (&[], &[], &[]);
         let (mut start, mut end, mut flags) = (0, 0, 0);
         let (mut kind, mut status) = (SpanKind::default(), StatusCode::default());
-        let mut name = range(from, from);
+        let (mut name, mut has_trace_state) = (range(from, from), false);
         let mut reader = Reader::within(self.body, from, to);
         while !reader.is_at_end() {
             let tag = reader.tag()?;
@@ -406,8 +408,9 @@ impl<'a> Scan<'a> {
                     tag.expect(WireType::Length)?;
                     let (from, to) = reader.length()?;
                     checker.text(&self.body[from..to]);
-                    if tag.field == 5 {
-                        name = range(from, to);
+                    match tag.field {
+                        3 => has_trace_state = from < to,
+                        _ => name = range(from, to),
                     }
                 }
                 6 => {
@@ -470,6 +473,7 @@ impl<'a> Scan<'a> {
                 section,
                 kind,
                 status,
+                has_trace_state,
             }),
         })
     }

@@ -97,6 +97,8 @@ pub struct Span<'a> {
     pub service: &'a str,
     /// W3C trace flags and OTLP's own bits above them.
     pub flags: u32,
+    /// Most spans have none, and finding that out takes a pass over all their fields.
+    pub(super) has_trace_state: bool,
     pub(super) namespace: &'a [u8],
     pub(super) bytes: &'a [u8],
     pub(super) body: &'a [u8],
@@ -128,7 +130,10 @@ impl<'a> Span<'a> {
     /// `service.namespace` of its resource; empty if there is none. Services in different namespaces are different
     /// services, even if they have the same name.
     pub fn service_namespace(&self) -> &'a str {
-        str_of(self.namespace)
+        match self.namespace {
+            [] => "",
+            namespace => str_of(namespace),
+        }
     }
 
     /// The encoded `Span` message as received.
@@ -200,7 +205,10 @@ impl<'a> Span<'a> {
 
     /// `tracestate` of the span.
     pub fn trace_state(&self) -> &'a str {
-        str_of(last(Fields::new(self.bytes), 3))
+        match self.has_trace_state {
+            true => str_of(last(Fields::new(self.bytes), 3)),
+            false => "",
+        }
     }
 
     /// The status description set by the application; empty if there is none.
@@ -233,12 +241,8 @@ impl<'a> Fields<'a> {
     pub(super) fn new(message: &'a [u8]) -> Self {
         Fields(Reader::new(message))
     }
-}
 
-impl<'a> Iterator for Fields<'a> {
-    type Item = (u32, &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
+    fn any_field(&mut self) -> Option<(u32, &'a [u8])> {
         while !self.0.is_at_end() {
             let tag = self.0.tag().ok()?;
             if tag.wire == super::reader::WireType::Length {
@@ -250,6 +254,18 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
+impl<'a> Iterator for Fields<'a> {
+    type Item = (u32, &'a [u8]);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.0.is_at_end() {
+            return None;
+        }
+        self.0.short_field().or_else(|| self.any_field())
+    }
+}
+
 fn last<'a>(fields: impl Iterator<Item = (u32, &'a [u8])>, wanted: u32) -> &'a [u8] {
     let found = fields.filter(|(field, _)| *field == wanted).last();
     found.map_or(&[], |(_, bytes)| bytes)
@@ -258,6 +274,16 @@ fn last<'a>(fields: impl Iterator<Item = (u32, &'a [u8])>, wanted: u32) -> &'a [
 /// All texts were checked by the scan.
 fn str_of(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap_or_default()
+}
+
+/// The key of an attribute. Nearly all attributes are a short key followed by a short value, and nothing else.
+#[inline]
+fn key_of(attribute: &[u8]) -> &[u8] {
+    let mut reader = Reader::new(attribute);
+    match (reader.short_field(), reader.short_field()) {
+        (Some((1, key)), Some((2, _))) if reader.is_at_end() => key,
+        _ => last(Fields::new(attribute), 1),
+    }
 }
 
 /// Attributes in the order of the message; keys may repeat.
@@ -281,7 +307,7 @@ impl<'a> Attributes<'a> {
     pub fn unread(self) -> impl Iterator<Item = (&'a [u8], Unread<'a>)> {
         let Attributes { fields, number } = self;
         let attributes = fields.filter(move |(field, _)| *field == number);
-        attributes.map(|(_, attribute)| (last(Fields::new(attribute), 1), Unread(attribute)))
+        attributes.map(|(_, attribute)| (key_of(attribute), Unread(attribute)))
     }
 }
 

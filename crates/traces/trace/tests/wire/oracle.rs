@@ -119,6 +119,8 @@ fn assert_same_span(span: &Span<'_>, decoded: &otlp::Span) {
     assert_eq!(span.status, StatusCode::from_number(status.code));
     assert_eq!(span.status_message(), status.message);
     assert_same_attributes(span.attributes(), &decoded.attributes);
+    let keys = span.attributes().unread().map(|(key, _)| key);
+    assert!(keys.eq(decoded.attributes.iter().map(|one| one.key.as_bytes())));
 
     let events: Vec<_> = span.events().collect();
     assert_eq!(events.len(), decoded.events.len());
