@@ -214,7 +214,7 @@ impl Gossip {
         );
     }
 
-    /// Has the next local write pushed after `ticks`, unless an earlier push is scheduled.
+    /// Schedules a push in `ticks`, starting with the next local write, unless a push is already scheduled.
     fn schedule_push(&mut self, ticks: u32, fx: &mut Effects<Self>) {
         if self.unpushed.is_none() {
             self.unpushed = Some(self.vector().clone());

@@ -74,8 +74,8 @@ pub fn every_majority_finds<C: Eq>(
     // An acceptor whose snapshot covers the slot does not answer a candidate that asks for it.
     let answering = disks.iter().filter(|disk| disk.slots.base() < slot);
     let votes = answering.map(|disk| disk.slots.get(slot));
-    // The majority that is most likely to find something else includes the highest vote for another value, and only
-    // such votes for this value as are no higher.
+    // The worst-case majority includes the highest vote for another value, and no vote for `value` in a higher ballot
+    // than that.
     let others = votes.clone().flatten().filter(|vote| vote.value != *value);
     let highest = others.map(|vote| vote.ballot).max().unwrap_or(Ballot(0));
     let misleading = votes.filter(|vote| vote.is_none_or(|vote| vote.ballot <= highest));

@@ -11,7 +11,7 @@ use quorate_replicated::slow_disks::DiskRace;
 use quorate_replicated::transfer::Transfer;
 use quorate_replicated::{Config, Index, Payload, Request, StateMachine};
 
-/// What the leader knows of one member. The leader also tracks itself.
+/// The leader's record of one member's progress. The leader also tracks itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Progress {
@@ -109,7 +109,7 @@ impl Progress {
     }
 }
 
-/// What a leader's [`Accept`] messages are made of.
+/// The state from which a leader builds its [`Accept`] messages.
 pub(crate) struct Source<'a, C> {
     pub(crate) ballot: Ballot,
     pub(crate) slots: &'a Slots<C>,
@@ -220,7 +220,7 @@ impl<S: StateMachine> Leader<S> {
         }
     }
 
-    /// Whether something waits for a slot, and the window of slots that are not chosen yet has room.
+    /// Whether a value is waiting for a slot, and the window of slots that are not chosen yet has room.
     pub(crate) fn can_propose(&self, config: &Config<S>, chosen: Index) -> bool {
         let is_waiting = self.proposed < self.recovered || !self.queue.is_empty();
         is_waiting && self.proposed < chosen.plus(config.window_entries)

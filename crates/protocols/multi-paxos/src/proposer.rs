@@ -137,7 +137,8 @@ impl<S: StateMachine> MultiPaxos<S> {
         let Some(progress) = leader.of(peer) else {
             return;
         };
-        // A proposal claims only the ballot, which is durable. So the members sync while the leader does.
+        // A proposal depends only on the ballot, which is already durable. Sending it before the sync lets the members
+        // write to disk in parallel with the leader.
         while let Some(message) = progress.next_proposals(config, &source, proposed) {
             fx.send_before_sync(peer, message);
             announce = false;

@@ -88,7 +88,7 @@ impl<S: StateMachine> MultiPaxos<S> {
         let at = position(self.executed);
         self.begin(config, Incoming::new(None, at), fx);
         let state = StateCopy(Box::new(self.replicated.clone()));
-        // The chosen state claims nothing about this disk.
+        // The copy reflects only chosen values, so it need not wait for this member's sync.
         fx.output_before_sync(Output::Copied { at, state });
     }
 

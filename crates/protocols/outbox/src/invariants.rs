@@ -7,7 +7,7 @@ use quorate_machine::NodeId;
 ///
 /// # Errors
 ///
-/// The first rule that is broken.
+/// Returns a description of the first violated invariant.
 pub fn node(config: &Config, outbox: &Outbox) -> Result<(), &'static str> {
     let state = &outbox.state;
     if outbox.bytes != state.sizes_after(0).sum::<u64>() {
@@ -29,7 +29,7 @@ pub fn node(config: &Config, outbox: &Outbox) -> Result<(), &'static str> {
 ///
 /// # Errors
 ///
-/// The first rule that is broken.
+/// Returns a description of the first violated invariant.
 pub fn step(config: &Config, before: &Outbox, after: &Outbox) -> Result<(), &'static str> {
     let (was, is) = (&before.state, &after.state);
     let released = is.progress.released;
@@ -63,7 +63,8 @@ pub fn is_bounded(config: &Config, disk: &Durable) -> bool {
     items <= 1 || (items <= config.capacity_items && bytes <= config.capacity_bytes)
 }
 
-/// Whether a message is not a batch of several items above the limit. Only the items that `sender` still has count.
+/// Whether `message` respects `config.batch_bytes`. Only batches of several items are limited, and only the items that
+/// `sender` has not released are counted.
 pub fn is_batch_bounded(config: &Config, message: &Message, sender: &Durable) -> bool {
     let Message::Batch { after, last } = *message else {
         return true;
@@ -73,8 +74,8 @@ pub fn is_batch_bounded(config: &Config, message: &Message, sender: &Durable) ->
     items <= 1 || sizes.sum::<u64>() <= config.batch_bytes
 }
 
-/// The first item up to `accepted` that a replica lacks and will not get from the `source`. The replica's application has
-/// the items up to `stored`.
+/// Returns the first lost item up to position `accepted`: one that `replica` lacks and that `source` will never send.
+/// `stored` is the last position that the replica's application has stored.
 pub fn lost_item(
     source: &Durable,
     accepted: Position,

@@ -44,8 +44,8 @@ pub struct Config {
     pub first_pause: u32,
     /// The longest pause between retries, in ticks.
     pub longest_pause: u32,
-    /// The most sources whose positions a replica remembers. Beyond that it forgets one, and may apply a batch of that
-    /// source again if it is retried or delayed.
+    /// The maximum number of sources whose positions a replica remembers. At the limit, a new source evicts the one
+    /// with the lowest id. A retried or delayed batch of the evicted source may then be applied again.
     pub sources_max: usize,
 }
 
@@ -67,7 +67,7 @@ impl Config {
 /// One node: a source for its replicas, and a replica for any source.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Outbox {
-    /// What the disk has once all records are synced.
+    /// The durable state, including the records that are not synced yet.
     state: Durable,
     /// The sum of the sizes of the unreleased items.
     bytes: u64,
@@ -136,7 +136,8 @@ impl Machine for Outbox {
             in_flight: BTreeMap::new(),
             applying: BTreeMap::new(),
         };
-        // The replica that held items back may no longer be configured.
+        // A replica may have been removed from the configuration, so release the items that only it had not
+        // acknowledged.
         outbox.advance(config, durable.progress.clone(), fx);
         outbox.send_to_idle(config, fx);
         outbox

@@ -70,7 +70,7 @@ pub enum Record {
     Progress(Progress),
 }
 
-/// How far items have come, in both roles of a node.
+/// A node's replication progress, both as a source and as a replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Progress {
@@ -103,7 +103,7 @@ impl Durable {
             .saturating_add(self.sizes.len() as u64)
     }
 
-    /// The position up to which `replica` needs no items.
+    /// The position up to which `replica` has acknowledged the items, or the released position if that is higher.
     pub fn acknowledged(&self, replica: NodeId) -> Position {
         let ahead = self.progress.acknowledged.get(&replica);
         ahead.copied().unwrap_or(self.progress.released)
@@ -133,14 +133,14 @@ pub enum Output {
     /// The contents of the items up to this position may be deleted. A crash can suppress this output, so the shell
     /// reads [`Progress::released`] at each start.
     Released(Position),
-    /// The application is to apply items of the batch that has just arrived, in order, and then to answer with
+    /// Asks the application to apply items of the batch that has just arrived, in order, and then to answer with
     /// [`Command::Applied`] or [`Command::Failed`]. This output does not wait for the disk.
     Apply {
-        /// Their source.
+        /// The source of the items.
         source: NodeId,
-        /// The position before the first of them.
+        /// The position before the first item to apply.
         after: Position,
-        /// The position of the last.
+        /// The position of the last item to apply.
         last: Position,
     },
 }

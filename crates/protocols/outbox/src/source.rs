@@ -49,7 +49,8 @@ impl Outbox {
             last += 1;
         }
         if last > after {
-            // The batch waits for the disk. After a crash, another item would get the position of one that was lost.
+            // The batch is sent only after the sync. Otherwise a crash could lose an item that a replica already has,
+            // and the source would reuse its position for a different item.
             fx.send(replica, Message::Batch { after, last });
             let pause = pause.max(1);
             fx.arm(Timer::Retry(replica), pause.div_ceil(2)..=pause);
@@ -76,7 +77,8 @@ impl Outbox {
         self.send_to_idle(config, fx);
     }
 
-    /// Releases the items that all replicas have according to `progress`, and persists it if it is new.
+    /// Releases the items that all replicas have acknowledged in `progress`, and persists the progress if it has
+    /// changed.
     pub(crate) fn advance(
         &mut self,
         config: &Config,

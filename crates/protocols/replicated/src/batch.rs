@@ -2,8 +2,9 @@
 
 use crate::{Config, Entry, Payload, Snapshot, StateMachine};
 
-/// The most entries that are applied in one step: as many as are ever in flight. Only a start has more to apply, and a
-/// leader that is silent meanwhile is replaced.
+/// The maximum number of entries applied in one step. It covers all entries that can be in flight, so a larger backlog
+/// occurs only after a start. Applying that backlog in one step could delay a leader's heartbeats and cause an
+/// election.
 pub const APPLIED_MAX: usize = 16 * 1024;
 
 /// The most bytes of commands that a follower has not acknowledged, as a multiple of [`Config::batch_bytes`].

@@ -36,14 +36,15 @@ pub enum Command<S: StateMachine> {
     Snapshot,
     /// Write a part of the state that [`Output::Copied`] had. Ends in [`Output::Saved`], or as refused.
     Save(Box<Part>),
-    /// Let another member lead. Ends in [`Output::Became`], or as refused: busy means that nobody could take over.
+    /// Transfer leadership to another member. Ends in [`Output::Became`] or a refusal; busy means that no member could
+    /// take over.
     HandOver {
-        /// The successor; by default the follower that has most of the log.
+        /// The successor; by default the follower with the most up-to-date log.
         to: Option<NodeId>,
     },
-    /// Change who the members are. Ends in [`Output::Members`] with these voters, committed, and no change under way, or as
-    /// refused: busy means that another change is under way or was made meanwhile, that the leader has just been elected, or
-    /// that a new member does not answer. The same command again, to any leader, does no harm.
+    /// Change the membership. On success, [`Output::Members`] reports a committed, settled configuration with these
+    /// voters. A refusal as busy means that another change is in progress or was made in the meantime, that the leader
+    /// has just been elected, or that a new member does not answer. The command can safely be retried with any leader.
     ChangeMembers {
         /// The index of the configuration entry on which this change is based, so that two concurrent changes do not
         /// undo each other.
@@ -162,8 +163,8 @@ pub enum Output<S: StateMachine> {
     },
     /// A request was refused.
     Refused { request: Request, refusal: Refusal },
-    /// The node's role, term or known leader changed. A node that stops leading says so here: what
-    /// was submitted to it and is not answered yet may or may not be applied later.
+    /// The node's role, term or known leader changed. If the node has stopped leading, the outcome of its unanswered
+    /// requests is unknown: they may or may not be applied later.
     Became {
         /// The current term.
         term: Term,
@@ -179,7 +180,8 @@ pub enum Output<S: StateMachine> {
         at: Position,
         state: StateCopy<S>,
     },
-    /// A part of the node's own snapshot is durable; with the last one the log begins after it.
+    /// A part of the node's own snapshot is durable. After the last part, the snapshot replaces the entries that it
+    /// covers.
     Saved {
         /// The snapshot's position.
         at: Position,
@@ -191,7 +193,7 @@ pub enum Output<S: StateMachine> {
     Installed {
         /// The snapshot's position.
         at: Position,
-        /// The last command, or opening of a session, that the state has.
+        /// The index of the last entry in the snapshot that applied a command or opened a session.
         applied: Index,
     },
     /// The members have changed, or their configuration is committed now. Also output at a start, if they are no longer
@@ -200,7 +202,7 @@ pub enum Output<S: StateMachine> {
         /// The index of the configuration's entry.
         index: Index,
         members: Arc<Members>,
-        /// Whether the entry is known to be committed. If not, another leader may still take it back.
+        /// Whether the entry is known to be committed. If not, a later leader may still overwrite it.
         is_committed: bool,
     },
     /// A snapshot cannot be read: another version has written it. The node cannot take part.
@@ -229,9 +231,9 @@ impl<S: StateMachine> Output<S> {
 pub enum RoleName {
     /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether an election could be won, without disturbing anybody (dissertation, 9.6).
+    /// Runs a pre-vote: checks whether it could win an election, without raising any term (dissertation, 9.6).
     PreCandidate,
-    /// Stands for election.
+    /// Requests votes to become the leader.
     Candidate,
     Leader,
 }

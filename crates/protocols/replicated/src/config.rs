@@ -9,12 +9,13 @@ use std::fmt;
 pub struct Config<S: StateMachine> {
     /// This node.
     pub id: NodeId,
-    /// The members with which the group began, this node included, each once, ascending. The log says who they are later.
+    /// The initial members, including this node, in ascending order and without duplicates. Later changes are in the
+    /// log.
     pub members: Vec<NodeId>,
     /// Whether the group began without this node, and [adds](crate::Command::ChangeMembers) it. Then `members` is empty.
     pub joins: bool,
-    /// How long a follower waits for its leader, in ticks: the start of the range to forget it, the
-    /// rest, drawn at random, to stand for election.
+    /// The election timeout, in ticks. A follower forgets a silent leader after the minimum of the range, and starts an
+    /// election after a further random delay of up to the width of the range.
     pub election_ticks: Ticks,
     /// The time between two heartbeats, in ticks; well below the election timeout.
     pub heartbeat_ticks: u32,
@@ -27,7 +28,7 @@ pub struct Config<S: StateMachine> {
     pub lease_ticks: u32,
     /// Whether a candidate first asks whether it could win.
     pub pre_vote: bool,
-    /// Whether a leader steps down that does not hear a majority.
+    /// Whether a leader steps down when it gets no responses from a majority.
     pub check_quorum: bool,
     /// Entries in one append message, at most.
     pub batch_entries: usize,
@@ -91,14 +92,15 @@ impl<S: StateMachine> Config<S> {
         quorate_machine::majority(self.members.len())
     }
 
-    /// How long a node waits for a leader after its start. One that asks before it stands disturbs nobody, so a cluster that was
-    /// down serves again soon.
+    /// The first election timeout after a start. With pre-vote, an early attempt cannot disrupt a working leader, so
+    /// the timeout is short and a restarted cluster becomes available sooner.
     pub fn first_election_ticks(&self, has_promised: bool) -> Ticks {
         if !self.pre_vote {
             return self.election_ticks.clone();
         }
         let least = *self.election_ticks.start();
-        // The others have been restarted, too, if there is no leader.
+        // If there is no leader, the other members have probably restarted too, and cannot vote until their lease
+        // promises have expired.
         let bound = if has_promised { self.promise_ticks } else { 0 };
         let after = |ticks: u32| bound.saturating_add(ticks.max(1));
         after(least / 10)..=after(least / 2)
@@ -149,7 +151,7 @@ pub enum ConfigError {
     JoinsItself,
     /// A member is listed twice or out of order.
     MembersNotAscending,
-    /// Followers would stand for election between two heartbeats.
+    /// The election timeout is so short that followers would start an election between two heartbeats.
     ElectionBeforeHeartbeat {
         /// The shortest election timeout.
         election_ticks: u32,

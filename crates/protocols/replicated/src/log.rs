@@ -18,7 +18,8 @@ const BLOCK: usize = if cfg!(test) { 4 } else { 4096 };
 pub struct Log<C> {
     /// The position before the first entry: zero, or the end of a snapshot.
     base: Position,
-    /// Blocks of [`BLOCK`] entries each, cut at multiples of it. The first one lacks what the snapshot has.
+    /// Blocks of [`BLOCK`] entries, aligned to multiples of that size. The first block omits entries that the snapshot
+    /// covers.
     full: Vec<Box<[Entry<C>]>>,
     /// The entries after the full blocks: fewer than a block.
     tail: Vec<Entry<C>>,
@@ -46,7 +47,7 @@ impl<C> Log<C> {
     }
 }
 
-/// A plain list, after the base if it is not the start.
+/// Prints the entries as a flat list, preceded by the snapshot's position if there is one.
 impl<C: fmt::Debug> fmt::Debug for Log<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut list = f.debug_list();
@@ -59,8 +60,8 @@ impl<C: fmt::Debug> fmt::Debug for Log<C> {
 }
 
 impl<C: Clone + Eq> Log<C> {
-    /// Where the entry after `index` is, which is in the log or its end: the number of its block among those that are
-    /// kept, and its place there.
+    /// Returns the block number and the offset in that block of the entry after `index`. Blocks are numbered from the
+    /// first one still in memory. `index` must be between the base and the last index, inclusive.
     fn place(&self, index: u64) -> (usize, usize) {
         let (block, base) = (BLOCK as u64, self.base.index.0);
         let number = (index / block - base / block) as usize;
@@ -77,7 +78,7 @@ impl<C: Clone + Eq> Log<C> {
         before_tail + self.tail.len() as u64
     }
 
-    /// The block at this number; the tail after the full ones.
+    /// Returns the block with this number, or the tail if the number is past the full blocks.
     fn block(&self, number: usize) -> &[Entry<C>] {
         self.full.get(number).map_or(&self.tail, |block| block)
     }
@@ -105,8 +106,8 @@ impl<C: Clone + Eq> Log<C> {
         }
     }
 
-    /// Whether the log has this very entry. What the snapshot covers is committed, so every leader that names a position
-    /// there has the same entry.
+    /// Whether the log has an entry with this index and term. Entries covered by the snapshot are committed, so any
+    /// leader that refers to such a position has the same entry.
     pub fn contains(&self, position: Position) -> bool {
         if position.index < self.base.index {
             return position.term <= self.base.term;
@@ -132,20 +133,21 @@ impl<C: Clone + Eq> Log<C> {
         })
     }
 
-    /// Every entry, the first one after the base.
+    /// All entries after the base, in order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry<C>> + Clone {
         self.after(self.base.index)
     }
 
-    /// The index, or the nearest one that the log has.
+    /// Clamps `index` to the range from the base to the last index.
     fn clamped(&self, index: Index) -> u64 {
         index.0.clamp(self.base.index.0, self.last_index())
     }
 
     /// Drops everything after `after` and appends `entries` there.
     ///
-    /// Entries that the snapshot has are skipped. If `after` is past the end, nothing changes: entries would get the
-    /// indices of others. Only records that precede the snapshot in a released log are like that.
+    /// Entries that the snapshot covers are skipped. If `after` is past the end, nothing changes, because the entries
+    /// would be stored at the wrong indices. That happens only when replaying records that precede the snapshot, after
+    /// earlier records have been released.
     pub fn splice(&mut self, after: Index, entries: impl IntoIterator<Item = Entry<C>>) {
         if after.0 > self.last_index() {
             return;
@@ -167,9 +169,10 @@ impl<C: Clone + Eq> Log<C> {
         }
     }
 
-    /// The snapshot at `base` takes the place of the entries up to there; of all of them if the log does not have it.
+    /// Removes the entries that a snapshot at `base` covers, or all entries if the log does not contain that position.
     ///
-    /// Returns their blocks: to drop a million entries at once would take as long as an election.
+    /// Returns the removed blocks so that the caller can free them gradually. Freeing a million entries at once would
+    /// take as long as an election.
     pub fn begin_after(&mut self, base: Position) -> Vec<Box<[Entry<C>]>> {
         if !self.contains(base) {
             return std::mem::replace(self, Log::starting_after(base)).full;
@@ -200,7 +203,7 @@ impl<C: Clone + Eq> Log<C> {
         }) && floor <= term
     }
 
-    /// How many of `entries`, said to follow `prev`, the log already has.
+    /// The number of leading `entries` that the log already has, given that they follow `prev`.
     pub fn matching(&self, prev: Position, entries: &[Entry<C>]) -> usize {
         let covered = self.base.index.0.saturating_sub(prev.index.0);
         let covered = usize::try_from(covered).map_or(entries.len(), |all| all.min(entries.len()));
@@ -302,7 +305,7 @@ mod tests {
         }
     }
 
-    /// A log without its front answers as the whole log does, for all that it has.
+    /// A compacted log gives the same results as the full log for the entries that it still has.
     #[test]
     fn a_log_that_begins_after_a_snapshot_keeps_its_indices() {
         let terms: Vec<u64> = (1..=3 * BLOCK as u64 + 1).collect();

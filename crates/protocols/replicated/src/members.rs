@@ -1,8 +1,8 @@
 //! Membership: voters, learners, and the majorities that decide.
 //!
-//! The members are in the log: an entry of [`Payload::Members`](crate::Payload::Members) counts from the moment that a node's log
-//! has it, committed or not, and no more once it is truncated. Before the first such entry, [`Config::members`](crate::Config::members)
-//! count.
+//! Membership is stored in the log. A [`Payload::Members`](crate::Payload::Members) entry takes effect on a node as
+//! soon as it is appended, committed or not, and is reverted if it is truncated. Before the first such entry,
+//! [`Config::members`](crate::Config::members) applies.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_machine::{NodeId, committed_by_majority, majority};
@@ -19,10 +19,10 @@ use std::fmt;
 pub struct Members {
     /// The voting members: a majority of them decides.
     pub voters: Vec<NodeId>,
-    /// The voters before a change that is not over: a majority of them is needed as well.
+    /// The old voters during joint consensus. A majority of them is needed as well.
     pub outgoing: Vec<NodeId>,
-    /// The voters after a change that waits for new members to have the log. Until then those are *learners*: they are sent
-    /// the log and have no vote.
+    /// The target voters of a change that is waiting for new members to catch up. Until then the new members are
+    /// *learners*: they receive the log but do not vote.
     pub next: Vec<NodeId>,
     /// The members' addresses, in the application's own format. The protocol does not read them.
     pub context: Bytes,
@@ -48,13 +48,13 @@ impl Members {
         !self.outgoing.is_empty()
     }
 
-    /// Members without a vote, which will have one.
+    /// The new members that are catching up and do not vote yet.
     pub fn learners(&self) -> impl Iterator<Item = NodeId> {
         let next = self.next.iter().copied();
         next.filter(|member| !self.voters.contains(member))
     }
 
-    /// Everybody who is sent the log, ascending.
+    /// All voters and learners, in ascending order.
     pub fn all(&self) -> Vec<NodeId> {
         let voters = self.voters.iter().chain(&self.outgoing).copied();
         ascending(voters.chain(self.learners()))
@@ -70,7 +70,8 @@ impl Members {
         self.has_vote(node) || self.next.contains(&node)
     }
 
-    /// Whether those who agree are a majority; in a joint configuration, one of the old and one of the new voters.
+    /// Whether the voters for which `agrees` is true are a majority. A joint configuration needs a majority of both the
+    /// old and the new voters.
     pub fn decide(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
         let is_majority = |voters: &[NodeId]| {
             let agreeing = voters.iter().filter(|voter| agrees(**voter));
@@ -79,7 +80,7 @@ impl Members {
         is_majority(&self.voters) && (self.outgoing.is_empty() || is_majority(&self.outgoing))
     }
 
-    /// The highest value that a majority has reached; in a joint configuration, that both have.
+    /// The highest value that a majority has reached. In a joint configuration, both majorities must have reached it.
     pub fn reached<T: Ord + Copy + Default>(&self, value: impl Fn(NodeId) -> T) -> T {
         let reached = |voters: &[NodeId]| {
             let mut values: Vec<T> = voters.iter().map(|voter| value(*voter)).collect();
@@ -89,7 +90,7 @@ impl Members {
         reached(&self.outgoing).map_or(new, |old| old.min(new))
     }
 
-    /// The configuration that a change ends in.
+    /// The configuration that results when the current change completes.
     pub fn settled(&self) -> Members {
         let voters = if self.next.is_empty() {
             &self.voters
@@ -99,7 +100,7 @@ impl Members {
         Members::new(voters.iter().copied(), self.context.clone())
     }
 
-    /// The configuration in which the new ones among the voters of `target` learn.
+    /// The first stage of a change to `target`: the voters stay the same, and the new members are learners.
     pub fn learning(&self, target: &Members) -> Members {
         Members {
             voters: self.voters.clone(),
@@ -109,7 +110,7 @@ impl Members {
         }
     }
 
-    /// The configuration in which old and new voters decide together, after the one in which the new ones learn.
+    /// The second stage of a change, after the learners have caught up: old and new voters decide together.
     pub fn joint(&self) -> Members {
         Members {
             outgoing: self.voters.clone(),
@@ -151,7 +152,7 @@ impl Members {
     }
 }
 
-/// In the order of their numbers, each once: who is there twice would count twice.
+/// Sorts the members and removes duplicates, which would otherwise be counted twice in a majority.
 fn ascending(members: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
     let mut members: Vec<NodeId> = members.into_iter().collect();
     members.sort_unstable();

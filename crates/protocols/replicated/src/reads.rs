@@ -15,8 +15,8 @@ pub struct PendingRead<Q> {
     pub query: Q,
     /// A majority must have acknowledged this round, which began after the read arrived.
     pub round: u64,
-    /// The state must reflect at least this entry: what was committed when the read arrived, and all that earlier
-    /// leaders may have committed.
+    /// The read waits until this index is applied. The index covers the commit index at the read's arrival, and every
+    /// entry that an earlier leader may have committed.
     pub index: Index,
 }
 

@@ -77,8 +77,9 @@ struct Session<R> {
     used: Index,
 }
 
-/// Sessions as they were last sorted by use, the oldest at the end. A cache, which is no part of the state: without it a full
-/// table is searched for each new session, and a start that opens thousands again takes seconds in one step.
+/// A cache of the sessions sorted by last use, oldest last. It may be stale, and is not part of the replicated state.
+/// Without it, opening a session in a full table would scan the table, and replaying thousands of such entries at a
+/// start would take seconds in one step.
 #[derive(Clone, Default, Eq)]
 struct ExpiryOrder(Vec<(Index, SessionId)>);
 
@@ -180,7 +181,7 @@ impl<S: StateMachine> Replicated<S> {
         self.members = Some((index, members));
     }
 
-    /// The last entry that has used or opened one of the sessions that there are.
+    /// The index of the last entry that used or opened a session that is still open.
     pub fn latest(&self) -> Index {
         let used = self.sessions.values().map(|session| session.used);
         used.max().unwrap_or_default()
@@ -195,7 +196,7 @@ impl<S: StateMachine> Replicated<S> {
                 order.extend(self.sessions.iter().map(|(id, s)| (s.used, *id)));
                 order.sort_unstable_by(|a, b| b.cmp(a));
             }
-            // A session that was used or opened since is younger than all that are left in the order.
+            // Skip stale items: a session used or opened since the sort is newer than every session left in `order`.
             if let Some((used, oldest)) = order.pop()
                 && self.sessions.get(&oldest).is_some_and(|s| s.used == used)
             {

@@ -6,20 +6,20 @@ use crate::{Config, Index, Members, StateMachine};
 use quorate_machine::NodeId;
 use std::hash::{Hash, Hasher};
 
-/// The leader's disk is much slower than others if it takes so many times as long.
+/// The leader's disk counts as much slower if it takes at least this many times as long as the followers' disks.
 const MUCH_SLOWER: u32 = 4;
 
-/// Followers that took more heartbeats than this were down, whatever their disks are like.
+/// The cap on the followers' measured time, in heartbeats. A longer time indicates an outage, not slow disks.
 const OTHERS_HEARTBEATS_MAX: u32 = 100;
 
-/// A race between the leader's disk and those of the others, measured in heartbeats.
+/// Compares how long the leader and its followers take to store the same entry, measured in heartbeat intervals.
 ///
-/// It only affects durations, which a model checker ignores. So all values are equal and hash alike.
+/// This state only affects timing, which the model checker ignores, so all values compare equal and have the same hash.
 #[derive(Clone, Copy, Debug, Default, Eq)]
 pub struct DiskRace {
     target: Index,
     heartbeats: u32,
-    /// Heartbeats until a majority had the target without the leader.
+    /// The number of heartbeats until a majority, not counting the leader, had stored the target.
     others: Option<u32>,
     is_lost: bool,
 }
@@ -35,7 +35,7 @@ impl Hash for DiskRace {
 }
 
 impl DiskRace {
-    /// The entry that the disks are racing to store.
+    /// The index of the entry whose write is being timed.
     pub fn target(&self) -> Index {
         self.target
     }
@@ -54,7 +54,7 @@ impl DiskRace {
             let taken = self.heartbeats.min(OTHERS_HEARTBEATS_MAX);
             self.others = self.others.or(Some(taken));
         }
-        // Shorter delays cost less than an election.
+        // Tolerate a delay below the longest election timeout, because it costs less than electing a new leader.
         let taken = self.heartbeats.saturating_mul(config.heartbeat_ticks);
         let is_long = taken >= *config.election_ticks.end();
         let is_slower = |others: u32| self.heartbeats >= others.saturating_mul(MUCH_SLOWER);
@@ -68,7 +68,7 @@ impl DiskRace {
         }
     }
 
-    /// Whether heartbeats are measuring the leader's disk, and so must not be fired early.
+    /// Whether a measurement is in progress. It counts heartbeats, so the heartbeat timer must not be fired early.
     pub fn is_running(&self) -> bool {
         self.heartbeats > 0
     }
@@ -79,7 +79,8 @@ impl DiskRace {
     }
 }
 
-/// Whether the members that have answered are no majority, but are one together with the delayed members.
+/// Whether reaching a majority depends on the `delayed` members: the members in `heard`, which have answered, are not a
+/// majority alone, but are a majority together with them.
 pub fn is_decided_by(delayed: &[NodeId], heard: &[NodeId], members: &Members) -> bool {
     !members.decide(|member| heard.contains(&member))
         && members.decide(|member| heard.contains(&member) || delayed.contains(&member))

@@ -18,7 +18,7 @@ pub struct Snapshot {
     pub parts: Vec<Bytes>,
 }
 
-/// Short: the bytes say nothing to a reader.
+/// Omits the contents of the parts, which are not human-readable.
 impl fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "snapshot at {:?}, {} parts", self.at, self.parts.len())
@@ -77,7 +77,8 @@ impl Snapshot {
     }
 }
 
-/// A copy of the replicated state. Hashing ignores it: it follows from its position, and a large state would take long.
+/// A copy of the replicated state. It is not hashed, because its log position determines it and hashing a large state
+/// is slow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateCopy<S: StateMachine>(pub Box<Replicated<S>>);
 
@@ -90,7 +91,7 @@ impl<S: StateMachine> Hash for StateCopy<S> {
 pub struct Saved {
     /// The snapshot that the log follows.
     pub snapshot: Option<Arc<Snapshot>>,
-    /// One that is not complete. A restart forgets it.
+    /// A snapshot that is still being written. It is discarded at a restart.
     incoming: Option<Arc<Snapshot>>,
 }
 

@@ -152,7 +152,7 @@ where
                 write(&encode_part(part), &mut bytes);
                 (4, [0, 0], bytes.freeze())
             }
-            // 0 is no member.
+            // Encode `None` as 0, and a member as its id plus 1.
             Command::HandOver { to } => {
                 let to = to.map_or(0, |to| u64::from(to.0) + 1);
                 (5, [to, 0], Bytes::new())

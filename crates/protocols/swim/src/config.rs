@@ -43,7 +43,7 @@ pub struct Tuning {
     pub gossip_ticks: u32,
     /// The number of members that get a gossip message in one round. With 0, changes travel only on probes.
     pub fanout: u8,
-    /// Each member sends a change so many times the binary logarithm of the number of members.
+    /// The retransmission multiplier: a member sends each change `retransmissions * log2(members)` times.
     pub retransmissions: u8,
     /// The number of reports in one message, up to [`REPORTS_MAX`].
     pub reports_max: usize,

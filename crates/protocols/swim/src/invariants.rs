@@ -30,7 +30,7 @@ pub fn knows_only_durable(observer: &Swim, member: NodeId, disk: Generation) -> 
     peer.is_none_or(|peer| peer.belief.generation <= disk)
 }
 
-/// Exactly the timers are armed that end the machine's suspicions, relays and rumors, and that of the probe.
+/// The armed timers are exactly the probe timer and those needed for the current suspicions, relays and rumors.
 pub fn timers_match(swim: &Swim, config: &Config, armed: &[Timer]) -> bool {
     let suspects = swim.peers.iter();
     let suspects = suspects.filter(|(_, peer)| peer.belief.status == Status::Suspected);

@@ -44,7 +44,8 @@ impl Swim {
         self.arm_probe(config.tuning.ack_ticks, fx);
     }
 
-    /// Dead members keep their turn in the order, or nothing would end a partition.
+    /// Chooses the next peer to probe. Dead members are probed too; otherwise the two sides of a healed partition would
+    /// never find each other again.
     fn choose_target(&mut self, config: &Config) -> Option<(NodeId, Generation)> {
         let extra = self.is_extra_turn.then(|| self.extra_target(config));
         self.is_extra_turn = config.tuning.extra_probes && !self.is_extra_turn;
@@ -76,7 +77,7 @@ impl Swim {
             probe.helpers.insert(helper);
             self.send(config, helper, Kind::PingRequest(target), fx);
         }
-        // A second ping is the only further chance of a member without helpers.
+        // Also ping the target again directly. For a member without helpers, this is the only retry.
         self.send(config, target, Kind::Ping, fx);
         probe.is_indirect = true;
         self.probe = Some(probe);

@@ -64,7 +64,7 @@ impl Limits {
         entries.zip(&self.committed)
     }
 
-    /// Whether these are the voters that the last change asks for.
+    /// Whether `members` has exactly the voters that the last configured membership change requests.
     pub(crate) fn is_asked(&self, members: &Members) -> bool {
         let last = self.changes.last();
         last.is_some_and(|voters| {
@@ -76,7 +76,8 @@ impl Limits {
         })
     }
 
-    /// The operator asks a leader for the next change, once the last one is over.
+    /// Returns the operator's next membership change, or `None` if none is left or the previous one is not complete at
+    /// `leader`. `asked` is the number of changes requested so far.
     fn next_change(&self, asked: u8, leader: &Raft<Digits>) -> Option<Command<Digits>> {
         let asked = usize::from(asked);
         let nodes = |voters: &Vec<u32>| voters.iter().copied().map(NodeId).collect::<Vec<_>>();
@@ -118,7 +119,9 @@ impl Limits {
         disk
     }
 
-    /// What pre-vote and check-quorum promise of a step: an election that nobody needs is not begun.
+    /// Checks that a step respects pre-vote and check-quorum, which prevent needless elections. A pre-vote must not
+    /// raise the term, and a node that knows a leader must not raise its term to vote for another node, except in a
+    /// hand-over.
     fn unforced(
         &self,
         node: NodeId,
@@ -147,7 +150,7 @@ impl Limits {
 /// Whether a message to a node with this disk is an answer that comes too late to count.
 pub(crate) fn is_too_late(message: &Message<u8>, receiver: &Durable<u8>) -> bool {
     match *message {
-        // A yes counts in its own term only, a no at most tells of a later one.
+        // A granted vote counts only in its own term. A rejection matters only if it reports a later term.
         Message::Voted { term, granted } if granted => term < receiver.term,
         Message::PreVoted { term, .. } | Message::Voted { term, .. } => term <= receiver.term,
         Message::Appended { term, .. }
@@ -234,7 +237,7 @@ impl Safety for Limits {
             Timer::Election => {
                 machine.is_some_and(|raft| {
                     let stands = raft.leader().is_none();
-                    // A campaign beyond the last term leads nowhere.
+                    // An election beyond the bound on terms would only produce states that are not explored.
                     raft.term() < Term(self.terms) && (!stands || node.0 <= self.candidates)
                 })
             }
@@ -331,7 +334,7 @@ impl Safety for Limits {
         };
         match request {
             quorate_raft::Request::HandOver => observed.went_on = true,
-            // The operator asks again.
+            // Do not count the refused change, so that the operator requests it again.
             quorate_raft::Request::ChangeMembers => {
                 observed.changes = observed.changes.saturating_sub(1);
             }

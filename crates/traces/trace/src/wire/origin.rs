@@ -1,6 +1,7 @@
-//! A note on where spans come from, which stays with them through logs, stores and [`encode`](super::encode).
+//! An origin marker for spans, which is preserved by logs, stores and [`encode`](super::encode).
 //!
-//! It is an unknown field of their `ResourceSpans`, so other readers of OTLP ignore it, and spans keep their keys.
+//! The marker is an extra protobuf field of the enclosing `ResourceSpans`. Other OTLP readers ignore it as an unknown
+//! field, and it does not change the spans' keys.
 
 use bytes::Bytes;
 
@@ -11,7 +12,7 @@ use super::reader::Reader;
 /// The encoded tag of the length-delimited field 391 604 635.
 const ORIGIN_TAG: [u8; 5] = [0xda, 0x99, 0xed, 0xd5, 0x0b];
 
-/// Like [`encode`](super::encode). Spans without an [origin](Span::origin) get this one.
+/// Like [`encode`](super::encode), but sets `origin` on the spans that have no [origin](Span::origin) yet.
 pub fn encode_with_origin(spans: &[Span<'_>], origin: &[u8]) -> Bytes {
     let mut field = ORIGIN_TAG.to_vec();
     put_length(&mut field, origin.len());
@@ -20,7 +21,7 @@ pub fn encode_with_origin(spans: &[Span<'_>], origin: &[u8]) -> Bytes {
 }
 
 impl<'a> Span<'a> {
-    /// What [`encode_with_origin`] noted for this span.
+    /// Returns the origin that [`encode_with_origin`] set for this span, if any.
     pub fn origin(&self) -> Option<&'a [u8]> {
         self.resource.iter().find_map(|(from, to)| {
             let field = &self.body[*from as usize..*to as usize];
