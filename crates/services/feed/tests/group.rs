@@ -10,8 +10,8 @@ use quorate_feed::{
     Client, ClientOptions, Clock, Feed, FeedService, Follow, FollowError, From, Message, Options,
     Origin, PublishError, Request,
 };
+use quorate_test_dir::DataDir;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -24,7 +24,7 @@ struct Group {
     members: Vec<Member>,
     peers: Vec<String>,
     options: Options,
-    dir: TempDir,
+    dir: DataDir,
 }
 
 struct Member {
@@ -45,7 +45,7 @@ impl Group {
             members: Vec::new(),
             peers: listeners.iter().map(address).collect(),
             options,
-            dir: tempfile::tempdir().unwrap(),
+            dir: DataDir::new().unwrap(),
         };
         for (at, listener) in listeners.into_iter().enumerate() {
             let node = Node::open_on(listener, group.node(at)).unwrap();

@@ -9,9 +9,9 @@ use quorate_register::{
     Client, ClientError, ClientOptions, Held, KEY_BYTES_MAX, RegisterError, RegisterService,
     Registers, VALUE_BYTES_MAX,
 };
+use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 use tonic::{Code, Status};
@@ -21,7 +21,7 @@ struct Running {
     node: Node,
     registers: Registers,
     address: String,
-    _data: TempDir,
+    _data: DataDir,
 }
 
 impl Running {
@@ -51,7 +51,7 @@ async fn cluster(run: usize) -> Vec<Running> {
     }
     let mut running = Vec::new();
     for (id, peer, client) in listeners.into_iter().take(run) {
-        let data = TempDir::new().unwrap();
+        let data = DataDir::new().unwrap();
         let address = client.local_addr().unwrap().to_string();
         let options = NodeOptions::new("test", id, members.clone(), data.path());
         let node = Node::open_on(peer, options).unwrap();

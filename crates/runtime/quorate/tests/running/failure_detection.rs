@@ -2,6 +2,7 @@
 
 use crate::{NODES, open, peers};
 use quorate::{GroupId, Node, NodeId, PeerState};
+use quorate_test_dir::DataDir;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
@@ -51,7 +52,7 @@ async fn until_state(node: &Node, peer: NodeId, state: PeerState) {
 #[tokio::test]
 async fn a_member_of_an_earlier_release_is_alive_while_it_is_connected() {
     let [first, released, silent] = NODES;
-    let folder = tempfile::tempdir().unwrap();
+    let folder = DataDir::new().unwrap();
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peers = peers();
     let mut through_proxy = peers.clone();

@@ -4,10 +4,10 @@ use quorate::{
     ChangeError, GroupId, Index, MembersChange, Network, Node, NodeId, NodeOptions, Replica,
     RoleName, StateMachine, Tuning,
 };
+use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 /// Longer than anything here takes on a busy machine.
@@ -31,7 +31,7 @@ impl StateMachine for Sum {
 
 /// On each node, the first replica decides the members and the others follow it.
 struct Cluster {
-    dir: TempDir,
+    dir: DataDir,
     peers: BTreeMap<NodeId, String>,
     nodes: BTreeMap<u32, Vec<Replica<Sum>>>,
 }
@@ -51,7 +51,7 @@ async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) 
 impl Cluster {
     async fn found(members: u32) -> Self {
         let mut cluster = Cluster {
-            dir: tempfile::tempdir().unwrap(),
+            dir: DataDir::new().unwrap(),
             peers: BTreeMap::new(),
             nodes: BTreeMap::new(),
         };

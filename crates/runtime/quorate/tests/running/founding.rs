@@ -4,11 +4,11 @@ use quorate::{
     FoundingError, GroupId, Index, MembershipStatus, Node, NodeId, NodeOptions, Outcome, Replica,
     StateMachine, Tuning,
 };
+use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::time::timeout;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -33,7 +33,7 @@ struct Member {
 }
 
 struct Cluster {
-    temp: TempDir,
+    temp: DataDir,
     peers: BTreeMap<NodeId, String>,
     members: BTreeMap<u32, Member>,
 }
@@ -47,7 +47,7 @@ impl Cluster {
             .iter()
             .map(|one| one.local_addr().unwrap().to_string());
         Cluster {
-            temp: tempfile::tempdir().unwrap(),
+            temp: DataDir::new().unwrap(),
             peers: (1..).map(NodeId).zip(addresses).collect(),
             members: BTreeMap::new(),
         }

@@ -4,6 +4,7 @@ use quorate::{
     Bytes, GroupId, Index, Node, NodeId, NodeOptions, Replica, RequestError, SessionId,
     StateMachine, Tuning, WriteError,
 };
+use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::time::Duration;
@@ -40,7 +41,7 @@ async fn start(options: NodeOptions) -> Replica<Sum> {
 
 #[tokio::test]
 async fn a_member_that_was_away_gets_more_than_fits_a_message() {
-    let temp = tempfile::tempdir().unwrap();
+    let temp = DataDir::new().unwrap();
     // Addresses that were free a moment ago.
     let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
     let peers = listeners.map(|(id, one)| (NodeId(id), one.local_addr().unwrap().to_string()));

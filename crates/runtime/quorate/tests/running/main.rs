@@ -23,6 +23,7 @@ use quorate::{
     GroupError, GroupId, Index, Node, NodeError, NodeId, NodeOptions, Outcome, Replica, RoleName,
     Running, StateMachine, SubmitError, Tuning,
 };
+use quorate_test_dir::DataDir;
 use register::{Command, Config, Output, Register};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -73,7 +74,7 @@ async fn next(node: &mut Running<Register>) -> Output {
 
 #[tokio::test]
 async fn a_write_survives_its_primary_and_every_process() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = DataDir::new().unwrap();
     let peers = peers();
     let mut nodes = Vec::new();
     for id in NODES {
@@ -98,7 +99,7 @@ async fn a_write_survives_its_primary_and_every_process() {
 /// Its records are the only ones of what it has promised: with an empty disk it would promise something else.
 #[tokio::test]
 async fn a_group_that_cannot_be_restored_does_not_start_on_another_disk() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = DataDir::new().unwrap();
     let peers = peers();
     let mut nodes = Vec::new();
     for id in NODES {
@@ -128,7 +129,7 @@ async fn a_group_that_cannot_be_restored_does_not_start_on_another_disk() {
 async fn groups_share_a_node_and_nothing_else() {
     const OTHER: GroupId = GroupId(2);
     const SUM: GroupId = GroupId(3);
-    let folder = tempfile::tempdir().unwrap();
+    let folder = DataDir::new().unwrap();
     let peers = peers();
     let mut nodes = Vec::new();
     for id in NODES {
@@ -205,7 +206,7 @@ impl StateMachine for Sum {
 
 #[tokio::test]
 async fn a_group_whose_application_does_not_listen_stops() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = DataDir::new().unwrap();
     let peers = peers();
     let node = open(NODES[1], &peers, folder.path()).await.unwrap();
     let mut running = node.run::<Register>(GROUP, config(NODES[1]), 1).unwrap();
@@ -223,7 +224,7 @@ async fn a_group_whose_application_does_not_listen_stops() {
 
 #[tokio::test]
 async fn a_stranger_and_a_taken_port_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = DataDir::new().unwrap();
     let mut peers = peers();
     let stranger = open(NodeId(4), &peers, folder.path()).await.err();
     assert!(matches!(stranger, Some(NodeError::NotAMember(NodeId(4)))));
@@ -239,7 +240,7 @@ async fn a_stranger_and_a_taken_port_are_refused() {
 /// Others need not miss it: one of them stands before it is gone.
 #[tokio::test]
 async fn a_leader_that_is_asked_to_or_stops_hands_over() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = DataDir::new().unwrap();
     let peers = peers();
     let mut members = BTreeMap::new();
     for id in NODES {

@@ -9,11 +9,11 @@ use quorate::{
     NodeId, NodeOptions, Reads, Replica, RequestError, RoleName, SalvageError, Unsupported,
 };
 use quorate_multi_paxos::MultiPaxos;
+use quorate_test_dir::DataDir;
 use quorate_zab::Zab;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 /// Longer than anything here takes on a busy machine.
@@ -36,7 +36,7 @@ const OTHERS: [(&str, Start); 2] = [
 ];
 
 struct Cluster {
-    dir: TempDir,
+    dir: DataDir,
     peers: BTreeMap<NodeId, String>,
 }
 
@@ -48,7 +48,7 @@ impl Cluster {
             .iter()
             .map(|(id, listener)| (*id, listener.local_addr().unwrap().to_string()));
         Cluster {
-            dir: tempfile::tempdir().unwrap(),
+            dir: DataDir::new().unwrap(),
             peers: peers.collect(),
         }
     }

@@ -5,11 +5,11 @@ use quorate::{
     GroupId, Index, MembershipStatus, Node, NodeError, NodeId, NodeOptions, NotReady, Outcome,
     Replica, RequestError, RoleName, StateMachine, Status, Tuning,
 };
+use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::ops::RangeFrom;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -35,7 +35,7 @@ impl StateMachine for Counts {
 }
 
 struct Cluster {
-    temp: TempDir,
+    temp: DataDir,
     peers: BTreeMap<NodeId, String>,
     tuning: Tuning,
 }
@@ -46,7 +46,7 @@ impl Cluster {
         let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
         let peers = listeners.map(|(id, one)| (NodeId(id), one.local_addr().unwrap().to_string()));
         Cluster {
-            temp: tempfile::tempdir().unwrap(),
+            temp: DataDir::new().unwrap(),
             peers: peers.into(),
             tuning: Tuning::default(),
         }

@@ -5,9 +5,9 @@ use quorate::{
 };
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::{Client, ClientOptions, KvService, Map};
+use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -50,21 +50,21 @@ impl Running {
 
 pub(crate) struct Cluster {
     /// One data directory a member.
-    data: Vec<TempDir>,
+    data: Vec<DataDir>,
     running: BTreeMap<NodeId, Running>,
 }
 
 impl Cluster {
     pub(crate) async fn start() -> Self {
-        let data = (0..3).map(|_| TempDir::new().unwrap()).collect();
+        let data = (0..3).map(|_| DataDir::new().unwrap()).collect();
         Self::start_on(data).await
     }
 
     pub(crate) async fn start_alone() -> Self {
-        Self::start_on(vec![TempDir::new().unwrap()]).await
+        Self::start_on(vec![DataDir::new().unwrap()]).await
     }
 
-    pub(crate) async fn start_on(data: Vec<TempDir>) -> Self {
+    pub(crate) async fn start_on(data: Vec<DataDir>) -> Self {
         // All listen before anybody is told the addresses, so ports cannot be taken in between.
         let mut listeners = Vec::new();
         let mut members = BTreeMap::new();
@@ -156,7 +156,7 @@ impl Cluster {
     }
 
     /// Stops everybody; returns their data directories.
-    pub(crate) async fn stop_and_keep(mut self) -> Vec<TempDir> {
+    pub(crate) async fn stop_and_keep(mut self) -> Vec<DataDir> {
         let data = std::mem::take(&mut self.data);
         self.stop().await;
         data
