@@ -202,7 +202,7 @@ impl Hello {
             let meant = self.to;
             return Err(Refusal::NotMe { peer, meant, me });
         }
-        if let Some((_, ours, theirs)) = ours.protocols.conflict(&self.protocols) {
+        if let Some((ours, theirs)) = ours.protocols.conflict(&self.protocols) {
             return Err(Refusal::Protocol {
                 peer,
                 theirs: theirs.to_owned(),

@@ -30,11 +30,11 @@ impl Protocols {
         }
     }
 
-    /// The first group that both members run by different protocols, with this member's and the peer's.
-    pub(crate) fn conflict<'a>(&'a self, peer: &'a Self) -> Option<(GroupId, &'a str, &'a str)> {
+    /// This member's protocol and the peer's, for the first group that the two run with different protocols.
+    pub(crate) fn conflict<'a>(&'a self, peer: &'a Self) -> Option<(&'a str, &'a str)> {
         self.0.iter().flatten().find_map(|(group, ours)| {
             let theirs = peer.of(*group).filter(|theirs| theirs != ours)?;
-            Some((*group, ours.as_str(), theirs))
+            Some((ours.as_str(), theirs))
         })
     }
 }
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(ours.conflict(&running(&[])), None);
         assert_eq!(ours.conflict(&running(&[(1, "raft"), (8, "zab")])), None);
         let theirs = running(&[(1, "raft"), (7, "multi-paxos")]);
-        let expected = (GroupId(7), "zab", "multi-paxos");
+        let expected = ("zab", "multi-paxos");
         assert_eq!(ours.conflict(&theirs), Some(expected));
     }
 
@@ -82,7 +82,7 @@ mod tests {
     fn a_member_of_an_earlier_release_runs_raft() {
         let earlier = Protocols::from(None);
         assert_eq!(running(&[(1, "raft")]).conflict(&earlier), None);
-        let expected = (GroupId(1), "zab", "raft");
+        let expected = ("zab", "raft");
         assert_eq!(running(&[(1, "zab")]).conflict(&earlier), Some(expected));
     }
 }

@@ -19,6 +19,15 @@ const RANGE: &str = "/tempo/api/metrics/query_range";
 const INSTANT: &str = "/tempo/api/metrics/query";
 const MINUTE: [(&str, &str); 2] = [("start", "1699999990"), ("end", "1700000050")];
 
+/// The routes that list services or operations, each with the place of a warning in its answer.
+const NAME_LISTS: [(&str, &str); 5] = [
+    ("/api/services", "/errors/0/msg"),
+    ("/api/services/shop/operations", "/errors/0/msg"),
+    ("/api/operations", "/errors/0/msg"),
+    ("/api/v3/services", "/warnings/0"),
+    ("/api/v3/operations", "/warnings/0"),
+];
+
 fn small(id: u128) -> bytes::Bytes {
     let start = 1_000 + id as u64;
     otlp(
@@ -212,13 +221,7 @@ async fn every_api_reports_a_node_that_does_not_answer() {
     let router = cluster.router(Limits::default());
     assert_searches_are_partial(&router, UNREACHABLE).await;
     assert_trace_is_partial(&router, UNREACHABLE).await;
-    for (path, place) in [
-        ("/api/services", "/errors/0/msg"),
-        ("/api/services/shop/operations", "/errors/0/msg"),
-        ("/api/operations", "/errors/0/msg"),
-        ("/api/v3/services", "/warnings/0"),
-        ("/api/v3/operations", "/warnings/0"),
-    ] {
+    for (path, place) in NAME_LISTS {
         let answer = json(&router, path, &[("service", "shop")]).await;
         assert_eq!(answer.pointer(place), Some(&json!(UNREACHABLE)), "{path}");
     }
@@ -418,13 +421,7 @@ async fn every_list_of_names_reports_names_that_a_node_left_out() {
     let partial = cluster(wordy).router(Limits::default());
     let whole = cluster(Node::with([small(2)])).router(Limits::default());
     let shop = [("service", "shop")];
-    for (path, place) in [
-        ("/api/services", "/errors/0/msg"),
-        ("/api/services/shop/operations", "/errors/0/msg"),
-        ("/api/operations", "/errors/0/msg"),
-        ("/api/v3/services", "/warnings/0"),
-        ("/api/v3/operations", "/warnings/0"),
-    ] {
+    for (path, place) in NAME_LISTS {
         let answer = call(&partial, path, &shop).await;
         assert!(warning(&answer).starts_with(REASON), "{path}");
         assert_eq!(answer.json().pointer(place), Some(&json!(warning(&answer))));
