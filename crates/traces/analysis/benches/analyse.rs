@@ -4,7 +4,7 @@
 //! before, or all of them children of the first. `seal` is what every trace costs when it is sealed,
 //! `page` what it costs to show one.
 
-#[path = "../tests/analysis/kit/mod.rs"]
+#[path = "../tests/analysis/kit.rs"]
 mod kit;
 
 use divan::counter::ItemsCount;

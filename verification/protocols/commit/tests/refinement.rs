@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
-#[path = "../../../refinement/tests/changed/mod.rs"]
+#[path = "../../../refinement/tests/support/changed.rs"]
 mod changed;
 
 use changed::Specification;

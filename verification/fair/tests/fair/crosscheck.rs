@@ -1,7 +1,7 @@
 //! The engine agrees with TLC: the systems of `specs/fair`, in Rust, have the same number of states and
 //! the same verdicts under the same fairness as what is recorded there of TLC.
 
-mod systems;
+use crate::systems;
 
 use quorate_fair::Fairness::{None, Strong, Weak};
 use std::path::Path;

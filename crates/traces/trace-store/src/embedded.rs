@@ -20,7 +20,7 @@
 //! collector does for every trace that it seals, asks the tree's filters and mostly ends there.
 //!
 //! A search has no index entry for each trace and attribute, which would cost more than all the rest. It skips whole
-//! segments of blocks by their Bloom filters and ranges, as Tempo does: see `index/mod.rs` and `scan/mod.rs`.
+//! segments of blocks by their Bloom filters and ranges, as Tempo does: see `index.rs` and `scan.rs`.
 //!
 //! # Compaction and expiry
 //!

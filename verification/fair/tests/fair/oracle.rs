@@ -2,7 +2,7 @@
 //! which each one reaches each other one, so all such sets are tried. Within a set, taking every edge
 //! is fairest: what is enabled depends on the states alone.
 
-mod random;
+use crate::random;
 
 use proptest::prelude::*;
 use quorate_fair::{Explorer, Fairness, Form, Property, Verdict};
