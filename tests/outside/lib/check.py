@@ -79,7 +79,8 @@ def main(binary, reuse):
         # That test had all engines.
         crates.cargo("my-protocol", "run", "--", "check", "--list")
 
-        documents.write_files(GUIDES / "embedding.md", directory / "inventory")
+        for page in ("embedding.md", "embedding-operations.md", "embedding-kv.md"):
+            documents.write_files(GUIDES / page, directory / "inventory")
         documents.declare_modules(directory / "inventory")
         crates.add("inventory")
         crates.cargo("inventory", "test")

@@ -19,17 +19,18 @@ fn assert_quoted(path: &str, language: &str, code: &str) {
 fn embedding_guide_quotes_the_current_examples() {
     let page = "docs/library/embedding.md";
     let by_path = r#"path = "../../crates/runtime/quorate", version = "0.4.0""#;
-    let by_git = r#"git = "https://github.com/quorate/quorate""#;
+    let by_clone = r#"path = "../quorate/crates/runtime/quorate""#;
     let manifest = read("examples/inventory/Cargo.toml");
-    assert_quoted(page, "toml", &manifest.replace(by_path, by_git));
+    assert_quoted(page, "toml", &manifest.replace(by_path, by_clone));
     for file in [
         "examples/inventory/src/lib.rs",
         "examples/inventory/src/main.rs",
         "examples/inventory/tests/replicated.rs",
-        "crates/services/kv/examples/embedded.rs",
     ] {
         assert_quoted(page, "rust", &read(file));
     }
+    let store = read("crates/services/kv/examples/embedded.rs");
+    assert_quoted("docs/library/embedding-kv.md", "rust", &store);
 }
 
 #[test]
