@@ -81,7 +81,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<Vec<PathBuf>, String
     install("755", &built, &program, &["--strip"])?;
     generate(&program, &stage.0)?;
     let version = output(Command::new(&program).arg("--version"))?;
-    let version = version.split_whitespace().last();
+    let version = version.split_whitespace().nth(1);
     let version = version.ok_or("the program does not print its version")?;
     let dist = Dist {
         root: &root,

@@ -10,7 +10,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Checks distributed protocols: every state, every fair behaviour, and runs under faults.
 #[derive(Debug, Parser)]
-#[command(name = "quorate-checker", version)]
+#[command(name = "quorate-checker", version = quorate_origin::VERSION)]
 struct Cli {
     /// Also print the tables of a check.
     #[arg(short, long, global = true)]

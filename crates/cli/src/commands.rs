@@ -6,11 +6,14 @@ pub(crate) mod broadcast;
 mod client;
 pub(crate) mod clock;
 pub(crate) mod cluster;
+#[cfg(feature = "collector")]
 pub(crate) mod collector;
+#[cfg(feature = "checker")]
 pub(crate) mod conform;
 pub(crate) mod counter;
 pub(crate) mod elect;
 mod held;
+#[cfg(feature = "checker")]
 pub(crate) mod history;
 pub(crate) mod kv;
 pub(crate) mod lock;
@@ -20,6 +23,7 @@ pub(crate) mod paxos;
 mod reference;
 pub(crate) mod replay;
 pub(crate) mod saga;
+#[cfg(feature = "collector")]
 pub(crate) mod trace;
 pub(crate) mod txn;
 
@@ -30,6 +34,7 @@ use quorate_tool_support::{Failure, Outcome};
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     #[command(flatten)]
+    #[cfg(feature = "checker")]
     Checker(quorate_checker::Command),
     /// Run one member of a cluster, with all its services.
     Node(node::NodeArgs),
@@ -37,12 +42,13 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Member(member::Member),
     /// Receive spans from OpenTelemetry SDKs, assemble traces, and report their faults.
+    #[cfg(feature = "collector")]
     Collector(collector::CollectorArgs),
     /// Run a local cluster, show the status of a cluster, or transfer leadership.
     Cluster(cluster::ClusterArgs),
     /// Save the data of all replicated services in one file, and restore it.
     Backup(backup::BackupArgs),
-    /// Talk to a replicated key-value store.
+    /// Read and write the replicated key-value store.
     Kv(kv::KvArgs),
     /// Hold a lock while a program runs.
     Lock(lock::LockArgs),
@@ -53,9 +59,9 @@ pub(crate) enum Command {
     Barrier(barrier::BarrierArgs),
     /// Read a counter, or add to it atomically.
     Counter(counter::CounterArgs),
-    /// Run steps that are undone if one of them cannot be done.
+    /// Run a sequence of steps, and compensate the completed ones if a step fails.
     Saga(saga::SagaArgs),
-    /// Talk to write-once registers, each decided by Paxos.
+    /// Propose and read values of write-once registers, each decided by Paxos.
     #[command(visible_alias = "register")]
     Paxos(paxos::PaxosArgs),
     /// Run transactions over the stores of several members.
@@ -64,22 +70,27 @@ pub(crate) enum Command {
     #[command(visible_alias = "feed")]
     Broadcast(broadcast::BroadcastArgs),
     /// Start three members, kill one under load, and verify that nothing is lost.
+    #[cfg(feature = "tools")]
     Demo(quorate_demo::DemoArgs),
     /// Replay a member's event logs through its state machines.
     Replay(replay::ReplayArgs),
     /// Check the event logs of all members against the state machine and its specification.
+    #[cfg(feature = "checker")]
     Conform(conform::ConformArgs),
     /// Check a recorded history of any store against consistency levels.
     #[command(subcommand)]
+    #[cfg(feature = "checker")]
     History(history::HistoryCommand),
     /// Inspect traces in files or in a collector.
     #[command(subcommand)]
+    #[cfg(feature = "collector")]
     Trace(trace::Trace),
     /// Compare this machine's clock with time servers.
     #[command(subcommand)]
     Clock(clock::Clock),
     /// Measure a running cluster.
     #[command(subcommand)]
+    #[cfg(feature = "tools")]
     Bench(quorate_bench::Bench),
     /// Print the completion script for a shell.
     Completions(reference::CompletionsArgs),
@@ -89,11 +100,14 @@ pub(crate) enum Command {
 
 impl Command {
     /// Runs the command to its end; a command that needs an async runtime builds its own.
+    #[cfg_attr(not(feature = "checker"), expect(unused_variables))]
     pub(crate) fn run(self, verbose: bool) -> Result<Outcome, Failure> {
         match self {
+            #[cfg(feature = "checker")]
             Command::Checker(command) => Ok(command.verbose(verbose).run()?),
             Command::Node(node) => node.run(),
             Command::Member(member) => member.run(),
+            #[cfg(feature = "collector")]
             Command::Collector(collector) => collector.run(),
             Command::Cluster(cluster) => cluster.run(),
             Command::Backup(backup) => backup.run(),
@@ -106,12 +120,17 @@ impl Command {
             Command::Paxos(paxos) => paxos.run(),
             Command::Txn(txn) => txn.run(),
             Command::Broadcast(broadcast) => broadcast.run(),
+            #[cfg(feature = "tools")]
             Command::Demo(demo) => demo.run(),
             Command::Replay(replay) => replay.run(),
+            #[cfg(feature = "checker")]
             Command::Conform(conform) => conform.run(),
+            #[cfg(feature = "checker")]
             Command::History(history) => history.run(),
+            #[cfg(feature = "collector")]
             Command::Trace(trace) => trace.run(),
             Command::Clock(clock) => clock.run(),
+            #[cfg(feature = "tools")]
             Command::Bench(bench) => bench.run(),
             Command::Completions(completions) => completions.run(),
             Command::Manpages(manpages) => manpages.run(),

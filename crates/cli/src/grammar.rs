@@ -3,14 +3,15 @@
 use std::ffi::OsString;
 use std::fmt::Write;
 
+use clap::error::ErrorKind;
 use clap::{ArgAction, CommandFactory, FromArgMatches, Parser};
 
-use crate::arguments;
 use crate::commands::Command;
+use crate::{arguments, features};
 
 /// Distributed protocols that are model-checked and then run unchanged.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, after_help = AFTER_HELP)]
+#[command(name = "quorate", version = quorate_origin::VERSION, after_help = AFTER_HELP)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -23,11 +24,11 @@ pub(crate) struct Cli {
 
 const AFTER_HELP: &str = "\
 Exit status:
-  0  done, and everything that was checked holds
-  1  done, and something that was checked does not hold or is undecided: a property, an operation
-  2  the command line asks for something that cannot be done
-  3  a cluster cannot be reached or does not behave
-  4  this machine failed: a file, a process, a port
+  0  success; everything that was checked holds
+  1  a property or a condition does not hold, or is undecided
+  2  the command line or a configuration is invalid
+  3  a cluster is unreachable or unavailable, or denies the request
+  4  a local error, such as an unreadable file or a port in use
   130  interrupted; the results so far are reported
   141  the output was closed by its reader (broken pipe)
 
@@ -97,7 +98,15 @@ pub(crate) fn grammar() -> clap::Command {
 pub(crate) fn parse(line: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut grammar = grammar();
     let line = arguments::ordered(&grammar, line);
-    let matches = grammar.try_get_matches_from_mut(line)?;
+    let matches =
+        grammar.try_get_matches_from_mut(&line).map_err(
+            |error| match features::missing_command(&line) {
+                Some(why) if error.use_stderr() => {
+                    clap::Error::raw(ErrorKind::InvalidSubcommand, why)
+                }
+                _ => error,
+            },
+        )?;
     Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut grammar))
 }
 
@@ -107,16 +116,27 @@ fn grouped_commands(grammar: &clap::Command) -> String {
     let mut text = String::new();
     // Writing to a string does not fail.
     for (heading, names) in GROUPS {
-        let _ = writeln!(text, "{header}{heading}:{header:#}");
-        for command in names
+        let commands = names
             .iter()
-            .filter_map(|name| grammar.find_subcommand(name))
-        {
+            .filter_map(|name| grammar.find_subcommand(name));
+        let commands: Vec<_> = commands.collect();
+        if commands.is_empty() {
+            continue;
+        }
+        let _ = writeln!(text, "{header}{heading}:{header:#}");
+        for command in commands {
             let names = command.get_name_and_visible_aliases().join(", ");
             let about = command.get_about().cloned().unwrap_or_default();
             let _ = writeln!(text, "  {literal}{names:<15}{literal:#}  {about}");
         }
         text.push('\n');
+    }
+    let missing = features::help_lines().join("\n  ");
+    if !missing.is_empty() {
+        let _ = writeln!(
+            text,
+            "{header}Not in this build, by Cargo feature:{header:#}\n  {missing}\n"
+        );
     }
     text
 }
@@ -137,6 +157,7 @@ mod tests {
             .iter()
             .flat_map(|(_, names)| *names)
             .copied()
+            .filter(|name| features::missing_command(&["quorate".into(), name.into()]).is_none())
             .collect();
         commands.sort_unstable();
         grouped.sort_unstable();
@@ -181,17 +202,7 @@ mod tests {
 
     #[test]
     fn verbosity_is_accepted_after_the_command() {
-        let cli = Cli::try_parse_from([
-            "quorate",
-            "bench",
-            "kv",
-            "--target",
-            "etcd",
-            "--endpoints",
-            "127.0.0.1:1",
-            "-vv",
-        ])
-        .unwrap();
+        let cli = Cli::try_parse_from(["quorate", "kv", "get", "key", "-vv"]).unwrap();
         assert_eq!(cli.verbose, 2);
     }
 

@@ -6,8 +6,9 @@
 
 mod arguments;
 mod commands;
+mod features;
 mod grammar;
-#[cfg(test)]
+#[cfg(all(test, feature = "checker", feature = "collector", feature = "tools"))]
 mod manual;
 
 use std::io::{self, IsTerminal};
@@ -25,6 +26,9 @@ const LOG_VARIABLE: &str = "QUORATE_LOG";
 
 fn main() -> ExitCode {
     quorate_coordination::program::init();
+    if let Some(commit) = quorate_origin::COMMIT {
+        quorate_process::metrics::set_commit(commit);
+    }
     let cli = grammar::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     start_log(cli.verbose);
     let outcome = cli.command.run(cli.verbose > 0).unwrap_or_else(|failure| {

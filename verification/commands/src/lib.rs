@@ -70,7 +70,6 @@ mod check;
 mod echo;
 mod explore;
 mod invocation;
-mod outcome;
 mod protocols;
 mod simulate;
 
@@ -78,7 +77,8 @@ pub use check::CheckArgs;
 pub use explore::ExploreArgs;
 #[doc(hidden)]
 pub use invocation::quoted;
-pub use outcome::{Failure, Outcome};
+#[doc(inline)]
+pub use quorate_process::outcome::{Failure, Outcome};
 pub use simulate::SimulateArgs;
 
 use clap::{Parser, Subcommand};

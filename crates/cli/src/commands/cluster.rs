@@ -3,7 +3,6 @@
 use clap::{Args, Subcommand};
 use quorate::Unsupported;
 use quorate_admin::{MemberStatus, STATUS_TIMEOUT, Survey};
-use quorate_demo::LocalArgs;
 use quorate_kv::{Client, ClientOptions, Credentials};
 use quorate_tool_support::{Failure, Outcome, print, runtime};
 use serde_json::{Value, json};
@@ -35,7 +34,8 @@ Examples:
 #[derive(Debug, Subcommand)]
 enum Request {
     /// Run a cluster on this machine until Ctrl-C.
-    Local(LocalArgs),
+    #[cfg(feature = "tools")]
+    Local(quorate_demo::LocalArgs),
     /// Print one line for every member, and whether the cluster works.
     Status,
     /// Transfer leadership to another member, within milliseconds and without losing a request.
@@ -60,6 +60,7 @@ impl ClusterArgs {
             Ok::<_, Failure>((survey, cluster, runtime))
         };
         match request {
+            #[cfg(feature = "tools")]
             Request::Local(local) => local.run(),
             Request::Status => {
                 let (mut survey, cluster, runtime) = survey()?;

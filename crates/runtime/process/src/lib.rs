@@ -17,6 +17,10 @@ pub mod http;
 pub mod memory;
 #[cfg(feature = "http")]
 pub mod metrics;
+pub mod outcome;
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub mod ports;
 #[cfg(feature = "net")]
 pub mod signals;
 pub mod text;

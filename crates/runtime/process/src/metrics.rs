@@ -1,7 +1,7 @@
 //! Metrics whose values are read at the time of a scrape.
 
-use std::sync::LazyLock;
 use std::sync::atomic::AtomicU64;
+use std::sync::{LazyLock, OnceLock};
 use std::time::SystemTime;
 
 use prometheus_client::encoding::text::encode_registry;
@@ -12,6 +12,14 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
 use crate::{descriptors, memory};
+
+static COMMIT: OnceLock<&'static str> = OnceLock::new();
+
+/// Adds the label `commit` to `quorate_build_info`. The program passes it in, so that a new commit rebuilds no library.
+#[doc(hidden)]
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
 
 /// The time at which the process first built its monitoring endpoints, which servers do when they start.
 pub(crate) static STARTED: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
@@ -76,7 +84,9 @@ impl Metrics {
     /// system does not report are omitted.
     pub fn of_process() -> Self {
         let mut metrics = Metrics::default();
-        let version = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
+        let mut labels = vec![("version", env!("CARGO_PKG_VERSION"))];
+        labels.extend(COMMIT.get().map(|commit| ("commit", *commit)));
+        let version = Info::new(labels);
         metrics.0.register("quorate_build", "The release", version);
         let started = STARTED.duration_since(SystemTime::UNIX_EPOCH);
         let seconds = Gauge::<f64, AtomicU64>::default();

@@ -5,6 +5,7 @@
 //! the data back.
 
 mod broadcast;
+#[cfg(feature = "collector")]
 mod collector;
 mod kv;
 mod load;
@@ -66,6 +67,7 @@ enum Protocol {
     /// A lock with fencing: its holder is paused beyond its lease, and its next write is refused.
     Lock,
     /// A trace collector with two copies: a node is killed, another loses its disk, and no span is lost.
+    #[cfg(feature = "collector")]
     Collector,
     /// Consistency levels: a member is cut off from the others, and is asked at every level.
     Partition,
@@ -137,6 +139,7 @@ async fn tell(protocol: Protocol, keep: bool) -> Result<Outcome, Failure> {
             return Err(Failure::usage(why.to_owned()));
         }
         Protocol::Partition => (partition::acts(&story, &mut members).await, ""),
+        #[cfg(feature = "collector")]
         Protocol::Collector => {
             drop(members);
             return collector::tell(&story, keep).await;

@@ -3,23 +3,18 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_kv::{Client, ClientOptions, Protocol};
+use quorate_process::ports;
 use quorate_tool_support::Failure;
-use rand::Rng;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::process::{Process, last_lines};
 
 const MEMBERS: u32 = 3;
-
-/// Below the range that systems take the ports of outgoing connections from (32768 on Linux): the port of
-/// a member that is down is then not taken by a connection before it returns.
-const PORTS: std::ops::Range<u16> = 15_000..32_000;
 
 /// How often a member is asked how far it is.
 const POLL: Duration = Duration::from_millis(5);
@@ -64,15 +59,11 @@ impl Members {
             .prefix("quorate-demo-")
             .tempdir_in(setup.parent.clone().unwrap_or_else(std::env::temp_dir))
             .map_err(Failure::local("creating a temporary directory"))?;
-        let ports = free_ports(3 * MEMBERS as usize)
-            .map_err(Failure::local("looking for free ports on 127.0.0.1"))?;
-        let addresses: Vec<[String; 3]> = ports
-            .chunks_exact(3)
-            .map(|own| [own[0], own[1], own[2]].map(|port| format!("127.0.0.1:{port}")))
-            .collect();
+        let addresses = reserve_addresses(3 * MEMBERS as usize)?;
+        let (addresses, _) = addresses.as_chunks::<3>();
         let mut members = BTreeMap::new();
-        for (id, [_, client, metrics]) in (1..).zip(&addresses) {
-            let text = config(dir.path(), id, &addresses, &setup);
+        for (id, [_, client, metrics]) in (1..).zip(addresses) {
+            let text = config(dir.path(), id, addresses, &setup);
             let path = config_path(dir.path(), id);
             fs::write(&path, text)
                 .map_err(Failure::local(format!("writing {}", path.display())))?;
@@ -340,39 +331,16 @@ fn config(dir: &Path, id: u32, addresses: &[[String; 3]], setup: &Setup) -> Stri
     text
 }
 
-/// Ports on which nobody listens now.
-pub(super) fn free_ports(count: usize) -> io::Result<Vec<u16>> {
-    let mut held: Vec<TcpListener> = Vec::new();
-    let mut ports = Vec::new();
-    let mut last = io::Error::from(io::ErrorKind::AddrInUse);
-    for _ in 0..1_000 {
-        if ports.len() == count {
-            return Ok(ports);
-        }
-        let port = rand::rng().random_range(PORTS);
-        match TcpListener::bind(("127.0.0.1", port)) {
-            // Held until all are found, so that none is found twice.
-            Ok(listener) => {
-                held.push(listener);
-                ports.push(port);
-            }
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+/// Reserves `count` loopback addresses.
+pub(super) fn reserve_addresses(count: usize) -> Result<Vec<String>, Failure> {
+    let addresses = (0..count).map(|_| Ok(ports::reserve()?.to_string()));
+    let addresses: io::Result<_> = addresses.collect();
+    addresses.map_err(Failure::local("looking for free ports on 127.0.0.1"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn free_ports_differ() {
-        let mut ports = free_ports(20).unwrap();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), 20);
-    }
 
     #[test]
     fn a_path_with_quotes_stays_one_path() {

@@ -1,7 +1,7 @@
 //! Failures of a command: those of the checker's commands, and those of clusters.
 
 use quorate_client::ClientError;
-use quorate_commands::Outcome;
+use quorate_process::outcome::{self, Outcome};
 use std::fmt::Display;
 use std::io;
 
@@ -16,7 +16,7 @@ pub enum Failure {
     Client(ClientError),
     /// The command line or this machine.
     #[error(transparent)]
-    Here(#[from] quorate_commands::Failure),
+    Here(#[from] outcome::Failure),
 }
 
 impl Failure {
@@ -30,17 +30,17 @@ impl Failure {
 
     /// A request that can be seen to be wrong only when it is carried out.
     pub fn usage(why: String) -> Self {
-        quorate_commands::Failure::Usage(why).into()
+        outcome::Failure::Usage(why).into()
     }
 
     /// A fault of this machine that is not an I/O error.
     pub fn fault(why: String) -> Self {
-        quorate_commands::Failure::Fault(why).into()
+        outcome::Failure::Fault(why).into()
     }
 
     /// A fault of this machine while attempting something; for `map_err`.
     pub fn local(attempt: impl Display) -> impl FnOnce(io::Error) -> Self {
-        let failed = quorate_commands::Failure::local(attempt);
+        let failed = outcome::Failure::local(attempt);
         move |source| failed(source).into()
     }
 }

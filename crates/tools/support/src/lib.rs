@@ -11,5 +11,5 @@ mod runtime;
 pub use failure::Failure;
 pub use options::{TlsArgs, parse_seconds};
 pub use output::{insert, print, text, write};
-pub use quorate_commands::Outcome;
+pub use quorate_process::outcome::Outcome;
 pub use runtime::{Runtime, runtime};

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::STEP_TIMEOUT;
-use crate::members::free_ports;
+use crate::members::reserve_addresses;
 use crate::process::{Process, last_lines};
 
 pub(super) const COUNT: usize = 3;
@@ -36,12 +36,7 @@ impl Nodes {
     pub(super) fn create() -> Result<Self, Failure> {
         let dir = tempfile::Builder::new().prefix("quorate-demo-").tempdir();
         let dir = dir.map_err(Failure::local("creating a temporary directory"))?;
-        let ports =
-            free_ports(4 * COUNT).map_err(Failure::local("looking for free ports on 127.0.0.1"))?;
-        let addresses: Vec<String> = ports
-            .iter()
-            .map(|port| format!("127.0.0.1:{port}"))
-            .collect();
+        let addresses = reserve_addresses(4 * COUNT)?;
         let (addresses, _) = addresses.as_chunks::<4>();
         let peers: Vec<&String> = addresses.iter().map(|[.., peer]| peer).collect();
         let mut nodes = Nodes {

@@ -58,7 +58,7 @@ impl Failure {
     pub fn outcome(&self) -> Outcome {
         match self {
             Failure::Usage(_) => Outcome::Usage,
-            // No file breaks this way, and of connections the client library tells.
+            // Only a pipe can fail this way here: the client library reports broken connections as its own errors.
             Failure::Local { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => {
                 Outcome::Unread
             }
