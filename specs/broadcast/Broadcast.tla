@@ -1,31 +1,32 @@
 ------------------------------ MODULE Broadcast ------------------------------
 (***************************************************************************)
-(* Reliable causal broadcast as the machine of crates/protocols/broadcast runs it:   *)
-(* the vector-clock delivery of Birman, Schiper and Stephenson (1991) for  *)
-(* processes that crash and come back with their disks (Cachin, Guerraoui  *)
-(* and Rodrigues 2011, section 3.9).  It has the grain of the machine:     *)
+(* Reliable causal broadcast, as implemented by the machine in             *)
+(* crates/protocols/broadcast: the vector-clock delivery of Birman,        *)
+(* Schiper and Stephenson (1991), for processes that crash and recover     *)
+(* with their disks (Cachin, Guerraoui and Rodrigues 2011, section 3.9).   *)
+(* It has the machine's step size:                                         *)
 (*                                                                         *)
-(*   - one event (a message, a timer, a command) is one step;              *)
-(*   - a step changes volatile state, and hands a record to the disk,      *)
-(*     which has it later, by Sync;                                        *)
-(*   - what a step wants to say, to others or to its application, is a     *)
-(*     promise: it leaves once every record handed over before is durable; *)
-(*   - a crash loses volatile state, records that are not durable and      *)
-(*     promises that are not due.                                          *)
+(*   - One event (a message, a timer or a command) is one step.            *)
+(*   - A step changes volatile state and submits a record to the disk.     *)
+(*     Sync later makes the record durable.                                *)
+(*   - A step's messages and deliveries are promises: they are released    *)
+(*     once all earlier records are durable.                               *)
+(*   - A crash loses volatile state, unsynced records and unreleased       *)
+(*     promises.                                                           *)
 (*                                                                         *)
 (* The network is the set of all messages ever sent, and receiving removes *)
-(* nothing.  So a message may be lost (never received), late, out of order *)
-(* and duplicated without an action for any of these.                      *)
+(* nothing. Loss, delay, reordering and duplication therefore need no      *)
+(* actions.                                                                *)
 (*                                                                         *)
-(* Timers carry no time.  Flush is armed when there is something to say,   *)
-(* Repair always.                                                          *)
+(* Timers have no duration. Flush is armed while there is something to     *)
+(* send, and Repair always.                                                *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS
     N,                  \* the members are 1..N
-    BatchMessages,      \* messages in a batch, at most
-    WindowMessages      \* own messages that somebody lacks or that are not consumed, at most
+    BatchMessages,      \* the maximum number of messages in a batch
+    WindowMessages      \* the maximum number of own messages that a peer lacks or that are not consumed
 
 ASSUME N > 0 /\ BatchMessages > 0 /\ WindowMessages >= BatchMessages
 
@@ -34,16 +35,17 @@ Member == 1..N
 VARIABLES
     node,       \* volatile: the machine of each member, or Down
     disk,       \* durable: the ledger of each member
-    unsynced,   \* per member, the records on their way to the disk
-    promised,   \* per member, what leaves when enough records are durable
+    unsynced,   \* per member, the records that are not durable yet
+    promised,   \* per member, the effects that wait for records to be durable
     net,        \* every message ever sent
-    told,       \* ghost: what each application was told, with positions
-    asked       \* ghost: per application, for each of its broadcasts, what it had been told before
+    told,       \* ghost: the deliveries to each application, with their positions
+    asked       \* ghost: for each broadcast, the deliveries to its sender before it
 
 vars == <<node, disk, unsynced, promised, net, told, asked>>
 
 -----------------------------------------------------------------------------
-(* Clocks, batches.  A clock is total here; an absent member counts zero.  *)
+(* Clocks and batches. A clock is a total function here; an absent member  *)
+(* counts as zero.                                                         *)
 
 Zero == [p \in Member |-> 0]
 Max(a, b) == IF a >= b THEN a ELSE b
@@ -61,15 +63,15 @@ Size(batches) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* The ledger: crates/protocols/broadcast/src/ledger.rs.  What decides about delivery *)
-(* is Take alone, so the disk, which takes the same batches in the same    *)
-(* order, has the same deliveries at the same positions.                   *)
+(* The ledger: crates/protocols/broadcast/src/ledger.rs. Only Take         *)
+(* determines deliveries. The disk takes the same batches in the same      *)
+(* order as memory, so it has the same deliveries at the same positions.   *)
 (***************************************************************************)
 EmptyLedger ==
     [holds |-> Zero, delivered |-> Zero, consumed |-> Zero, floor |-> Zero,
      kept |-> [p \in Member |-> <<>>],      \* batches, by sender
-     pending |-> [p \in Member |-> 0],      \* how many of them are not delivered: the last
-     causes |-> [p \in Member |-> Zero],    \* of the last delivered batch
+     pending |-> [p \in Member |-> 0],      \* how many of the last kept batches are not delivered
+     causes |-> [p \in Member |-> Zero],    \* the causes of the last delivered batch
      position |-> 0,
      unconsumed |-> <<>>]                   \* delivered, with positions
 
@@ -129,9 +131,9 @@ Kept(l, p) == Size(l.kept[p])
 
 Start(ledger) ==
     [up |-> TRUE, ledger |-> ledger,
-     rows |-> [p \in Member |-> Zero],  \* what each other is known to have on its disk
-     outbox |-> <<>>,                   \* what the next Flush broadcasts
-     untold |-> FALSE,                  \* whether something was taken since all were told
+     rows |-> [p \in Member |-> Zero],  \* the messages that each peer is known to have on its disk
+     outbox |-> <<>>,                   \* the messages that the next Flush broadcasts
+     untold |-> FALSE,                  \* whether a batch was taken since the last update to all peers
      asking |-> FALSE,                  \* whether an answer to an Ask is awaited
      unrecorded |-> FALSE]              \* whether floor or consumed grew since the last record
 
@@ -139,9 +141,9 @@ Down == [up |-> FALSE]
 Up(s) == node[s].up
 
 (***************************************************************************)
-(* A turn is one event's handling in the making: the machine `n' of member *)
-(* `self', the record to persist (one at most), and what to say.  What is  *)
-(* said before the record does not wait for it.                            *)
+(* A turn accumulates the handling of one event: the state `n' of member   *)
+(* `self', at most one record to persist, and the messages to send. A      *)
+(* message from before the record does not wait for it.                    *)
 (***************************************************************************)
 Turn(s) ==
     [self |-> s, n |-> node[s], records |-> <<>>, before |-> {}, after |-> {}, tells |-> {}]
@@ -150,7 +152,7 @@ Promise(t, messages) ==
     IF t.records = <<>> THEN [t EXCEPT !.before = @ \cup messages]
                         ELSE [t EXCEPT !.after  = @ \cup messages]
 
-\* Deliveries are told after the record of what was taken.
+\* Deliveries wait for the record of the batches that caused them.
 Tell(t, position) ==
     LET news == {i \in 1..Len(t.n.ledger.unconsumed) :
                     t.n.ledger.unconsumed[i].position > position}
@@ -166,7 +168,7 @@ Peers(t) == Member \ {t.self}
 Message(t, kind, to, batches) ==
     [kind |-> kind, from |-> t.self, to |-> to, holds |-> t.n.ledger.holds, batches |-> batches]
 
-\* What all others are known to have, and this member has.
+\* Per sender, the messages that all members are known to have.
 Floor(t) ==
     LET l == t.n.ledger
     IN  [p \in Member |-> Least({l.holds[p]} \cup {t.n.rows[q][p] : q \in Peers(t)})]
@@ -184,7 +186,7 @@ HoldMessages == 2 * WindowMessages
 Fits(l, b) == Kept(l, b.sender) = 0 \/ Kept(l, b.sender) + Len(b.payloads) <= HoldMessages
 HasRoom(l, p) == Kept(l, p) = 0 \/ Kept(l, p) + BatchMessages <= HoldMessages
 
-\* The batches that are taken, one after the other, of those that came.
+\* The received batches that the ledger accepts, in order.
 RECURSIVE Taken(_, _, _)
 Taken(self, l, batches) ==
     IF batches = <<>> THEN <<>>
@@ -209,7 +211,7 @@ OnUpdate(t, m) ==
 
 Accepts(n, s) == Kept(n.ledger, s) + Len(n.outbox) + 1 <= WindowMessages
 
-\* What is delivered of others since the last own batch.
+\* The messages of other members that were delivered since this member's last batch.
 CausesNow(l, s) ==
     [p \in Member |->
         IF p = s \/ l.delivered[p] <= l.causes[s][p] THEN 0 ELSE l.delivered[p]]
@@ -239,7 +241,7 @@ OnOffer(t, m) ==
     IF Lacks(t.n.ledger, m.holds) THEN Ask(t, m.from)
     ELSE Promise(t, {Message(t, "Update", m.from, <<>>)})
 
-\* A batch of each sender, then another of each, up to what a message carries.
+\* Takes one batch of each sender in turn, up to the size of a message.
 RECURSIVE Rounds(_, _, _)
 Rounds(wanted, i, sofar) ==
     LET has == {p \in Member : Len(wanted[p]) >= i}
@@ -277,8 +279,9 @@ Handle(t, m) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* The gate: the only place that knows "persist before send".  Promises    *)
-(* that need the same number of records leave together, so they are one.   *)
+(* The gate is the only place that enforces "persist before send".         *)
+(* Promises that wait for the same number of records are released          *)
+(* together, so they are merged.                                           *)
 (***************************************************************************)
 Vow(promises, messages, tells, needs) ==
     LET last == Len(promises)
@@ -287,7 +290,7 @@ Vow(promises, messages, tells, needs) ==
         THEN [promises EXCEPT ![last].messages = @ \cup messages, ![last].tells = @ \cup tells]
         ELSE Append(promises, [needs |-> needs, messages |-> messages, tells |-> tells])
 
-\* What a delivery tells: its messages, each with its position.
+\* The messages of a delivery, each with its position.
 Told(d) ==
     {[position |-> d.position + i - 1, sender |-> d.batch.sender,
       number |-> d.batch.first + i - 1, payload |-> d.batch.payloads[i]] :
@@ -295,7 +298,8 @@ Told(d) ==
 
 Due(promises) == {i \in 1..Len(promises) : promises[i].needs = 0}
 
-\* Member s becomes n, with these records and promises outstanding, after everything due has left.
+\* Sets member s to n with these unsynced records and promises, after releasing all
+\* promises that are due.
 Becomes(s, n, records, promises) ==
     LET due == Due(promises)
     IN  /\ node' = [node EXCEPT ![s] = n]
@@ -329,14 +333,14 @@ Receive(m) == Up(m.to) /\ Takes(m.to, Handle(Turn(m.to), m)) /\ UNCHANGED asked
 
 What(message) == [sender |-> message.sender, payload |-> message.payload]
 
-\* The application broadcasts: its messages are 1, 2, and so on.  A full window refuses.
+\* The application broadcasts its messages 1, 2, and so on, unless the window is full.
 Submit(s) ==
     /\ Up(s)
     /\ Accepts(node[s], s)
     /\ asked' = [asked EXCEPT ![s] = Append(@, {What(m) : m \in told[s]})]
     /\ Takes(s, [Turn(s) EXCEPT !.n.outbox = Append(@, Len(asked[s]) + 1)])
 
-\* The application consumes everything that it was told.
+\* The application consumes all its deliveries.
 Consumes(s) ==
     LET l == Consume(node[s].ledger, Cardinality(told[s]))
     IN  /\ Up(s)
@@ -368,7 +372,7 @@ Crash(s) ==
     /\ promised' = [promised EXCEPT ![s] = <<>>]
     /\ UNCHANGED <<disk, net, told, asked>>
 
-\* What was not consumed is delivered again.
+\* Messages that were not consumed are delivered again.
 Recover(s) ==
     LET again == {disk[s].unconsumed[i] : i \in 1..Len(disk[s].unconsumed)}
     IN  /\ ~Up(s)
@@ -385,11 +389,11 @@ Next ==
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-(* What must hold.  Most of it is said of what applications were told.     *)
+(* Invariants. Most of them refer only to the deliveries to applications.  *)
 
 At(s, position) == CHOOSE m \in told[s] : m.position = position
 
-\* One message at each position, from the first, also after a crash.
+\* Positions have no gaps, and each has one message, even across crashes.
 SameOrderAgain ==
     \A s \in Member :
         /\ \A m, k \in told[s] : m.position = k.position => m = k
@@ -400,7 +404,8 @@ NoDuplication ==
 
 NoCreation == \A s \in Member : \A m \in told[s] : m.payload <= Len(asked[m.sender])
 
-\* Everything that its sender had been told when it broadcast comes first.
+\* A message is delivered after all that its sender had delivered before broadcasting
+\* it.
 CausalDelivery ==
     \A s \in Member : \A m \in told[s] : \A cause \in asked[m.sender][m.payload] :
         \E k \in told[s] : What(k) = cause /\ k.position < m.position
@@ -418,7 +423,7 @@ Ledgers == {<<s, disk[s]>> : s \in Member} \cup {<<s, node[s].ledger>> : s \in {
 CollectedIsHeldByAll ==
     \A pair \in Ledgers : \A p \in Member \ {pair[1]} : Covers(disk[p].holds, pair[2].floor)
 
-\* Whoever has a message on its disk can supply it to whoever lacks it.
+\* A member keeps a message on its disk as long as another member lacks it.
 KeepsUntilAllHave ==
     \A s, q, p \in Member :
         LET lacking == disk[q].holds[p]
@@ -437,7 +442,7 @@ LedgerIsSound ==
             /\ Ready(l) = {}
             /\ l.pending[pair[1]] = 0
 
-\* Memory and disk take the same batches; the disk may be behind in what is let go.
+\* Memory and disk take the same batches, but the disk may discard them later.
 RECURSIVE AfterSyncs(_, _)
 AfterSyncs(l, records) ==
     IF records = <<>> THEN l ELSE AfterSyncs(ApplyRecord(l, Head(records)), Tail(records))
@@ -455,7 +460,8 @@ Backed(m, l) ==
 
 ReleasedIsBacked == \A m \in net : Backed(m, disk[m.from])
 
-\* Members that hold the same have nothing left that waits, and have told the same.
+\* Members that hold the same messages have none pending, and have delivered the same
+\* set.
 Agreement ==
     LET rests(s) == Up(s) /\ unsynced[s] = <<>> /\ promised[s] = <<>>
         set(s) == {What(m) : m \in told[s]}
@@ -465,7 +471,7 @@ Agreement ==
         /\ (\A s \in Member : rests(s) /\ node[s].ledger.holds = node[1].ledger.holds)
                 => node[1].ledger.delivered = node[1].ledger.holds
 
-(* What a step may do.                                                     *)
+(* Properties of steps.                                                    *)
 
 NothingTakenBack ==
     [][\A s \in Member :

@@ -1,27 +1,27 @@
 ----------------------------- MODULE MCBroadcast -----------------------------
 (***************************************************************************)
-(* Causal broadcast within bounds, so that TLC sees all of it.  A bound is *)
-(* a guard of an action, never a constraint on states.  Each .cfg beside   *)
-(* this file is one configuration; README.md says what each is for.        *)
+(* Causal broadcast with bounds, so that TLC can explore every state. A    *)
+(* bound is a guard of an action, never a state constraint. Each .cfg file *)
+(* is one configuration.                                                   *)
 (*                                                                         *)
-(* Each kind of step has a name: TLC writes its graph with these names,    *)
-(* and verification/refinement holds the graph of the Rust machine against *)
-(* it, step by step.                                                       *)
+(* Each kind of step has a name. TLC labels its graph with these names,    *)
+(* and verification/refinement compares that graph with the Rust           *)
+(* machine's.                                                              *)
 (***************************************************************************)
 EXTENDS Broadcast, TLC
 
 CONSTANTS
     Senders,        \* members whose applications broadcast
     MaxBroadcasts,  \* messages that each of them broadcasts
-    Replies,        \* whether all but the first broadcast only when they were told something
+    Replies,        \* whether all senders but the first broadcast only after a delivery
     Consumers,      \* members whose applications consume
-    MaxRepairs,     \* times that repair timers fire, of all together
+    MaxRepairs,     \* repair timeouts of all members together
     MaxCrashes,     \* crashes of all together
     MaxUnsynced,    \* outstanding records of one member
     Lossy,          \* members to whom no Update with a message arrives: only repair helps them
-    Sought          \* what must be reached (below)
+    Sought          \* the situations that must be reached
 
-VARIABLE spent      \* ghost: what of the bounds is used up
+VARIABLE spent      \* ghost: how much of each bound is used
 
 mcvars == <<vars, spent>>
 
@@ -61,7 +61,8 @@ MCNext ==
 MCSpec == MCInit /\ [][MCNext]_mcvars
 
 -----------------------------------------------------------------------------
-(* What must be reachable, or the properties above hold of nothing.        *)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously.                                                              *)
 
 Happens(what) ==
     CASE what = "all-told" ->

@@ -5,17 +5,17 @@
 (***************************************************************************)
 EXTENDS MCBroadcast
 
-\* Causes are not looked at.
+\* Delivery ignores causes.
 DeliverableAlways(l, b) == TRUE
 
-\* A batch is let go once one other member has it.
+\* A batch is discarded once one other member has it.
 FloorOfOne(t) ==
     LET l == t.n.ledger
         most(p) == CHOOSE x \in {t.n.rows[q][p] : q \in Peers(t)} :
                       \A q \in Peers(t) : t.n.rows[q][p] <= x
     IN  [p \in Member |-> Min(l.holds[p], most(p))]
 
-\* What is said does not wait for the record of the same step.
+\* Messages do not wait for the record of the same step.
 SaidAtOnce(t, messages) == [t EXCEPT !.before = @ \cup messages]
 
 \* A member that comes back begins with an empty ledger.

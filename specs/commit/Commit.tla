@@ -1,37 +1,38 @@
 ------------------------------- MODULE Commit -------------------------------
 (***************************************************************************)
-(* Two-phase commit as the machine of crates/protocols/commit runs it: presumed      *)
-(* abort, recovery by inquiry, cooperative termination, forgetting.  It    *)
-(* has the grain of the machine, as specs/raft/Raft.tla explains:          *)
+(* Two-phase commit, as implemented by the machine in                      *)
+(* crates/protocols/commit: presumed abort, recovery by inquiry,           *)
+(* cooperative termination, and forgetting ended transactions. It has the  *)
+(* machine's step size, like specs/raft/Raft.tla:                          *)
 (*                                                                         *)
-(*   - one event (a message, a timer, a word of a caller or a resource) is *)
-(*     one step, which hands a batch of records to the disk: the batch     *)
-(*     becomes durable later, by Sync, all or nothing;                     *)
-(*   - what a step wants to say, to others or to its own resource, is a    *)
-(*     promise: it leaves once every batch handed over before is durable,  *)
-(*     or at once, if it claims nothing of a disk (SendNow);               *)
-(*   - a crash loses memory, batches not yet durable, promises not yet due.*)
+(*   - One event (a message, a timer, or a command of a caller or a        *)
+(*     resource) is one step. It submits a batch of records to the disk,   *)
+(*     and Sync later makes the batch durable, atomically.                 *)
+(*   - A step's messages and outputs are promises: they are released once  *)
+(*     all earlier batches are durable. Those that claim nothing about the *)
+(*     disk are released at once (SendNow).                                *)
+(*   - A crash loses memory, unsynced batches and unreleased promises.     *)
 (*                                                                         *)
 (* The network is the set of all messages ever sent, and receiving removes *)
-(* nothing: messages are lost, late, out of order and duplicated without   *)
-(* an action for any of these.  A message to oneself goes the same way.    *)
+(* nothing. Loss, delay, reordering and duplication therefore need no      *)
+(* actions. A node's messages to itself also use the network.              *)
 (*                                                                         *)
-(* Every node has a resource beside it, and every transaction a caller.    *)
-(* Crashes do not touch what these were told: it is what AC1 to AC5 are    *)
-(* about (Bernstein, Hadzilacos, Goodman, 1987, section 7.3).              *)
+(* Every node has a resource, and every transaction a caller. The outcomes *)
+(* that they have received survive crashes, and are the subject of AC1 to  *)
+(* AC5 (Bernstein, Hadzilacos and Goodman, 1987, section 7.3).             *)
 (*                                                                         *)
-(* Consensus, where a transaction is not to block, is what it promises: a  *)
-(* value that is written once (`agreed').  specs/paxos keeps that promise. *)
+(* In the non-blocking mode, consensus is abstracted as a write-once value *)
+(* (`agreed'). specs/paxos shows that Paxos provides one.                  *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS
     Node,
     Count,          \* transactions are numbered 1..Count; a coordinator begins its own in this order
-    Coordinator,    \* of each transaction
-    Participants,   \* of each transaction
+    Coordinator,    \* the coordinator of each transaction
+    Participants,   \* the participants of each transaction
     NonBlocking,    \* whether consensus decides
-    Remembered      \* ended transactions that a coordinator remembers
+    Remembered      \* the number of ended transactions that a coordinator remembers
 
 Txn == 1..Count
 
@@ -41,13 +42,13 @@ ASSUME /\ Coordinator \in [Txn -> Node]
 
 VARIABLES
     node,       \* volatile: the machine of each node, or Down
-    disk,       \* durable: what each disk holds
-    unsynced,   \* per node, the batches of records on their way to the disk
-    promised,   \* per node, what leaves when enough batches are durable
+    disk,       \* durable: the content of each disk
+    unsynced,   \* per node, the batches of records that are not durable yet
+    promised,   \* per node, the messages that wait for batches to be durable
     net,        \* every message sent
-    resource,   \* per node and transaction, what its resource said and was told
-    caller,     \* per transaction, what its caller asked and was told
-    agreed      \* per transaction, what consensus has decided
+    resource,   \* per node and transaction, the resource's vote and instructions
+    caller,     \* per transaction, whether it was requested, and the outcomes reported
+    agreed      \* per transaction, the decision of consensus
 
 vars == <<node, disk, unsynced, promised, net, resource, caller, agreed>>
 
@@ -63,25 +64,25 @@ Down == [phase |-> "Down"]
 Up(s) == node[s] # Down
 
 EmptyDisk ==
-    [epoch |-> 0,               \* of the last life that has begun a transaction
+    [epoch |-> 0,               \* of the last incarnation that began a transaction
      committed |-> {},          \* as a coordinator: committed, or proposed to consensus
      ended |-> {},              \* committed, and every participant has acknowledged it
-     forgotten |-> 0,           \* the latest that was committed and is not known any more
+     forgotten |-> 0,           \* the latest committed transaction that was forgotten
      votes |-> [t \in Txn |-> "None"],      \* as a participant
-     latest |-> [c \in Node |-> 0]]         \* nothing up to it gets a yes that has none
+     latest |-> [c \in Node |-> 0]]         \* per coordinator: no new yes vote up to this transaction
 
 Start(d) ==
     [epoch |-> d.epoch,
-     last |-> 0,                \* the last that this life has begun
-     prompt |-> FALSE,          \* whether questions wait for no disk any more
+     last |-> 0,                \* the last transaction that this incarnation began
+     prompt |-> FALSE,          \* whether prepare requests are sent without waiting for the disk
      open |-> [t \in Txn |-> IF t \notin d.committed THEN NotOpen
                              ELSE IF NonBlocking THEN Proposed ELSE Committed(t)],
      ended |-> d.ended, forgotten |-> d.forgotten,
-     joined |-> d.votes,        \* or "Preparing", or "Done": committed, and the resource too
+     joined |-> d.votes,        \* or "Preparing", or "Done" once the resource has committed
      latest |-> d.latest]
 
 (***************************************************************************)
-(* A turn is one event's handling in the making, as in Raft.tla.           *)
+(* A turn accumulates the handling of one event, as in Raft.tla.           *)
 (***************************************************************************)
 Turn(s, n) == [self |-> s, n |-> n, records |-> <<>>, before |-> {}, after |-> {}, now |-> {}]
 
@@ -91,10 +92,10 @@ Promise(u, messages) ==
     IF u.records = <<>> THEN [u EXCEPT !.before = @ \cup messages]
                         ELSE [u EXCEPT !.after = @ \cup messages]
 
-\* What says nothing of the disk that is not durable leaves at once.
+\* Messages that claim nothing about unsynced records are sent at once.
 SendNow(u, messages) == [u EXCEPT !.now = @ \cup messages]
 
-\* To a node, to the own resource, to the caller, to consensus.
+\* Messages to a node, and outputs to the resource, the caller and consensus.
 Message(u, kind, t, to) == [kind |-> kind, txn |-> t, from |-> u.self, to |-> to, says |-> "Nothing"]
 Saying(u, kind, t, to, says) == [Message(u, kind, t, to) EXCEPT !.says = says]
 Tell(kind, t) == [kind |-> kind, txn |-> t]
@@ -115,14 +116,15 @@ OnBegin(u, t) ==
         questions == {Message(u, "Prepare", t, p) : p \in Participants[t]}
     IN  IF u.n.prompt THEN SendNow(voting, questions) ELSE Promise(voting, questions)
 
-\* What is not known to be committed is aborted: no record says so.
+\* Presumed abort: an abort needs no record.
 AbortIt(u, t, but) ==
     Promise([u EXCEPT !.n.open[t] = NotOpen],
             {Saying(u, "Decided", t, p, "Abort") : p \in Participants[t] \ but}
                 \cup {Tell("FinishedAbort", t)})
 
-\* Promises leave in their order.  So once all have said yes to the last question, the epoch is
-\* durable, and no question is left behind that a later one could overtake.
+\* Promises are released in order. So once all participants have voted yes on the latest
+\* prepare request, the epoch is durable, and no earlier request is waiting that a later
+\* one could overtake.
 CommitIt(u, t) ==
     LET written == Persist([u EXCEPT !.n.prompt = @ \/ t = u.n.last], [kind |-> "Committed", txn |-> t])
     IN  IF NonBlocking
@@ -177,7 +179,8 @@ OnAgreed(u, t, what) ==
 
 Instruction(t, what) == Tell(IF what = "Commit" THEN "Commit" ELSE "Abort", t)
 
-\* A resource is told at once what was decided elsewhere: it is durable there, and an abort is presumed.
+\* The resource is instructed at once, because a commit is durable elsewhere and an
+\* abort is presumed.
 Instruct(u, t, what) == SendNow(u, {Instruction(t, what)})
 
 IsSettled(n, t) == n.latest[Coordinator[t]] >= t
@@ -188,7 +191,7 @@ OnPrepare(u, m) ==
     THEN Promise(u, {Saying(u, "Voted", m.txn, m.from, "No")})
     ELSE SendNow([u EXCEPT !.n.joined[m.txn] = "Preparing"], {Tell("Prepare", m.txn)})
 
-\* Whoever has not voted yes gives up its right to, for good.
+\* A participant that has not voted yes permanently gives up its right to do so.
 Refuse(u, t) ==
     IF IsSettled(u.n, t) THEN u
     ELSE Persist([u EXCEPT !.n.latest = Raise(@, t)], [kind |-> "Refused", txn |-> t])
@@ -199,7 +202,8 @@ OnPrepared(u, t, vote) ==
         voted == Persist([u EXCEPT !.n.joined[t] = "Uncertain", !.n.latest = Raise(@, t)],
                          [kind |-> "Voted", txn |-> t])
     IN  IF is = "None"
-        \* A crash took its vote, or it was told to abort before it had prepared.
+        \* A crash erased the request, or an abort arrived before the resource had
+        \* prepared.
         THEN IF vote = "Yes" THEN Promise(Refuse(u, t), {Tell("Abort", t)}) ELSE u
         ELSE IF is = "Preparing"
         THEN IF vote = "Yes" THEN Promise(voted, {said})
@@ -240,7 +244,7 @@ OnInquire(u, m) ==
           [] is = "Preparing" -> answer(stopped, "Abort")
           [] is = "None" -> answer(Refuse(u, t), "Abort")
 
-\* Who waits asks.
+\* A participant that is waiting asks for the decision.
 OnWaiting(u, t) ==
     LET is == u.n.joined[t]
         vote == Saying(u, "Voted", t, Coordinator[t], "Yes")
@@ -261,7 +265,7 @@ Handle(u, m) ==
       [] m.kind = "Answered"     -> OnDecided(u, m.txn, m.says)
 
 -----------------------------------------------------------------------------
-(* The gate, and what it lets go.                                          *)
+(* The gate, which holds promises until their batches are durable.         *)
 
 Vow(promises, messages, needs) ==
     LET last == Len(promises)
@@ -305,7 +309,8 @@ Finished(k, t, gone) ==
     [k EXCEPT !.told = @ \cup (IF Tell("FinishedCommit", t) \in gone THEN {"Commit"} ELSE {})
                          \cup (IF Tell("FinishedAbort", t) \in gone THEN {"Abort"} ELSE {})]
 
-\* What s does to the others, beside what its step does to them (`r', `k').
+\* Sets node s to `core', and adds the effects of its released promises to the resources
+\* `r' and the callers `k'.
 Becomes(s, core, r, k) ==
     \E c \in {Release(core)} :
         /\ node' = [node EXCEPT ![s] = c.n]
@@ -334,7 +339,7 @@ Init ==
 
 Receive(m) == Up(m.to) /\ Takes(m.to, Handle(Turn(m.to, node[m.to]), m))
 
-\* Identities of a coordinator grow.
+\* A coordinator begins its transactions in ascending order.
 Begin(t) ==
     LET s == Coordinator[t]
     IN  /\ Up(s) /\ ~caller[t].asked
@@ -343,9 +348,10 @@ Begin(t) ==
                    [caller EXCEPT ![t].asked = TRUE])
         /\ UNCHANGED disk
 
-\* The resource votes whenever it was asked: anew if it was asked again of what it has undone or
-\* refused.  It may say yes again of what it has not carried out: a crash may have come between its
-\* being told and its doing it.
+\* The resource votes when it is asked, and votes again if it is asked about a
+\* transaction that it has undone or refused. It may repeat a yes until it has carried
+\* out the decision, because it may crash between receiving the decision and applying
+\* it.
 Vote(s, t, vote) ==
     /\ Up(s) /\ resource[s][t].asked
     /\ \/ resource[s][t].voted = "None" /\ "Commit" \notin resource[s][t].told
@@ -354,7 +360,7 @@ Vote(s, t, vote) ==
                [resource EXCEPT ![s][t].voted = vote], caller)
     /\ UNCHANGED disk
 
-\* It has done what it was told; it says so again if it is told again.
+\* The resource reports that it has carried out the decision, once for each instruction.
 Done(s, t) ==
     /\ Up(s) /\ resource[s][t].told # {}
     /\ resource[s][t].done => node[s].joined[t] \in {"Commit", "Abort"}
@@ -370,7 +376,7 @@ Wait(s, t) ==
     /\ Up(s) /\ node[s].joined[t] \notin {"None", "Preparing"}
     /\ Takes(s, OnWaiting(Turn(s, node[s]), t))
 
-\* Consensus tells what it has decided.
+\* A node learns the decision of consensus.
 Learn(s, t) ==
     /\ Up(s) /\ agreed[t] # "None"
     /\ Takes(s, OnDecided(OnAgreed(Turn(s, node[s]), t, agreed[t]), t, agreed[t]))
@@ -408,7 +414,7 @@ Crash(s) ==
     /\ promised' = [promised EXCEPT ![s] = <<>>]
     /\ UNCHANGED <<disk, net, resource, caller, agreed>>
 
-\* A node goes on where its disk says that it was.
+\* A node restarts from its disk.
 Recover(s) ==
     LET n == Start(disk[s])
         decided == {t \in Txn : n.joined[t] \in {"Commit", "Abort"}}
@@ -421,20 +427,20 @@ Recover(s) ==
         /\ UNCHANGED disk
 
 -----------------------------------------------------------------------------
-(* What must hold.  The names are those of verification/protocols/commit.  *)
+(* Invariants. The names are those of verification/protocols/commit.       *)
 
 Told(t) == caller[t].told \cup UNION {resource[s][t].told : s \in Node}
 
-\* AC1 and AC2: all who are told are told the same, callers too, and always.
+\* AC1 and AC2: all resources and callers get the same outcome, and it never changes.
 AC1 == \A t \in Txn : Cardinality(Told(t)) <= 1
 
 IsCommitted(t) ==
     "Commit" \in Told(t) \/ (~NonBlocking /\ \E s \in Node : t \in disk[s].committed)
 
-\* Nothing commits without every vote.
+\* A transaction commits only if every participant has voted yes.
 AC3 == \A t \in Txn : IsCommitted(t) => \A p \in Participants[t] : resource[p][t].voted = "Yes"
 
-\* Without a failure and a vote against, nothing aborts.
+\* No transaction aborts. This is checked only if nothing fails and all vote yes.
 AC4 == \A t \in Txn : "Abort" \notin Told(t)
 
 YesIsDurable ==
@@ -447,7 +453,7 @@ NoDiskDisagrees ==
             known == \E s \in Node : t \in disk[s].ended \/ (~NonBlocking /\ t \in disk[s].committed)
         IN  Cardinality(votes \cup (IF known THEN {"Commit"} ELSE {})) <= 1
 
-\* Disk and memory differ by the outstanding batches and by nothing else.
+\* Disk and memory differ only by the unsynced batches.
 RECURSIVE AfterSyncs(_, _)
 AfterSyncs(d, batches) ==
     IF batches = <<>> THEN d ELSE AfterSyncs(ApplyAll(d, Head(batches)), Tail(batches))
@@ -463,7 +469,7 @@ DiskFollows ==
             /\ d.committed = {t \in Txn : n.open[t].stage \in {"Proposed", "Committed"}}
             /\ \A t \in Txn : Vague(n.joined[t]) = d.votes[t]
 
-\* What a message claims of its sender's disk.
+\* Whether disk d supports what message m claims about its sender.
 Backed(m, d) ==
     LET settled == d.latest[Coordinator[m.txn]] >= m.txn
         decided == \/ d.votes[m.txn] = m.says
@@ -491,7 +497,7 @@ TypeOK ==
         /\ \A i \in 1..Len(promised[s]) : promised[s][i].needs \in 1..Len(unsynced[s])
     /\ \A m \in net : m.kind \in Kinds /\ m.txn \in Txn /\ m.from \in Node /\ m.to \in Node
 
-(* What a step may do.                                                     *)
+(* Properties of steps.                                                    *)
 
 NothingUndone ==
     [][\A s \in Node, t \in Txn :
@@ -500,7 +506,7 @@ NothingUndone ==
         /\ disk[s].votes[t] = "Uncertain" => disk'[s].votes[t] \in {"Uncertain", "Commit", "Abort"}
         /\ disk[s].latest[Coordinator[t]] <= disk'[s].latest[Coordinator[t]]]_vars
 
-(* What happens in the end, if everything that can happen does.            *)
+(* Liveness properties, which hold under fairness.                         *)
 
 Uncertain(s, t) == disk[s].votes[t] = "Uncertain"
 AC5 == \A s \in Node, t \in Txn : Uncertain(s, t) ~> ~Uncertain(s, t)

@@ -9,15 +9,15 @@ EXTENDS Commit, TLC
 CONSTANTS
     MaxCrashes,     \* crashes of all nodes together
     MaxRefusals,    \* votes against
-    MaxImpatience,  \* times that a coordinator does not wait any longer
+    MaxImpatience,  \* timeouts of a coordinator that waits for votes
     MaxUnsynced,    \* outstanding batches of one node
     Patient,        \* whether participants ask only after a crash
     Away,           \* nodes that never come back
-    Sought          \* what must be reached (below)
+    Sought          \* the situations that must be reached
 
 CONSTANTS a, b, c
 
-VARIABLE spent      \* ghost: what of the bounds is used up
+VARIABLE spent      \* ghost: how much of each bound is used
 
 mcvars == <<vars, spent>>
 
@@ -83,17 +83,18 @@ FairSpec ==
     /\ \A s \in Node, t \in Txn : WF_mcvars(Waits(s, t))
     /\ \A s \in Node, t \in Txn : WF_mcvars(Learns(s, t))
 
-\* The same, and nobody who waits asks.
+\* The same, except that waiting participants never ask for the decision.
 SilentSpec == MCSpec /\ FairNetwork
 
-\* Who is up decides, whoever is down.
+\* Every running participant decides, even if other nodes stay down.
 UncertainHere(s, t) == Up(s) /\ node[s].joined[t] = "Uncertain"
 DecidesAlone == \A s \in Node, t \in Txn : UncertainHere(s, t) ~> ~UncertainHere(s, t)
 
 -----------------------------------------------------------------------------
-(* What must be reachable, or the properties hold of nothing.              *)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously.                                                              *)
 
-\* What plain two-phase commit cannot get out of by itself.
+\* The state in which plain two-phase commit blocks.
 Blocked ==
     \E t \in Txn :
         LET here == {s \in Participants[t] : Up(s)}

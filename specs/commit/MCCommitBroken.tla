@@ -1,7 +1,7 @@
 --------------------------- MODULE MCCommitBroken ---------------------------
 (***************************************************************************)
-(* Two-phase commit with a mistake, to see that the properties notice.  A  *)
-(* configuration names the one it makes.                                   *)
+(* Two-phase commit with deliberate bugs, which the properties must        *)
+(* detect. Each .cfg file selects one.                                     *)
 (***************************************************************************)
 EXTENDS MCCommit
 
@@ -13,8 +13,8 @@ AbortsAlone(s, t) ==
     /\ Takes(s, OnDecided(Turn(s, node[s]), t, "Abort"))
 AloneSpec == MCInit /\ [][MCNext \/ Change(\E s \in Node, t \in Txn : AbortsAlone(s, t))]_mcvars
 
-(* Whoever has not voted tells another one that asks to abort, and then    *)
-(* votes as if it had not.                                                 *)
+(* A participant that has not voted answers an inquiry with "abort", and   *)
+(* still votes afterwards.                                                 *)
 AnswersLightly(m) ==
     /\ m.kind = "Inquire" /\ Up(m.to) /\ node[m.to].joined[m.txn] \in {"None", "Preparing"}
     /\ LET u == Turn(m.to, node[m.to])
@@ -29,8 +29,8 @@ PresumesCommit(m) ==
        IN  Takes(m.to, Promise(u, {Saying(u, "Decided", m.txn, m.from, "Commit")}))
 PresumingSpec == MCInit /\ [][MCNext \/ Change(\E m \in net : PresumesCommit(m))]_mcvars
 
-(* A participant that has committed forgets it at once.  Who asks is told  *)
-(* what is said of everything that is not known: aborted.                  *)
+(* A participant forgets a committed transaction at once, and then answers *)
+(* inquiries about it with "abort".                                        *)
 ForgetsAtOnce(s, t) ==
     /\ Up(s) /\ node[s].joined[t] = "Done"
     /\ Takes(s, Forgetting(Turn(s, node[s]), t))

@@ -1,9 +1,9 @@
 ------------------------------ MODULE MCPaxos ------------------------------
 (***************************************************************************)
-(* Paxos within bounds, so that TLC sees all of it.  A bound is a guard of *)
-(* an action, never a constraint on states: what TLC counts is exactly     *)
-(* what the bounded system can reach.  Each .cfg beside this file is one   *)
-(* configuration; README.md says what each is for.                         *)
+(* Paxos with bounds, so that TLC can explore every state. A bound is a    *)
+(* guard of an action, never a state constraint, so TLC counts exactly the *)
+(* states that the bounded system can reach. Each .cfg file is one         *)
+(* configuration; README.md describes them.                                *)
 (***************************************************************************)
 EXTENDS Paxos, TLC
 
@@ -12,23 +12,23 @@ CONSTANTS
     Readers,        \* the servers whose clients read
     MaxProposals,   \* proposals of all clients together
     MaxReads,       \* reads of all clients together
-    MaxRound,       \* nobody begins a later round
+    MaxRound,       \* the highest round of a ballot
     MaxCrashes,     \* crashes of all servers together
     MaxUnsynced,    \* outstanding batches of one server
-    Repeats,        \* whether a proposer says again what may be lost
-    Sought          \* what must be reached (below)
+    Repeats,        \* whether a proposer retransmits
+    Sought          \* the situations that must be reached
 
-VARIABLE spent      \* ghost: what of the bounds is used up
+VARIABLE spent      \* ghost: how much of each bound is used
 
 mcvars == <<vars, spent>>
 
 (***************************************************************************)
-(* A configuration may narrow which messages are received when, to see a   *)
-(* long story whole: it replaces this.                                     *)
+(* To reach a long scenario, a .cfg file can override this to restrict     *)
+(* which messages are received.                                            *)
 (***************************************************************************)
 MayReceive(m) == TRUE
 
-\* Disks are not what the story is about: everyone waits for them.
+\* Messages are received only while all disks are synced.
 AfterSync(m) == \A s \in Server : unsynced[s] = <<>>
 
 MCInit == Init /\ spent = [proposals |-> 0, reads |-> 0, crashes |-> 0]
@@ -74,10 +74,10 @@ MCSpec == MCInit /\ [][MCNext]_mcvars
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* What must be reachable, or the properties above hold of nothing.  TLC   *)
-(* evaluates `Sometimes' on every step that it takes, and prints what it   *)
-(* sees for the first time (once per worker).  A configuration names in    *)
-(* `Sought' what it has to reach; specs/check insists on all of it.        *)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously. TLC evaluates `Sometimes' on every step, and prints each     *)
+(* situation when a worker first reaches it. specs/check fails unless all  *)
+(* those in `Sought' are printed.                                          *)
 (***************************************************************************)
 Phase(s, kind) == Up(s) /\ node[s].attempt # Nil /\ node[s].attempt.phase.kind = kind
 

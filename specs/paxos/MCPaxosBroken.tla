@@ -1,14 +1,13 @@
 ---------------------------- MODULE MCPaxosBroken ----------------------------
 (***************************************************************************)
-(* Paxos with a mistake, to see that the properties notice.  Each          *)
-(* configuration MCPaxosBroken*.cfg puts one of the operators below in the *)
-(* place of the right one, and TLC must refute it, with a counterexample   *)
-(* worth reading.                                                          *)
+(* Paxos with deliberate bugs, which the properties must detect. Each      *)
+(* MCPaxosBroken*.cfg replaces a correct operator by one of those below,   *)
+(* and TLC must find a counterexample.                                     *)
 (***************************************************************************)
 EXTENDS MCPaxos
 
-(* A story: everyone speaks with the third server only, waits for all      *)
-(* disks, and hears of no decision.                                        *)
+(* A scenario: servers communicate only with the third one, all disks are  *)
+(* synced first, and announcements of the decision are lost.               *)
 ThroughTheThird(m) ==
     /\ AfterSync(m)
     /\ m.kind # "Decided"
@@ -18,15 +17,15 @@ ThroughTheThird(m) ==
 (* still accepts a lower one.                                              *)
 DoesNotRaise(known, b) == known
 
-(* What is said does not wait for the disk: a promise is forgotten in a    *)
-(* crash that everybody has heard.                                         *)
+(* Messages do not wait for the disk, so a crash can erase a promise that  *)
+(* others have received.                                                   *)
 SpeaksAtOnce(t, messages) == [t EXCEPT !.before = @ \cup messages]
 
 (* Ballots are rounds, and every server counts its own.                    *)
 RoundsOnly(b, c) == b[1] < c[1]
 
-(* A proposer cannot tell which of the values that it hears of is the      *)
-(* latest: it takes the first.                                             *)
+(* A proposer takes the first accepted value that is reported, not that of *)
+(* the highest ballot.                                                     *)
 FirstHeard(t, m) ==
     LET phase == t.n.attempt.phase
         now == [phase EXCEPT !.promised = @ \cup {m.from},

@@ -1,8 +1,8 @@
 ----------------------------- MODULE MCPaxosLive -----------------------------
 (***************************************************************************)
-(* Paxos in the end: what one proposer proposes is decided.  That two may  *)
-(* prevent each other for ever, and what it takes that they do not, is     *)
-(* verification/protocols/paxos/src/liveness.rs's: there rounds have no bound. *)
+(* Liveness of Paxos: the proposal of a single proposer is decided. Two    *)
+(* proposers can preempt each other for ever, which needs unbounded        *)
+(* rounds; verification/protocols/paxos/src/liveness.rs checks that case.  *)
 (***************************************************************************)
 EXTENDS MCPaxos
 

@@ -1,8 +1,8 @@
 ---------------------------- MODULE MCPaxosRefine ----------------------------
 (***************************************************************************)
-(* The same system as MCPaxos, with a name for each kind of step.  TLC     *)
-(* writes its graph with these names, and verification/refinement holds    *)
-(* the graph of the Rust machine against it, step by step.                 *)
+(* The same system as MCPaxos, with a name for each kind of step. TLC      *)
+(* labels its graph with these names, and verification/refinement compares *)
+(* that graph with the Rust machine's.                                     *)
 (***************************************************************************)
 EXTENDS MCPaxos
 
@@ -36,7 +36,7 @@ RefineNext ==
 
 RefineSpec == MCInit /\ [][RefineNext]_mcvars
 
-\* Nothing here that is not there.  That nothing is missing shows in the number
-\* of states, which is that of MCSpec.
+\* Every step here is a step of MCPaxos. The state count, which equals that of MCSpec,
+\* shows that none is missing.
 IsMCPaxos == [][MCNext]_mcvars
 =============================================================================

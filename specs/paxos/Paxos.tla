@@ -1,30 +1,29 @@
 ------------------------------- MODULE Paxos -------------------------------
 (***************************************************************************)
-(* Single-decree Paxos as the machine of crates/protocols/paxos runs it: one of its  *)
-(* decisions (they have nothing to do with each other), with proposals and *)
-(* reads of clients.  Most specifications of Paxos let an acceptor promise *)
-(* and speak in one step.  This one does not, because a real one cannot.   *)
-(* It has the grain of the machine:                                        *)
+(* Single-decree Paxos, as implemented by the machine in                   *)
+(* crates/protocols/paxos, with clients' proposals and reads. It specifies *)
+(* one decision, because decisions are independent.                        *)
 (*                                                                         *)
-(*   - one event (a message, a timer, a client's request) is one step;     *)
-(*   - a step changes volatile state, and hands a batch of records to the  *)
-(*     disk: the batch becomes durable later, by Sync, all or nothing;     *)
-(*   - what a step wants to say is a promise to the network: it leaves     *)
-(*     once every batch handed over before it is durable;                  *)
-(*   - a crash loses volatile state, batches not yet durable and what has  *)
-(*     not left yet;                                                       *)
-(*   - a message to oneself is handled as soon as it is due, in the same   *)
-(*     step: that is how a server learns that its own disk has something.  *)
+(* Most specifications of Paxos write to the disk and send in one step,    *)
+(* which a real acceptor cannot do. This one has the machine's step size:  *)
+(*                                                                         *)
+(*   - One event (a message, a timer or a client's request) is one step.   *)
+(*   - A step changes volatile state and submits a batch of records to the *)
+(*     disk. Sync later makes the batch durable, atomically.               *)
+(*   - A step's messages are sent once all earlier batches are durable.    *)
+(*   - A crash loses volatile state, unsynced batches and unsent messages. *)
+(*   - A server handles a message to itself in the step that releases it.  *)
+(*     This is how it learns that its own records are durable.             *)
 (*                                                                         *)
 (* The network is the set of all messages ever sent, and receiving removes *)
-(* nothing.  So a message may be lost (never received), late, out of order *)
-(* and duplicated without an action for any of these.                      *)
+(* nothing. Loss, delay, reordering and duplication therefore need no      *)
+(* actions.                                                                *)
 (*                                                                         *)
-(* Timers carry no time: one that is armed may fire at any moment.  It is  *)
-(* armed where something is attempted.                                     *)
+(* Timers have no duration. The retry timer is armed during an attempt,    *)
+(* and may fire at any moment.                                             *)
 (*                                                                         *)
-(* Servers are numbers, as they are part of ballots, which are ordered.    *)
-(* Each proposes its own number: what values are makes no difference.      *)
+(* Servers are numbers, because they are part of the ordered ballots. Each *)
+(* proposes its own number, since the values do not matter.                *)
 (*                                                                         *)
 (* References: Lamport, "The Part-Time Parliament" (1998), "Paxos Made     *)
 (* Simple" (2001).                                                         *)
@@ -33,23 +32,23 @@ EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS
     Server,     \* the members
-    Nil         \* nothing
+    Nil         \* no value
 
 ASSUME Server \subseteq Nat \ {0} /\ Nil \notin Nat
 
 VARIABLES
     node,       \* volatile: the machine of each server, or Down
-    disk,       \* durable: what each server knows of the decision
-    unsynced,   \* per server, the batches of records on their way to the disk
-    promised,   \* per server, what leaves when enough batches are durable
+    disk,       \* durable: each server's promise, accepted proposal or decision
+    unsynced,   \* per server, the batches of records that are not durable yet
+    promised,   \* per server, the messages that wait for batches to be durable
     net,        \* every message sent to another server
     voted,      \* ghost: per server, every proposal that its disk ever accepted
-    answers     \* ghost: for each answered read, what it had to see and what it saw
+    answers     \* ghost: for each answered read, the chosen values and the answer
 
 vars == <<node, disk, unsynced, promised, net, voted, answers>>
 
 -----------------------------------------------------------------------------
-(* Small words.                                                            *)
+(* Helpers.                                                                *)
 
 Max(a, b) == IF a >= b THEN a ELSE b
 IsQuorum(S) == 2 * Cardinality(S) > Cardinality(Server)
@@ -61,7 +60,7 @@ AtMost(b, c) == b = c \/ Less(b, c)
 
 BallotOf(accepted) == IF accepted = Nil THEN NoBallot ELSE accepted.ballot
 
-(* What a server knows of the decision, in memory and on disk.             *)
+(* A server's state of the decision, in memory and on disk.                *)
 Open(ballot, accepted) == [kind |-> "Open", promised |-> ballot, accepted |-> accepted]
 Decided(value) == [kind |-> "Decided", value |-> value]
 IsDecided(known) == known.kind = "Decided"
@@ -74,9 +73,9 @@ Chosen ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* The machine of one server: what it knows, and what it attempts.  An     *)
-(* attempt has the value that it proposes if nothing is uncovered, who     *)
-(* waits for it, and its phase.                                            *)
+(* The volatile state of one server: its state of the decision, and its    *)
+(* current attempt. An attempt has its phase, the waiting requests, and    *)
+(* the value to propose if phase 1 finds no accepted one.                  *)
 (***************************************************************************)
 Start(durable) == [up |-> TRUE, known |-> durable, attempt |-> Nil]
 Down == [up |-> FALSE]
@@ -93,17 +92,17 @@ Uses(attempt) ==
            [] attempt.phase.kind = "Accepting" -> attempt.phase.proposal.ballot
            [] OTHER -> NoBallot
 
-(* Who waits: for the decision; or for that or the word that there was     *)
-(* none, which must be said by a phase 1 that began after the question.    *)
+(* A proposal waits for the decision. A read also accepts the answer that  *)
+(* nothing is decided, but only from a phase 1 that began after the read.  *)
 ForDecision == [wish |-> "Decision"]
 ForAnswer(must) == [wish |-> "Answer", covered |-> FALSE, must |-> must]
 Reads(waiting) == {w \in waiting : w.wish = "Answer"}
 Covered(waiting) == {w \in Reads(waiting) : w.covered}
 
 (***************************************************************************)
-(* A turn is one event's handling in the making: the machine `n' of server *)
-(* `self', the records to persist, and what to say.  What is said before   *)
-(* the first record of its turn does not wait for the turn's batch.        *)
+(* A turn accumulates the handling of one event: the state `n' of server   *)
+(* `self', the records to persist, and the messages to send. A message     *)
+(* from before the turn's first record does not wait for the turn's batch. *)
 (***************************************************************************)
 Turn(s, n) ==
     [self |-> s, n |-> n, records |-> <<>>, before |-> {}, after |-> {}, said |-> {}]
@@ -133,7 +132,8 @@ Tell(t, p, v) == [kind |-> "Decided", from |-> t.self, to |-> p, value |-> v]
 -----------------------------------------------------------------------------
 (* Learners: crates/protocols/paxos/src/learner.rs                                   *)
 
-\* Whoever waits is answered, and the decision remembered.  Nothing waits for the record.
+\* Answers the waiting requests and persists the decision. Nothing waits for that
+\* record.
 Learn(t, value) ==
     IF IsDecided(t.n.known) THEN t
     ELSE LET reads == IF t.n.attempt = Nil THEN {} ELSE Reads(t.n.attempt.waiting)
@@ -156,8 +156,9 @@ Begin(t, attempt) ==
              {Prepare(t, p, b) : p \in Peers(t)}
                 \cup {Promised(t, t.self, b, t.n.known.accepted)})
 
-\* Phase 2a: what phase 1 has uncovered, or the attempt's own value.  The proposal says
-\* nothing of this disk but that it has the ballot, and leaves before the own acceptance.
+\* Phase 2a: proposes the value that phase 1 found, or else the attempt's own. The
+\* proposal claims only that the ballot is durable, so it does not wait for the
+\* proposer's own acceptance.
 Propose(t, proposal) ==
     LET b == proposal.ballot
         proposing == Send([t EXCEPT !.n.attempt.phase = Accepting(proposal)],
@@ -170,14 +171,14 @@ Propose(t, proposal) ==
 Conclude(t, b, uncovered) ==
     LET waiting == t.n.attempt.waiting
         own == t.n.attempt.value
-        \* If nothing is uncovered, nothing was decided when phase 1 began.
+        \* If phase 1 found no accepted value, nothing was decided when it began.
         left == IF uncovered = Nil THEN waiting \ Covered(waiting) ELSE waiting
         told == IF uncovered = Nil THEN Answer(t, Covered(waiting), Nil) ELSE t
         u == [told EXCEPT !.n.attempt.waiting = left]
     IN  IF uncovered # Nil THEN Propose(u, [ballot |-> b, value |-> uncovered.value])
         ELSE IF own # Nil THEN Propose(u, [ballot |-> b, value |-> own])
         ELSE IF left = {} THEN [u EXCEPT !.n.attempt = Nil]
-        ELSE Begin(u, u.n.attempt)      \* somebody asked meanwhile
+        ELSE Begin(u, u.n.attempt)      \* a read arrived during phase 1
 
 OnPromised(t, m) ==
     LET phase == t.n.attempt.phase
@@ -201,20 +202,20 @@ OnAccepted(t, m) ==
              THEN Learn(Send(t, {Tell(t, p, value) : p \in Peers(t)}), value)
              ELSE [t EXCEPT !.n.attempt.phase = now]
 
-\* Somebody has promised a higher ballot.
+\* An acceptor has promised a higher ballot.
 OnRefused(t, m) ==
     IF Uses(t.n.attempt) = m.ballot
     THEN [t EXCEPT !.n.attempt.phase = SetBack(m.promised[1])]
     ELSE t
 
-\* The server's own acceptor has.
+\* Backs off if the server's own acceptor has promised a higher ballot.
 GiveWay(t, b) ==
     LET own == Uses(t.n.attempt)
     IN  IF own # NoBallot /\ Less(own, b)
         THEN [t EXCEPT !.n.attempt.phase = SetBack(0)]
         ELSE t
 
-\* Says again what may be lost, or tries a higher ballot.
+\* Retransmits the current phase's requests, or tries a higher ballot.
 OnRetry(t) ==
     LET phase == t.n.attempt.phase
     IN  CASE phase.kind = "SetBack" -> Begin(t, t.n.attempt)
@@ -241,7 +242,7 @@ Promises(t, m) ==
         u == IF later THEN promising ELSE t
     IN  GiveWay(Send(u, {Promised(t, m.from, m.ballot, accepted)}), m.ballot)
 
-\* To accept is to promise as well.
+\* Accepting a ballot also promises it.
 Raise(known, b) == [known EXCEPT !.promised = b]
 
 Accepts(t, m) ==
@@ -267,8 +268,8 @@ Handle(t, m) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* The gate: what is said waits for the batches before it.  What waits for *)
-(* the same number of batches leaves together.                             *)
+(* The gate holds messages until the earlier batches are durable. Messages *)
+(* that wait for the same number of batches are released together.         *)
 (***************************************************************************)
 Vow(promises, messages, needs) ==
     LET last == Len(promises)
@@ -283,8 +284,8 @@ Absorb(c, t) ==
          promised |-> Vow(Vow(c.promised, t.before, Len(c.unsynced)), t.after, Len(batches)),
          sent |-> c.sent, said |-> c.said \cup t.said]
 
-\* Releases what is due, in order, and handles what the server told itself:
-\* one message at most in one promise, as such a message comes with a batch.
+\* Releases the due promises in order, and handles the server's messages to itself. A
+\* promise has at most one of those, because each comes with its own batch.
 RECURSIVE Release(_, _)
 Release(s, c) ==
     LET first == Head(c.promised)
@@ -297,8 +298,8 @@ Release(s, c) ==
 Core(s) ==
     [n |-> node[s], unsynced |-> unsynced[s], promised |-> promised[s], sent |-> {}, said |-> {}]
 
-\* Server s becomes what is left of c after everything due has left.  (Bound by
-\* \E rather than LET, which TLC would evaluate anew at each use in an action.)
+\* Sets server s to c, after releasing all due promises. The result is bound by \E
+\* rather than LET, which TLC would evaluate again at each use in an action.
 Becomes(s, c) ==
     \E r \in {Release(s, c)} :
         /\ node' = [node EXCEPT ![s] = r.n]
@@ -342,7 +343,7 @@ ApplyAll(d, records) ==
 Proposals(records) ==
     {records[i].proposal : i \in {j \in DOMAIN records : records[j].kind = "Accepted"}}
 
-\* The oldest batch becomes durable; a write of several is several of these.
+\* The oldest batch becomes durable. A sync of several batches is several such steps.
 Sync(s) ==
     /\ Up(s)
     /\ unsynced[s] # <<>>
@@ -373,7 +374,8 @@ Next ==
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-(* What must hold.  The names are those of crates/protocols/paxos/src/invariants.rs. *)
+(* Invariants. The names are those of                                      *)
+(* crates/protocols/paxos/src/invariants.rs.                               *)
 
 Alive == {s \in Server : Up(s)}
 
@@ -389,7 +391,7 @@ TypeOK ==
         /\ \A i \in 1..Len(promised[s]) : promised[s][i].needs \in 1..Len(unsynced[s])
     /\ \A m \in net : m.from \in Server /\ m.to \in Server \ {m.from}
 
-\* What one server's own state must satisfy.
+\* The invariants of a single server.
 NodeIsSound ==
     \A s \in Alive :
         LET n == node[s]
@@ -402,7 +404,7 @@ NodeIsSound ==
                 /\ n.attempt.phase.kind = "Accepting" =>
                     n.known.accepted = n.attempt.phase.proposal
 
-\* Memory runs ahead of the disk by the batches on their way, and no further.
+\* Disk and memory differ only by the unsynced batches.
 RECURSIVE ApplyBatches(_, _)
 ApplyBatches(d, batches) ==
     IF batches = <<>> THEN d ELSE ApplyBatches(ApplyAll(d, Head(batches)), Tail(batches))
@@ -411,7 +413,7 @@ DiskFollows == \A s \in Alive : node[s].known = ApplyBatches(disk[s], unsynced[s
 \* At most one value is chosen.
 Agreement == Cardinality(Chosen) <= 1
 
-\* What any server believes to be decided, or tells, is chosen: on a majority of disks.
+\* A value that a server records or announces as decided is chosen.
 DecidedIsChosen ==
     /\ \A s \in Alive : IsDecided(node[s].known) => node[s].known.value \in Chosen
     /\ \A s \in Server : IsDecided(disk[s]) => disk[s].value \in Chosen
@@ -423,7 +425,7 @@ OneValuePerBallot ==
         all == sent \cup UNION {voted[s] : s \in Server}
     IN  \A p, q \in all : p.ballot = q.ballot => p.value = q.value
 
-\* What a message claims of its sender's disk.
+\* Whether disk d supports what message m claims about its sender.
 Backed(m, d) ==
     IF IsDecided(d) \/ m.kind = "Decided" THEN TRUE
     ELSE CASE m.kind \in {"Prepare", "Accept"} -> AtMost(m.ballot, d.promised)
@@ -435,12 +437,12 @@ Backed(m, d) ==
 
 ReleasedIsBacked == \A m \in net : Backed(m, disk[m.from])
 
-\* A read sees what was chosen when it was asked.
+\* A read returns the value that was chosen when it began, if there was one.
 ReadsAreLinearizable == \A a \in answers : a.must # {} => a.saw \in a.must
 
-(* What a step may do.                                                     *)
+(* Properties of steps.                                                    *)
 
-\* From one state of an instance to another.
+\* Whether an instance may change from state a to state b.
 Grows(a, b) ==
     IF IsDecided(a) THEN b = a
     ELSE IF IsDecided(b) THEN TRUE

@@ -1,63 +1,65 @@
 ------------------------------- MODULE MCRaft -------------------------------
 (***************************************************************************)
-(* Raft within bounds, so that TLC sees all of it.  A bound is a guard of  *)
-(* an action, never a constraint on states: what TLC counts is exactly     *)
-(* what the bounded system can reach.  Each .cfg beside this file is one   *)
-(* configuration; README.md says what each is for.                         *)
+(* Raft with bounds, so that TLC can explore every state. A bound is a     *)
+(* guard of an action, never a state constraint, so TLC counts exactly the *)
+(* states that the bounded system can reach. Each .cfg file is one         *)
+(* configuration; README.md describes them.                                *)
 (***************************************************************************)
 EXTENDS Raft, TLC
 
 CONSTANTS
-    MaxTerm,        \* nobody stands for a later term
-    MaxElections,   \* times that a server stands, or asks whether it may, of all together
-    MaxForgets,     \* times that a follower gives its leader up, of all together
+    MaxTerm,        \* the highest term of an election
+    MaxElections,   \* elections and pre-votes of all servers together
+    MaxForgets,     \* timeouts in which a follower forgets its leader, in total
     MaxCrashes,     \* crashes of all servers together
     MaxWrites,      \* writes submitted by all sessions together, retries included
-    MaxSequence,    \* numbers that a session uses
+    MaxSequence,    \* the highest sequence number of a session
     MaxReads,       \* reads submitted
-    MaxSnapshots,   \* snapshots that servers take of their own state, of all together
-    MaxUnsynced,    \* outstanding batches of one server
+    MaxSnapshots,   \* snapshots that servers take of their own state, in total
+    MaxUnsynced,    \* unsynced batches of one server
     Heartbeats,     \* whether leaders send heartbeats
-    Sought          \* what must be reached (below)
+    Sought          \* the situations that must be reached (see Happens)
 
-\* Times that leaders hand over.  A configuration may replace it.
+\* The number of leadership transfers. A .cfg file may override this.
 MaxHandOvers == 0
 
-\* Changes of members, and the voters that an operator asks for.  A configuration may replace them.
+\* The number of membership changes, and the voters that they request. A .cfg file may
+\* override both.
 MaxChanges == 0
 Wish == {}
 
-VARIABLE spent      \* ghost: what of the bounds is used up
+VARIABLE spent      \* ghost: how much of each bound is used
 
 mcvars == <<vars, spent>>
 
 (***************************************************************************)
-(* A configuration may narrow who stands when, and which messages are      *)
-(* never received, to see a long story whole: it replaces these two.       *)
+(* To reach a long scenario, a .cfg file can override these two operators. *)
+(* They restrict who starts an election in which term, and which messages  *)
+(* are received.                                                           *)
 (***************************************************************************)
 MayStand(s, term) == TRUE
 MayReceive(m) == TRUE
 
 MayBeat(s) == Heartbeats
 
-\* The first leader asks once for its followers' word, when all is committed.
+\* The first leader requests lease promises once, when its whole log is committed.
 AsksOnce(s) ==
     /\ IsLeader(s) /\ node[s].term = 1 /\ node[s].commit = Len(node[s].log)
     /\ node[s].lead.lease.asked = 0 /\ ~node[s].lead.lease.asks
 
 MayRead(s) == TRUE
 
-\* Reads are what the lease is for.
+\* Reads begin only after the leader has requested a lease.
 OnceAsked(s) == IsLeader(s) /\ node[s].lead.lease.asked > 0
 
-\* Only if there is something new.
+\* A snapshot must cover at least one new entry.
 MayTakeSnapshot(s) == Up(s) /\ Reach(node[s]) > node[s].base
 
-\* Only elections: whatever a leader says is lost.
+\* Restricts a run to elections: all appends are lost.
 NoAppend(m) == m.kind # "Append"
 
-(* A story: two rivals lead in turn, and one stands when the other leads   *)
-(* the term before.  Disks are not what it is about: everyone waits.       *)
+(* A scenario in which two rivals lead in turn. Each starts an election    *)
+(* while the other leads the previous term. All disks are synced first.    *)
 Rivals == CHOOSE pair \in Server \X Server : pair[1] # pair[2]
 DisksAtRest == \A s \in Server : unsynced[s] = <<>>
 InTurn(s, term) ==
@@ -66,10 +68,11 @@ InTurn(s, term) ==
     /\ term = 1 \/ \E u \in Leaders : node[u].term = term - 1
 AfterSync(m) == DisksAtRest
 
-\* The third server hears nothing of the first leader.
+\* The third server receives no appends from the first leader.
 OneIsBehind(m) == DisksAtRest /\ (m.kind = "Append" /\ m.term = 1 => m.to = Rivals[2])
 
-\* A partition moves: the second server hears the first one in term 1, and the third one later.
+\* A moving partition: the second server reaches the first in term 1, and the third
+\* later.
 SecondMoves(m) ==
     LET ends == {m.from, m.to}
     IN  DisksAtRest /\ Rivals[2] \in ends /\ (m.term = 1 <=> Rivals[1] \in ends)
@@ -79,10 +82,10 @@ OldEntryOnMajority ==
         LET durable == DurableOnMajority(node[s])
         IN  durable > 0 /\ TermAt(node[s].log, durable) < node[s].term
 
-(* The rivals lead by the vote of the third server, and only it hears them *)
-(* out; a refused vote never arrives.  In Figure 8 of the paper what they  *)
-(* say in the first two terms is lost altogether, and the fourth term      *)
-(* begins once the third has brought an old entry to a majority.           *)
+(* The rivals are elected by the third server's vote, and only that server *)
+(* receives their appends. Refused votes are lost. For Figure 8 of the     *)
+(* paper, all appends of the first two terms are lost, and the fourth term *)
+(* begins once an old entry is on a majority.                              *)
 ThroughTheThird(m) ==
     /\ DisksAtRest
     /\ m.kind = "Append" => m.to \notin {Rivals[1], Rivals[2]}
@@ -129,16 +132,16 @@ MCNext == MCStep /\ \A s \in Server : Len(unsynced'[s]) <= MaxUnsynced
 
 MCSpec == MCInit /\ [][MCNext]_mcvars
 
-\* Servers are alike, and nothing here is a liveness property, so states that
-\* differ by a renaming of servers are one.
+\* Servers are interchangeable and no liveness property is checked here, so states that
+\* differ only by a renaming of servers count as one.
 Symmetry == Permutations(Server)
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* What must be reachable, or the properties above hold of nothing.  TLC   *)
-(* evaluates `Sometimes' on every step that it takes, and prints what it   *)
-(* sees for the first time (once per worker).  A configuration names in    *)
-(* `Sought' what it has to reach; specs/check insists on all of it.        *)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously. TLC evaluates `Sometimes' on every step, and prints each     *)
+(* situation when a worker first reaches it. specs/check fails unless all  *)
+(* those in `Sought' are printed.                                          *)
 (***************************************************************************)
 NewlyDecided == Len(decided') > Len(decided)
 

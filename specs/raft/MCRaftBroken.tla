@@ -1,13 +1,13 @@
 ---------------------------- MODULE MCRaftBroken ----------------------------
 (***************************************************************************)
-(* Raft with a mistake, to see that the properties notice.  Each           *)
-(* configuration MCRaftBroken*.cfg puts one of the operators below in the  *)
-(* place of the right one, and TLC must refute it, with a counterexample   *)
-(* worth reading.                                                          *)
+(* Raft with deliberate bugs, which the properties must detect. Each       *)
+(* MCRaftBroken*.cfg replaces a correct operator by one of those below,    *)
+(* and TLC must find a counterexample.                                     *)
 (***************************************************************************)
 EXTENDS MCRaft
 
-(* Figure 8: commits whatever a majority has, of whatever term.            *)
+(* Figure 8: commits any entry that a majority has, regardless of its      *)
+(* term.                                                                   *)
 CommitsOldTerms(t) == CommitTo(t, DurableOnMajority(t.n))
 
 (* A vote leaves before it is durable: after a crash, the same server may  *)
@@ -17,8 +17,8 @@ VoteLeavesAtOnce(t, message) ==
     THEN [t EXCEPT !.now = @ \cup {message}]
     ELSE [t EXCEPT !.after = @ \cup {message}]
 
-(* The leader's word to itself does not wait, so it counts its own entries *)
-(* before its disk has them.                                               *)
+(* The leader's acknowledgement to itself does not wait, so it counts its  *)
+(* own entries before they are durable.                                    *)
 CountsItselfAtOnce(t, message) ==
     IF message.to = t.self
     THEN [t EXCEPT !.before = @ \cup {message}]
@@ -36,7 +36,7 @@ AcknowledgesSnapshotAtOnce(t, message) ==
     THEN [t EXCEPT !.now = @ \cup {message}]
     ELSE [t EXCEPT !.after = @ \cup {message}]
 
-(* A snapshot reaches as far as its log, committed or not.                 *)
+(* A snapshot covers the whole log, including uncommitted entries.         *)
 ReachesAsFarAsTheLog(n) == Len(n.log)
 
 (* Compares logs by length alone.                                          *)

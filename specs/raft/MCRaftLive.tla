@@ -1,28 +1,28 @@
 ----------------------------- MODULE MCRaftLive -----------------------------
 (***************************************************************************)
-(* Raft in the end: a leader is elected, and one stays, as long as what    *)
-(* verification/protocols/raft/src/liveness.rs states and explains is the  *)
-(* case.  Each .cfg beside this file drops one assumption or none.         *)
+(* Liveness of Raft: a leader is elected and stays, under the assumptions  *)
+(* that verification/protocols/raft/src/liveness.rs explains. Each         *)
+(* MCRaftLive*.cfg drops at most one assumption.                           *)
 (*                                                                         *)
-(* The machine is that of Raft.tla.  Three things are different here:      *)
+(* The machine is that of Raft.tla, with three differences:                *)
 (*                                                                         *)
-(*   - a message that is received is gone, so that something may be fair   *)
-(*     to those still on their way, and it can be told that none is;       *)
-(*   - what only serves properties of states is left alone;                *)
-(*   - terms are renumbered in every step.  Terms only grow, so nothing    *)
-(*     that fails for ever could come back to a state; but only their      *)
-(*     order and, for the terms that elections are about, their distances  *)
-(*     make a difference.                                                  *)
+(*   - Receiving removes a message, so that fairness can apply to messages *)
+(*     in flight, and an empty network can be recognised.                  *)
+(*   - Ghost variables that serve only invariants are not updated.         *)
+(*   - Terms are renumbered in every step. Terms only grow, so a run that  *)
+(*     fails for ever would otherwise never repeat a state. Only their     *)
+(*     order matters, and the distances between the terms of current       *)
+(*     elections.                                                          *)
 (*                                                                         *)
-(* `last' says which class of steps was taken, so that what is fair can be *)
-(* told from it and from the classes' guards: TLC would otherwise work out *)
-(* for every class in every state whether the whole step is possible.      *)
+(* `last' records the class of the latest step, so that fairness can be    *)
+(* stated with it and the classes' guards. Otherwise TLC would evaluate    *)
+(* the whole step for every class in every state.                          *)
 (***************************************************************************)
 EXTENDS Raft
 
 CONSTANTS
     Behind,     \* the server whose disk lacks an entry that the others have, or Nil
-    Timely,     \* whether timers keep time
+    Timely,     \* whether timers fire only when the system is at rest
     Writes,     \* whether a client submits a write
     MaxSpread,  \* runs in which the terms of elections lie further apart are cut off
     MaxFlight   \* and so are runs with more messages in flight
@@ -97,7 +97,7 @@ Renumbered(st, low, past) ==
 -----------------------------------------------------------------------------
 (* The steps.                                                              *)
 
-\* An answer that comes too late to count: nothing will ever hear it.
+\* A response that is too late to have any effect.
 TooLate(m, d) ==
     CASE m.kind = "Voted" -> IF m.granted THEN m.term < d.term ELSE m.term <= d.term
       [] m.kind = "PreVoted" -> m.term <= d.term
@@ -152,8 +152,8 @@ Syncs(s) ==
                 !.promised = [i \in 1..Len(@) |-> [@[i] EXCEPT !.needs = Max(@ - 1, 0)]]],
             ApplyAll(disk[s], Head(unsynced[s])), {}, <<"Syncs", s>>)
 
-\* A client submits its write to a leader when it likes, and again when nothing is
-\* on its way any more and the leader does not have it.
+\* A client submits its write to a leader at any time. It retries when nothing is in
+\* flight and the leader lacks the write.
 TheWrite == [session |-> CHOOSE x \in Session : TRUE, sequence |-> 1]
 Has(log) == \E i \in DOMAIN log : log[i].session # Nil
 MayWrite(s) == Writes /\ IsLeader(s) /\ (asked => AtRest /\ ~Has(node[s].log))
@@ -186,7 +186,7 @@ LiveNext ==
         Elects(s) \/ Beats(s) \/ Syncs(s) \/ ClientWrites(s) \/ Replicates(s)
 
 -----------------------------------------------------------------------------
-(* What is assumed, piece by piece.                                        *)
+(* The fairness assumptions.                                               *)
 
 \* A step of a class that may be taken.  Each changes `last'.
 Step(may, class) == may /\ last' = <<class, 1 - last[2]>>
@@ -196,7 +196,7 @@ ArrivalsOf(kinds) ==
         WF_last(Step(OnItsWay(kind, link[1], link[2]) # {}, <<"Arrives", kind, link[1], link[2]>>))
 DisksWork == \A s \in Server : WF_last(Step(MaySync(s), <<"Syncs", s>>))
 HeartsBeat == \A s \in Server : WF_last(Step(MayBeat(s), <<"Beats", s>>))
-\* Now and then each timer is the first.
+\* Each server's timer is infinitely often the first to fire.
 EachFirst == \A s \in Server : SF_last(Step(MayElect(s), <<"Elects", s>>))
 SomeFirst == \A s \in Server : WF_last(Step(MayElect(s), <<"Elects", s>>))
 

@@ -1,16 +1,17 @@
 ----------------------------- MODULE MCRaftLost -----------------------------
 (***************************************************************************)
-(* A server loses its disk.  All others readmit it: they end their         *)
-(* connections to its earlier life.  Then it learns from each, one after   *)
-(* the other and while everything else goes on, and starts again with what *)
-(* it has learned (crates/protocols/raft/src/restore.rs).  One at a time.  *)
+(* A server loses its disk. All others readmit it, which ends their        *)
+(* connections to its earlier incarnation. It then learns from each of     *)
+(* them in turn, while the cluster keeps running, and restarts with the    *)
+(* result (crates/protocols/raft/src/restore.rs). Only one server is lost  *)
+(* at a time.                                                              *)
 (***************************************************************************)
 EXTENDS MCRaft
 
 VARIABLES
-    lost,       \* the server without memory, if there is one
-    readmitted, \* by whom it is readmitted
-    learned,    \* those that it has learned from
+    lost,       \* the server that has lost its disk, if any
+    readmitted, \* the servers that have readmitted it
+    learned,    \* the servers that it has learned from
     losses      \* ghost: disks lost so far
 
 lostvars == <<mcvars, lost, readmitted, learned, losses>>
@@ -28,8 +29,8 @@ LoseDisk(s) ==
     /\ promised' = [promised EXCEPT ![s] = <<>>]
     /\ UNCHANGED <<net, decided, acked, answers, spent>>
 
-\* Its vote may have been given in the highest term of the others; in no later
-\* one, since a candidate enters its term first.
+\* The server may have voted in the highest term of the others, but in no later one,
+\* because a candidate persists its term first.
 Restored(s, d, peer) ==
     LET newer == ~UpToDate(Last(d.log), Last(peer.log))
         follows == Contains(d.log, Position(peer.log, peer.base))
@@ -38,14 +39,14 @@ Restored(s, d, peer) ==
          log |-> IF newer THEN peer.log ELSE d.log,
          base |-> IF newer /\ ~follows THEN peer.base ELSE d.base]
 
-\* Who readmits has written everything down that it had heard.
+\* A server readmits only after all its records are durable.
 Readmit(s, t) ==
     /\ s \in lost /\ t \notin lost \cup readmitted /\ unsynced[t] = <<>>
     /\ readmitted' = readmitted \cup {t}
     /\ net' = {m \in net : <<m.from, m.to>> # <<s, t>>}
     /\ UNCHANGED <<node, disk, unsynced, promised, decided, acked, answers, spent, lost, learned, losses>>
 
-\* With a mistake, nobody waits for all to readmit the server.
+\* AtOnce is the bug: learning begins before all have readmitted the server.
 MayLearn(s, t) == lost \cup readmitted = Server
 AtOnce(s, t) == t \in readmitted
 
@@ -70,6 +71,6 @@ LostSpec == LostInit /\ [][LostNext]_lostvars
 LostCommittedIsDurable == lost # {} \/ CommittedIsDurable
 LostReleasedIsBacked == \A m \in net : m.from \in lost \/ Backed(m, disk[m.from])
 
-\* With a mistake: the server starts with an empty disk.
+\* A bug: the server starts with an empty disk.
 StartsFromNothing(s, d, peer) == Nothing
 =============================================================================

@@ -1,8 +1,8 @@
 ----------------------------- MODULE MCRaftRefine -----------------------------
 (***************************************************************************)
-(* The same system as MCRaft, with a name for each kind of step.  TLC      *)
-(* writes its graph with these names, and verification/refinement holds    *)
-(* the graph of the Rust machine against it, step by step.                 *)
+(* The same system as MCRaft, with a name for each kind of step. TLC       *)
+(* labels its graph with these names, and verification/refinement compares *)
+(* that graph with the Rust machine's.                                     *)
 (***************************************************************************)
 EXTENDS MCRaft
 
@@ -80,8 +80,8 @@ RefineNext ==
 
 RefineSpec == MCInit /\ [][RefineNext]_mcvars
 
-\* Nothing here that is not there.  That nothing is missing shows in the number
-\* of states, which is that of MCSpec without symmetry: 997 for one election,
-\* 9193 for one election and one write.
+\* Every step here is a step of MCRaft. The state counts show that none is missing: they
+\* equal those of MCSpec without symmetry, 997 for one election and 9193 for one
+\* election and one write.
 IsMCRaft == [][MCNext]_mcvars
 =============================================================================

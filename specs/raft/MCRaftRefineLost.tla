@@ -1,8 +1,7 @@
 --------------------------- MODULE MCRaftRefineLost ---------------------------
 (***************************************************************************)
-(* The system of MCRaftLost, in which a server loses its disk and returns  *)
-(* with what the others know, with a name for each kind of step: what      *)
-(* MCRaftRefine is for MCRaft.                                             *)
+(* The same system as MCRaftLost, with a name for each kind of step, as in *)
+(* MCRaftRefine.                                                           *)
 (***************************************************************************)
 EXTENDS MCRaftRefine, MCRaftLost
 
@@ -20,6 +19,6 @@ LostRefineNext ==
 
 LostRefineSpec == LostInit /\ [][LostRefineNext]_lostvars
 
-\* Nothing here that is not there.
+\* Every step here is a step of MCRaftLost.
 IsMCRaftLost == [][LostNext]_lostvars
 ===============================================================================

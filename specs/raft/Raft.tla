@@ -1,33 +1,34 @@
 -------------------------------- MODULE Raft --------------------------------
 (***************************************************************************)
-(* Raft as the machine of crates/protocols/raft runs it: the paper's protocol with   *)
-(* pre-vote, check-quorum, pipelined replication, client sessions, reads   *)
-(* by read index and by lease, snapshots, leaders that hand over, and      *)
-(* members that change.  Most specifications of Raft let a server                       *)
-(* change its disk and speak in one step.  This one does not, because a    *)
-(* real one cannot.  It has the grain of the machine:                      *)
+(* Raft, as implemented by the machine in crates/protocols/raft: the       *)
+(* paper's protocol with pre-vote, check-quorum, pipelined replication,    *)
+(* client sessions, reads by read index and by lease, snapshots,           *)
+(* leadership transfer and membership changes.                             *)
 (*                                                                         *)
-(*   - one event (a message, a timer, a client's command) is one step;     *)
-(*   - a step changes volatile state, and hands a batch of records to the  *)
-(*     disk: the batch becomes durable later, by Sync, all or nothing;     *)
-(*   - what a step wants to say is a promise: it leaves once every batch   *)
-(*     handed over before it is durable.  Only a leader's append does not  *)
-(*     wait (dissertation, section 10.2.1);                                *)
-(*   - a crash loses volatile state, batches not yet durable and promises  *)
-(*     not yet due;                                                        *)
-(*   - a message to oneself is handled as soon as it is due, in the same   *)
-(*     step: that is how a server learns that its own disk has something.  *)
+(* Most specifications of Raft write to the disk and send in one step,     *)
+(* which a real server cannot do. This one has the machine's step size:    *)
+(*                                                                         *)
+(*   - One event (a message, a timer or a client's command) is one step.   *)
+(*   - A step changes volatile state and submits a batch of records to the *)
+(*     disk. Sync later makes the batch durable, atomically.               *)
+(*   - A step's messages are promises: they are sent once all earlier      *)
+(*     batches are durable. Messages that claim nothing about unsynced     *)
+(*     records, such as a leader's appends, are sent at once               *)
+(*     (dissertation, section 10.2.1).                                     *)
+(*   - A crash loses volatile state, unsynced batches and unsent promises. *)
+(*   - A server handles a message to itself in the step that releases it.  *)
+(*     This is how it learns that its own records are durable.             *)
 (*                                                                         *)
 (* The network is the set of all messages ever sent, and receiving removes *)
-(* nothing.  So a message may be lost (never received), late, out of order *)
-(* and duplicated without an action for any of these.                      *)
+(* nothing. Loss, delay, reordering and duplication therefore need no      *)
+(* actions.                                                                *)
 (*                                                                         *)
-(* Timers carry no time: one that is armed may fire at any moment.  Which  *)
-(* are armed follows from the rest of the state, so no variable says it.   *)
+(* Timers have no duration: an armed timer may fire at any moment. The     *)
+(* state determines which timers are armed, so they need no variable.      *)
 (*                                                                         *)
-(* A snapshot takes the place of the log up to an entry.  Its content is   *)
-(* what those entries come to, so here the log stays whole, and `base'     *)
-(* says how much of it a server has as a snapshot only.                    *)
+(* A snapshot replaces a prefix of the log, and its content is determined  *)
+(* by that prefix. The specification therefore keeps the whole log, and    *)
+(* `base' is the number of entries that exist only as a snapshot.          *)
 (*                                                                         *)
 (* References: Ongaro and Ousterhout, "In Search of an Understandable      *)
 (* Consensus Algorithm" (2014); Ongaro's dissertation (2014).              *)
@@ -35,13 +36,13 @@
 EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS
-    Server,         \* all that ever are members
-    Nil,            \* nobody
+    Server,         \* all servers that are ever members
+    Nil,            \* no server
     Session,        \* client sessions, open from the start
-    PreVote,        \* whether a candidate first asks whether it could win
-    CheckQuorum,    \* whether a leader steps down that does not hear a majority
-    BatchEntries,   \* entries in one append, at most
-    WindowEntries   \* entries sent to a follower and not acknowledged, at most
+    PreVote,        \* whether an election begins with a pre-vote
+    CheckQuorum,    \* whether a leader steps down without contact to a majority
+    BatchEntries,   \* the maximum number of entries in one append
+    WindowEntries   \* the maximum number of unacknowledged entries per follower
 
 ASSUME /\ PreVote \in BOOLEAN /\ CheckQuorum \in BOOLEAN
        /\ BatchEntries > 0 /\ WindowEntries > 0
@@ -50,17 +51,17 @@ ASSUME /\ PreVote \in BOOLEAN /\ CheckQuorum \in BOOLEAN
 VARIABLES
     node,       \* volatile: the machine of each server, or Down
     disk,       \* durable: the term, vote, log and snapshot of each server
-    unsynced,   \* per server, the batches of records on their way to the disk
-    promised,   \* per server, what leaves when enough batches are durable
+    unsynced,   \* per server, the batches of records that are not durable yet
+    promised,   \* per server, the messages that wait for batches to be durable
     net,        \* every message sent to another server
     decided,    \* ghost: every entry ever committed, with the term it was committed in
-    acked,      \* ghost: the writes that some leader has answered
-    answers     \* ghost: for each answered read, what it had to see and what it saw
+    acked,      \* ghost: the writes that a leader has answered
+    answers     \* ghost: for each answered read, the required and the actual commit index
 
 vars == <<node, disk, unsynced, promised, net, decided, acked, answers>>
 
 -----------------------------------------------------------------------------
-(* Small words.                                                            *)
+(* Helpers.                                                                *)
 
 Max(a, b) == IF a >= b THEN a ELSE b
 Min(a, b) == IF a <= b THEN a ELSE b
@@ -68,9 +69,10 @@ IsPrefix(s, t) == Len(s) <= Len(t) /\ SubSeq(t, 1, Len(s)) = s
 IsMajority(S, V) == 2 * Cardinality(S \cap V) > Cardinality(V)
 
 (***************************************************************************)
-(* Configurations: crates/protocols/raft/src/members.rs.  The voters       *)
-(* decide; in a joint configuration a majority of the outgoing ones is     *)
-(* needed as well.  While new members learn, `next' are the voters to come.*)
+(* Configurations: crates/protocols/raft/src/members.rs. Decisions need a  *)
+(* majority of the voters, and in a joint configuration also a majority of *)
+(* the outgoing voters. While new members catch up, `next' is the future   *)
+(* set of voters.                                                          *)
 (***************************************************************************)
 Settled(voters) == [voters |-> voters, outgoing |-> {}, next |-> {}]
 Joint(members) == [voters |-> members.next, outgoing |-> members.voters, next |-> {}]
@@ -81,10 +83,10 @@ Decide(members, S) ==
     /\ IsMajority(S, members.voters)
     /\ members.outgoing = {} \/ IsMajority(S, members.outgoing)
 
-\* The members at first.  A configuration may replace them.
+\* The initial members. A .cfg file may override this.
 Founders == Server
 
-\* The highest value that those who decide have reached.
+\* The highest value of f that a quorum has reached.
 Reached(members, f) ==
     LET values == {f[s] : s \in DOMAIN f}
         by(v) == {s \in DOMAIN f : f[s] >= v}
@@ -93,21 +95,21 @@ Reached(members, f) ==
             /\ \A w \in values : Decide(members, by(w)) => w <= v
 
 (***************************************************************************)
-(* Entries, logs and positions.  An entry is a no-op, a write, which a     *)
-(* session numbers, or a configuration in the place of a session.  Sessions*)
-(* are open from the start (opening one is one more kind of entry, with an *)
-(* effect on no other session).                                            *)
+(* Entries, logs and positions. An entry is a no-op, a write with a        *)
+(* session and a sequence number, or a configuration, which is stored in   *)
+(* the field `session'. Sessions are open from the start, because opening  *)
+(* one affects no other session.                                           *)
 (***************************************************************************)
 Noop == [session |-> Nil, sequence |-> 0]
 IsWrite(entry) == entry.sequence > 0
 IsMembers(entry) == entry.sequence = 0 /\ entry.session # Nil
 
-\* The entry of the latest configuration in the log; 0 if it is the first one.
+\* The index of the latest configuration in the log; 0 for the initial one.
 MembersAt(log) ==
     LET changes == {i \in 1..Len(log) : IsMembers(log[i])}
     IN  IF changes = {} THEN 0 ELSE CHOOSE i \in changes : \A j \in changes : j <= i
 
-\* The configuration that counts: the latest in the log, committed or not.
+\* The configuration in effect is the latest in the log, committed or not.
 MembersOf(log) ==
     LET at == MembersAt(log) IN IF at = 0 THEN Settled(Founders) ELSE log[at].session
 
@@ -129,17 +131,17 @@ Matching(log, prev, entries) ==
     IN  CHOOSE n \in 0..Len(entries) :
             agree(n) /\ (n = Len(entries) \/ ~agree(n + 1))
 
-\* The last position at or before `index' whose term is at most `term'; the
-\* start of all logs if server `n' has no entry there any more.
+\* The last position at or before `index' whose term is at most `term'. The result is
+\* position 0 if a snapshot has replaced that entry on server `n'.
 LastAtMost(n, index, term) ==
     LET within == {i \in 1..Min(index, Len(n.log)) : n.log[i].term <= term}
         last == Cardinality(within)             \* terms ascend along a log
     IN  Position(n.log, IF last < n.base THEN 0 ELSE last)
 
 (***************************************************************************)
-(* The replicated state, as far as it matters here, follows from the log   *)
-(* alone: which entries take effect.  A retried write does not, nor does   *)
-(* one that its session has moved past (section 8; dissertation, 6.3).     *)
+(* The log alone determines which entries take effect. A retried write     *)
+(* does not, nor does a write whose session has a later sequence number    *)
+(* (section 8; dissertation, section 6.3).                                 *)
 (***************************************************************************)
 TakesEffect(log, index) ==
     LET entry == log[index]
@@ -149,20 +151,20 @@ TakesEffect(log, index) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* The machine of one server: a record.  What only a leader knows is in    *)
-(* the field `lead', and is gone when it stops leading.                    *)
+(* The volatile state of one server. The field `lead' has the state of a   *)
+(* leader, and is reset when the server steps down.                        *)
 (***************************************************************************)
 NoLead == [first |-> 0]
 
-\* Whether leaders ask their followers for their word, and answer reads under a
-\* lease.  A configuration may replace it.
+\* Whether leaders request lease promises and answer reads under a lease. A .cfg file
+\* may override this.
 Leases == FALSE
 
-\* The snapshot that is being written: the term of the leader that sends it, or 0
-\* if it is the server's own; the last entry that it covers; the parts so far.
+\* The snapshot that is being written: the term of the leader that sends it (0 for the
+\* server's own), its last entry, and the number of parts written.
 NoIncoming == [term |-> 0, at |-> Position(<<>>, 0), parts |-> 0]
 
-\* The word of a server that it votes for nobody but this leader.
+\* A lease promise: the server votes for no candidate other than this leader.
 GivenTo(leader) == [given |-> TRUE, to |-> leader]
 NotGiven == [given |-> FALSE, to |-> Nil]
 MayVoteFor(n, candidate) == n.word.given => n.word.to = candidate
@@ -171,31 +173,34 @@ Start(durable) ==
     [role |-> "Follower", term |-> durable.term, vote |-> durable.vote,
      log |-> durable.log, base |-> durable.base, incoming |-> NoIncoming,
      commit |-> durable.base, leader |-> Nil, votes |-> {}, lead |-> NoLead,
-     \* It does not know what it has promised.
+     \* A restarted server may have made a lease promise before it crashed.
      word |-> IF Leases /\ durable.term > 0 THEN GivenTo(Nil) ELSE NotGiven]
 
 Down == [role |-> "Down"]
 
-\* The part of a snapshot that a peer was sent last, while its flow is "Snapshot".
+\* The snapshot part that was last sent to a peer whose flow is "Snapshot".
 NoPart == [at |-> 0, part |-> 0]
 
-\* What a leader knows of a member that it has added in this read round, or of
-\* any when it begins, in round 0.  Answers of earlier rounds are of an earlier
-\* membership, and perhaps of another disk.
+\* A leader's initial progress for a member. `since' is the read round in which the
+\* member was added, or 0 at the election. Responses of earlier rounds belong to an
+\* earlier membership, and possibly to another disk.
 Unknown(next, since) ==
     [matched |-> 0, next |-> next, flow |-> "Probe", sends |-> NoPart,
      round |-> 0, active |-> TRUE, since |-> since, promised |-> 0]
 
-\* How often the followers were asked for their word; whether the lease runs since
-\* then; whether it was held at that time, so that answers to the question before
-\* count; whether the followers were released from their word; whether they will be
-\* asked at the end of the turn.
+\* The fields of a lease:
+\*   asked: the number of the latest request for promises
+\*   runs: whether the lease period that began with that request is still running
+\*   held: whether the previous period was still running at that request, so that
+\*     responses to the previous request count
+\*   over: whether the followers were released from their promises
+\*   asks: whether a request will be sent at the end of the turn
 NoLease == [asked |-> 0, runs |-> FALSE, held |-> FALSE, over |-> FALSE, asks |-> FALSE]
 
 NewLead(log) ==
     [first |-> Len(log) + 1,        \* the first entry of this leader's term
-     proposals |-> <<Noop>>,        \* what the next Replicate appends
-     successor |-> Nil,             \* the follower that is to lead instead
+     proposals |-> <<Noop>>,        \* the entries that the next Replicate appends
+     successor |-> Nil,             \* the target of a leadership transfer
      reads |-> <<>>,                \* reads that wait for their round
      round |-> 0,                   \* the latest read round that was sent
      lease |-> NoLease,
@@ -206,9 +211,9 @@ Leads(n) == n.role = "Leader"
 IsLeader(s) == Leads(node[s])
 
 (***************************************************************************)
-(* A turn is one event's handling in the making: the machine `n' of server *)
-(* `self', the records to persist, and what to say.  A promise made before *)
-(* the first record of its turn does not wait for the turn's batch.        *)
+(* A turn accumulates the handling of one event: the state `n' of server   *)
+(* `self', the records to persist, and the messages to send. A promise     *)
+(* made before the turn's first record does not wait for the turn's batch. *)
 (***************************************************************************)
 Turn(s, n) ==
     [self |-> s, n |-> n, records |-> <<>>, before |-> {}, after |-> {},
@@ -224,12 +229,12 @@ PromiseAll(t, messages) ==
     IF t.records = <<>> THEN [t EXCEPT !.before = @ \cup messages]
                         ELSE [t EXCEPT !.after  = @ \cup messages]
 
-\* Those whose votes a candidate needs, and those whom a leader sends its log.
+\* The servers that a candidate asks for votes, and those that a leader replicates to.
 Electors(t) == Voting(MembersOf(t.n.log)) \ {t.self}
 Peers(t) == DOMAIN t.n.lead.progress \ {t.self}
 
 -----------------------------------------------------------------------------
-(* Elections: crates/protocols/raft/src/election.rs                                  *)
+(* Elections: crates/protocols/raft/src/election.rs                        *)
 
 Enter(t, term, vote) ==
     Persist([t EXCEPT !.n.term = term, !.n.vote = vote],
@@ -246,7 +251,7 @@ Stand(t) ==
         standing == [t EXCEPT !.n.role = "Candidate", !.n.votes = {}, !.n.leader = Nil]
         request(p) == [kind |-> "RequestVote", from |-> t.self, to |-> p,
                        term |-> term, last |-> Last(t.n.log)]
-        \* Its own vote counts like any other's: once it is on disk.
+        \* The candidate's own vote counts only once it is durable, like any other.
         own == [kind |-> "Voted", from |-> t.self, to |-> t.self,
                 term |-> term, granted |-> TRUE]
     IN  PromiseAll(Enter(standing, term, t.self), {request(p) : p \in Electors(t)} \cup {own})
@@ -259,8 +264,8 @@ AskForPreVotes(t) ==
         THEN Stand(asking)
         ELSE PromiseAll(asking, {request(p) : p \in Electors(t)})
 
-\* The timer fires twice: first the leader is forgotten, which frees this
-\* server to vote for another, then the server stands itself.
+\* The timer fires twice. First the server forgets its leader, which lets it vote for
+\* other candidates. Then it starts an election itself.
 OnElectionTimeout(t) ==
     IF t.n.leader # Nil THEN [t EXCEPT !.n.leader = Nil]
     ELSE IF t.self \notin Voting(MembersOf(t.n.log)) \/ ~MayVoteFor(t.n, t.self) THEN t
@@ -281,8 +286,8 @@ OnPreVoted(t, m) ==
         ELSE [t EXCEPT !.n.votes = votes]
 
 OnRequestVote(t, m) ==
-    LET steps == Leads(t.n) /\ t.n.lead.successor = m.from      \* down for this one
-        \* A removed member does not hear the leader, and asks until it is stopped.
+    LET steps == Leads(t.n) /\ t.n.lead.successor = m.from      \* a transfer to this candidate
+        \* A removed member gets no heartbeats, and requests votes until it is stopped.
         shielded == PreVote \/ CheckQuorum \/ MembersAt(t.n.log) > 0
         undisturbed == shielded /\ t.n.leader # Nil /\ m.term > t.n.term /\ ~steps
         ahead == m.term > t.n.term
@@ -302,9 +307,9 @@ OnRequestVote(t, m) ==
                          term |-> v.n.term, granted |-> granted])
 
 -----------------------------------------------------------------------------
-(* Replication: crates/protocols/raft/src/replication.rs                             *)
+(* Replication: crates/protocols/raft/src/replication.rs                   *)
 
-\* What the leader sends of its log after `prev'.
+\* An append with the entries after `prev', up to `upto'.
 Appending(n, self, peer, prev, upto) ==
     [kind |-> "Append", from |-> self, to |-> peer, term |-> n.term,
      prev |-> Position(n.log, prev), entries |-> SubSeq(n.log, prev + 1, upto),
@@ -312,10 +317,10 @@ Appending(n, self, peer, prev, upto) ==
 
 Flows(pr, flow) == [pr EXCEPT !.flow = flow, !.sends = NoPart]
 
-\* Parts of a snapshot.  A configuration may replace it.
+\* The number of parts of a snapshot. A .cfg file may override this.
 Parts == 1
 
-\* This part of the leader's snapshot, if there is one.
+\* Sends one part of the leader's snapshot, if that part exists.
 SendPart(n, self, peer, pr, part) ==
     [pr |-> [pr EXCEPT !.flow = "Snapshot", !.sends = [at |-> n.base, part |-> part]],
      messages |->
@@ -323,9 +328,9 @@ SendPart(n, self, peer, pr, part) ==
         ELSE {[kind |-> "Install", from |-> self, to |-> peer, term |-> n.term,
                log |-> SubSeq(n.log, 1, n.base), part |-> part]}]
 
-\* To a peer that needs entries which only the snapshot has: its first part, and
-\* each other one after the answer to the last (OnInstalling).  What is sent again
-\* after some heartbeats without an answer is still on this network.
+\* Sends the first part of the snapshot to a peer that needs compacted entries.
+\* OnInstalling sends each further part when the previous one is acknowledged.
+\* Retransmissions need no action, because the network keeps every message.
 SendSnapshot(n, self, peer, pr, announce) ==
     LET sending == pr.flow = "Snapshot" /\ pr.sends.at = n.base
         first == SendPart(n, self, peer, pr, 0)
@@ -335,9 +340,10 @@ SendSnapshot(n, self, peer, pr, announce) ==
                         \cup (IF announce THEN {heartbeat} ELSE {})]
 
 (***************************************************************************)
-(* What the leader sends one peer: as many appends as the peer's flow      *)
-(* allows, and one at least if it announces something.  To a peer whose    *)
-(* log is not known to agree, one at a time: "Probe", then "Awaiting".     *)
+(* The appends that the leader sends to one peer: as many as the peer's    *)
+(* flow allows, and at least one if `announce' is set. Until the peer's    *)
+(* log is known to match, only one is in flight: the flow is "Probe", then *)
+(* "Awaiting".                                                             *)
 (***************************************************************************)
 RECURSIVE Burst(_, _, _, _, _)
 Burst(n, self, peer, pr, announce) ==
@@ -362,8 +368,8 @@ SendAppends(t, peers, announce) ==
     IN  [t EXCEPT
             !.n.lead.progress =
                 [p \in DOMAIN @ |-> IF p \in peers THEN bursts[p].pr ELSE @[p]],
-            \* At once: an append says nothing about its sender's disk but the
-            \* term, which was durable before the first vote could be asked for.
+            \* Appends are sent at once. They claim only the sender's term, which was
+            \* durable before the sender requested votes.
             !.now = @ \cup UNION {bursts[p].messages : p \in peers}]
 
 CommitTo(t, index) == [t EXCEPT !.n.commit = Max(@, Min(index, Len(t.n.log)))]
@@ -381,10 +387,11 @@ AdvanceCommit(t) ==
     IN  IF TermAt(t.n.log, durable) = t.n.term THEN CommitTo(t, durable) ELSE t
 
 (***************************************************************************)
-(* Reads: crates/protocols/raft/src/read.rs.  A read is answered from the applied    *)
-(* state once a majority has confirmed the leader in a round that began    *)
-(* after the read arrived, and once the state has what was committed then. *)
-(* `must' is a ghost: how much was committed anywhere when it arrived.     *)
+(* Reads: crates/protocols/raft/src/read.rs. A read is answered from the   *)
+(* applied state when two conditions hold: a majority has confirmed the    *)
+(* leader in a round that began after the read arrived, and the read index *)
+(* is applied. The ghost `must' is the highest index that any server had   *)
+(* committed when the read arrived.                                        *)
 (***************************************************************************)
 RECURSIVE AnswerReads(_)
 AnswerReads(t) ==
@@ -397,17 +404,17 @@ AnswerReads(t) ==
         ELSE t
 
 (***************************************************************************)
-(* Leases: crates/protocols/raft/src/lease.rs.  A leader asks its          *)
-(* followers to vote for nobody else for a while.  While a majority has    *)
-(* promised so, nobody else can be elected, and the leader answers reads   *)
-(* without a round.                                                        *)
+(* Leases: crates/protocols/raft/src/lease.rs. A leader asks its followers *)
+(* not to vote for another candidate for some time. While a majority has   *)
+(* promised this, no other leader can be elected, and the leader answers   *)
+(* reads without a round.                                                  *)
 (***************************************************************************)
 Answered(n, self, question) ==
     LET progress == n.lead.progress
     IN  Decide(MembersOf(n.log),
                {p \in DOMAIN progress : p = self \/ progress[p].promised >= question})
 
-\* Answers to this question, and to later ones, count while the lease runs.
+\* The number of the earliest request whose responses count for the lease.
 CountsFrom(lease) == IF lease.held THEN lease.asked - 1 ELSE lease.asked
 
 HoldsLease(n, self) == n.lead.lease.runs /\ Answered(n, self, CountsFrom(n.lead.lease))
@@ -421,13 +428,13 @@ AskForPromises(t) ==
     IN  [t EXCEPT !.n.lead.lease = [asked EXCEPT !.asks = FALSE],
                   !.now = @ \cup {question(p) : p \in Peers(t)}]
 
-\* A heartbeat only plans the question: the server may have stood still, and not know yet
-\* that its lease is over.
+\* A heartbeat only schedules the request, because the server may have been paused and
+\* its lease timer may be overdue.
 PlanToAsk(t) ==
     IF Leases /\ ~t.n.lead.lease.over THEN [t EXCEPT !.n.lead.lease.asks = TRUE] ELSE t
 
-\* The end of a turn, when all timers that are due have fired: the reads that a lease covers
-\* need no round.
+\* Runs at the end of a turn, after all due timers have fired. Reads that the lease
+\* covers need no round.
 UseLease(t) ==
     LET confirmed(reads) == [i \in 1..Len(reads) |-> [reads[i] EXCEPT !.round = 0]]
         used == IF HoldsLease(t.n, t.self) THEN [t EXCEPT !.n.lead.reads = confirmed(@)] ELSE t
@@ -441,8 +448,8 @@ OnLease(t, m) ==
                    !.now = @ \cup {[kind |-> "Promised", from |-> t.self, to |-> m.from,
                                     term |-> m.term, number |-> m.number]}]
 
-\* A follower that has acknowledged nothing may restart without a term, and
-\* would then not know that it may have promised.
+\* A follower that has acknowledged nothing may restart without a term, and would then
+\* not honour its promise. Its promise therefore does not count.
 OnPromised(t, m) ==
     IF ~Leads(t.n) \/ m.term # t.n.term
        \/ t.n.lead.progress[m.from].matched = 0
@@ -461,8 +468,8 @@ BeginRound(t) ==
 \* earlier leaders committed (dissertation, section 6.4).
 ReadIndex(n) == Max(n.commit, n.lead.first)
 
-\* Other members count from now on, whom this leader knows nothing of: even if they
-\* were members before.
+\* Tracks the members of a new configuration. The progress of an added member starts
+\* afresh, even if it was a member before.
 Adopt(t, next) ==
     LET all == Everybody(MembersOf(t.n.log))
         known == t.n.lead.progress
@@ -475,12 +482,12 @@ Adopt(t, next) ==
     IN  [t EXCEPT !.n.lead.round = round, !.n.lead.lease = lease,
                   !.n.lead.progress = [p \in all |-> of(p)]]
 
-\* What has gathered becomes one record, and an append to every follower.
+\* Persists all queued proposals as one record, and sends them to every follower.
 OnReplicate(t) ==
     LET announce == RoundWanted(t.n.lead)
         begun == BeginRound(t)
         after == Len(t.n.log)
-        \* Whoever takes over is to have the whole log: commands are held back.
+        \* Commands are held back during a transfer, so that the target can catch up.
         proposals == IF t.n.lead.successor = Nil THEN t.n.lead.proposals ELSE <<>>
         entries == [i \in 1..Len(proposals) |->
                        [term |-> t.n.term, session |-> proposals[i].session,
@@ -489,18 +496,19 @@ OnReplicate(t) ==
         changes == \E i \in 1..Len(entries) : IsMembers(entries[i])
         written == Persist(IF changes THEN Adopt(longer, after + 1) ELSE longer,
                            [kind |-> "Append", after |-> after, entries |-> entries])
-        \* Promised to itself: due once the record is durable.
+        \* The leader's acknowledgement to itself arrives once the record is durable.
         counted == Promise(written,
                            [kind |-> "Appended", from |-> t.self, to |-> t.self,
                             term |-> t.n.term, matched |-> after + Len(entries), round |-> 0])
         sending == IF entries = <<>> THEN begun ELSE counted
-        \* Who decides may have changed.
+        \* The quorum may have changed, so the commit index may advance.
     IN  AnswerReads(AdvanceCommit(SendAppends(sending, Peers(sending), announce)))
 
 (***************************************************************************)
-(* Handing over: crates/protocols/raft/src/hand_over.rs.  Once a follower  *)
-(* has the whole log, its leader releases everybody: that one stands at    *)
-(* once, and the others may vote for it although they hear their leader.   *)
+(* Leadership transfer: crates/protocols/raft/src/hand_over.rs. Once the   *)
+(* target has the whole log, the leader releases all followers. The target *)
+(* starts an election at once, and the others may vote for it although     *)
+(* they have a live leader.                                                *)
 (***************************************************************************)
 SetFree(t) ==
     LET to == t.n.lead.successor
@@ -553,14 +561,14 @@ OnAppend(t, m) ==
         appended == [kind |-> "Appended", from |-> t.self, to |-> m.from,
                      term |-> u.n.term, matched |-> matched, round |-> m.round]
     IN  IF m.term < t.n.term
-        THEN Promise(t, Conflicted(t, m, Position(<<>>, 0)))    \* its term is over
+        THEN Promise(t, Conflicted(t, m, Position(<<>>, 0)))    \* the sender's term is over
         ELSE IF Leads(t.n) /\ m.term = t.n.term THEN t
         ELSE IF ~Contains(u.n.log, m.prev)
         THEN Promise(u, Conflicted(u, m, LastAtMost(u.n, m.prev.index - 1, m.prev.term)))
         ELSE IF news # <<>> /\ after < u.n.commit THEN u
         ELSE CommitTo(Promise(written, appended), Min(m.commit, matched))
 
-\* A leader has an answer of its own term; it hears a later term in `Heard'.
+\* Whether m is a response to this leader's term. `Heard' handles later terms.
 Answers(n, m) == Leads(n) /\ m.term = n.term /\ m.round <= n.lead.round
 
 Heard(t, m) ==
@@ -571,9 +579,9 @@ Heard(t, m) ==
     ELSE t
 
 (***************************************************************************)
-(* Members that change: crates/protocols/raft/src/change.rs.  Each step is *)
-(* an entry, which waits for the last one to be committed, and for an entry*)
-(* of the leader's own term.                                               *)
+(* Membership changes: crates/protocols/raft/src/change.rs. Each step of a *)
+(* change is an entry. It is appended only after the previous              *)
+(* configuration and an entry of the leader's own term are committed.      *)
 (***************************************************************************)
 MayAppendMembers(n) ==
     Leads(n) /\ n.lead.successor = Nil /\ Max(MembersAt(n.log), n.lead.first) <= n.commit
@@ -584,14 +592,15 @@ AppendMembers(t, members) ==
 HandOverTo(t, to) ==
     LET replicated == OnReplicate(t) IN SetFree([replicated EXCEPT !.n.lead.successor = to])
 
-\* The learners lack no more of the log than what may be in flight.
+\* Each learner is at most one window of entries behind.
 HaveLearned(n) ==
     LET members == MembersOf(n.log)
     IN  \A p \in members.next \ members.voters :
             LET matched == n.lead.progress[p].matched
             IN  matched >= MembersAt(n.log) /\ matched + WindowEntries >= Len(n.log)
 
-\* A leader that will not be a member hands over, and its successor takes the last step.
+\* Takes the next step of a change. A leader that is being removed transfers its
+\* leadership, and its successor takes the last step.
 GoOnChanging(t) ==
     LET members == MembersOf(t.n.log)
         progress == t.n.lead.progress
@@ -608,8 +617,8 @@ GoOnChanging(t) ==
         ELSE IF inStep = {} THEN t
         ELSE HandOverTo(t, best)
 
-\* An operator asks for these voters.  Those that there are end a change whose new
-\* members do not come, which the leader does by itself after a while.
+\* An operator requests these voters. Requesting the current voters cancels a change
+\* whose new members do not catch up; the leader also does so after a timeout.
 OnChangeMembers(t, voters) ==
     LET members == MembersOf(t.n.log)
         learning == [voters |-> members.voters, outgoing |-> {}, next |-> voters]
@@ -626,7 +635,7 @@ OnAppended(t, m) ==
                 IF m.matched + 1 >= next THEN Flows(known, "Stream") ELSE known]
         w == SendAppends(AdvanceCommit(v), {m.from} \ {t.self}, FALSE)
         closer == matched > pr.matched /\ u.n.lead.successor = m.from
-        \* That of an installed snapshot has no round: an append asks whether it is there.
+        \* The acknowledgement of a snapshot has no round, so an append confirms it.
         asked == [u EXCEPT !.n.lead.progress[m.from] =
                     Flows([pr EXCEPT !.next = pr.sends.at + 1], "Probe")]
     IN  IF ~Answers(t.n, m) \/ m.matched > Len(t.n.log) THEN u
@@ -646,9 +655,9 @@ OnConflicted(t, m) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* Snapshots: crates/protocols/raft/src/snapshot.rs.  A server writes one  *)
-(* part by part, its own or its leader's.  It keeps its log until the last *)
-(* part is there.  A restart forgets what is not complete.                 *)
+(* Snapshots: crates/protocols/raft/src/snapshot.rs. A server writes its   *)
+(* own snapshot, or its leader's, part by part. It keeps its log until the *)
+(* last part is written. A restart discards an incomplete snapshot.        *)
 (***************************************************************************)
 
 Begin(t, term, at) ==
@@ -656,7 +665,7 @@ Begin(t, term, at) ==
             [kind |-> "SnapshotBegun", at |-> at, own |-> term = 0,
              term |-> t.n.term, vote |-> t.n.vote])
 
-\* The next part of the snapshot that stands for `log'.
+\* Writes the next part of the snapshot that replaces `log'.
 WritePart(t, log) ==
     LET part == t.n.incoming.parts
         written == Persist([t EXCEPT !.n.incoming.parts = @ + 1],
@@ -669,10 +678,11 @@ WritePart(t, log) ==
                     [kind |-> "SnapshotComplete", log |-> log])
     IN  IF part + 1 = Parts THEN complete ELSE written
 
-\* How far a snapshot reaches that a server takes now.
+\* The last index of a snapshot that the server takes now.
 Reach(n) == n.commit
 
-\* What follows a snapshot is written anew: the records before it will be released.
+\* Entries after a snapshot are written again, because all earlier records will be
+\* released.
 RECURSIVE WriteAnew(_, _)
 WriteAnew(t, after) ==
     LET upto == Min(after + BatchEntries, Len(t.n.log))
@@ -701,7 +711,7 @@ OnInstall(t, m) ==
                        at |-> at, next |-> received(written.n)]
         appended == [kind |-> "Appended", from |-> t.self, to |-> m.from, term |-> u.n.term,
                      matched |-> at.index, round |-> 0]
-        \* What a leader was sending is not needed any more.
+        \* Discards a partial snapshot from a leader, which is no longer needed.
         done(v) == IF v.n.incoming.term = 0 THEN v ELSE [v EXCEPT !.n.incoming = NoIncoming]
         refused == [kind |-> "Conflicted", from |-> t.self, to |-> m.from, term |-> t.n.term,
                     refused |-> at.index, hint |-> Position(<<>>, 0), round |-> 0]
@@ -722,11 +732,11 @@ OnInstalling(t, m) ==
     IN  IF ~Answers(t.n, heard) \/ ~due THEN u
         ELSE [u EXCEPT !.n.lead.progress[m.from] = sent.pr, !.now = @ \cup sent.messages]
 
-\* Only members are asked, so only they can answer.  Others may ask: a server whose
-\* log does not say yet who they are must not refuse them.
+\* Responses from non-members are ignored. Requests are not, because the receiver's log
+\* may not yet have the configuration that adds the sender.
 IsAnswer(m) == m.kind \in {"PreVoted", "Voted", "Appended", "Conflicted", "Installing", "Promised"}
 
-\* Whoever has promised its vote does not answer candidates.
+\* A server that has made a lease promise ignores these from other candidates.
 IsCandidates(m) == m.kind \in {"RequestPreVote", "RequestVote"}
 
 Handle(t, m) ==
@@ -747,10 +757,10 @@ Handle(t, m) ==
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* The gate: the only place that knows "persist before send".  A server    *)
-(* `c' is its machine, its outstanding batches and promises, and what it   *)
-(* sends and says in this step.  Promises that need the same number of     *)
-(* batches leave together, so they are kept as one.                        *)
+(* The gate is the only place that enforces "persist before send". A       *)
+(* server `c' consists of its machine, its unsynced batches, its promises, *)
+(* and the messages and answers of this step. Promises that wait for the   *)
+(* same number of batches are released together, so they are merged.       *)
 (***************************************************************************)
 Vow(promises, messages, needs) ==
     LET last == Len(promises)
@@ -765,8 +775,8 @@ Absorb(c, t) ==
          promised |-> Vow(Vow(c.promised, t.before, Len(c.unsynced)), t.after, Len(batches)),
          sent |-> c.sent \cup t.now, said |-> c.said \cup t.said]
 
-\* Releases what is due, in order, and handles what the server told itself:
-\* one message at most in one promise, as such a message comes with a batch.
+\* Releases the due promises in order, and handles the server's messages to itself. A
+\* promise has at most one of those, because each comes with its own batch.
 RECURSIVE Release(_, _)
 Release(s, c) ==
     LET first == Head(c.promised)
@@ -779,13 +789,14 @@ Release(s, c) ==
 Core(s) ==
     [n |-> node[s], unsynced |-> unsynced[s], promised |-> promised[s], sent |-> {}, said |-> {}]
 
-\* What s has just committed, noted with the term of the first to commit it.
+\* Extends `decided' by the newly committed entries, each with the term of the server
+\* that committed it first.
 Committed(n) ==
     decided \o [i \in 1..(n.commit - Len(decided)) |->
                    [entry |-> n.log[Len(decided) + i], by |-> n.term]]
 
-\* A leader answers a write when it applies it or finds it applied before; one
-\* that its session has moved past is refused instead.
+\* A leader answers a write when it applies it, or finds that it was applied before. A
+\* write whose session has a later sequence number is refused instead.
 NewlyAcked(before, n) ==
     LET answered(i) ==
             /\ IsWrite(n.log[i])
@@ -795,8 +806,8 @@ NewlyAcked(before, n) ==
         ELSE {[session |-> n.log[i].session, sequence |-> n.log[i].sequence] :
                  i \in {j \in (before + 1)..n.commit : answered(j)}}
 
-\* Server s becomes what is left of c after everything due has left.  (Bound by
-\* \E rather than LET, which TLC would evaluate anew at each use in an action.)
+\* Sets server s to c, after releasing all due promises. The result is bound by \E
+\* rather than LET, which TLC would evaluate again at each use in an action.
 Becomes(s, c) ==
     \E r \in {Release(s, c)} :
         /\ node' = [node EXCEPT ![s] = r.n]
@@ -827,7 +838,7 @@ Receive(m) == Up(m.to) /\ Takes(m.to, Handle(Turn(m.to, node[m.to]), m))
 \* Armed at every server that does not lead.
 Timeout(s) == Up(s) /\ ~IsLeader(s) /\ Takes(s, OnElectionTimeout(Turn(s, node[s])))
 
-\* Whoever hears a heartbeat takes s for its leader again, so it is released again.
+\* A heartbeat makes its receivers follow s again, so a transfer releases them again.
 Heartbeat(s) ==
     /\ IsLeader(s)
     /\ LET t == Turn(s, node[s])
@@ -836,9 +847,9 @@ Heartbeat(s) ==
 QuorumCheck(s) == CheckQuorum /\ IsLeader(s) /\ Takes(s, OnQuorumCheck(Turn(s, node[s])))
 
 (***************************************************************************)
-(* A write and its replication are two actions, as they are two events of  *)
-(* the machine: the server may be deposed or crash in between, and then    *)
-(* the write was never begun.                                              *)
+(* A write and its replication are two actions, because they are two       *)
+(* events of the machine. If the server is deposed or crashes in between,  *)
+(* the write has no effect.                                                *)
 (***************************************************************************)
 ClientWrite(s, write) ==
     IsLeader(s) /\ Takes(s, Turn(s, [node[s] EXCEPT !.lead.proposals = Append(@, write)]))
@@ -856,26 +867,26 @@ Replicate(s) ==
        \/ node[s].lead.lease.asks
     /\ Takes(s, OnReplicate(UseLease(Turn(s, node[s]))))
 
-\* An operator, or the end of the process, has a follower lead that is in step.
+\* An operator or a shutdown transfers the leadership to a follower whose log matches.
 HandOver(s, to) ==
     /\ IsLeader(s) /\ to \in MembersOf(node[s].log).voters \ {s}
     /\ node[s].lead.progress[to].flow = "Stream"
     /\ Takes(s, HandOverTo(Turn(s, node[s]), to))
 
-\* Nobody has taken over in time.
+\* The transfer has timed out.
 GoOn(s) ==
     /\ IsLeader(s) /\ node[s].lead.successor # Nil
     /\ Takes(s, Turn(s, [node[s] EXCEPT !.lead.successor = Nil]))
 
-\* The lease has lasted as long as the leader may count on it.
+\* The lease expires on the leader's clock.
 LeaseEnds(s) ==
     /\ IsLeader(s) /\ node[s].lead.lease.runs
     /\ Takes(s, Turn(s, [node[s] EXCEPT !.lead.lease = NotRunning(@)]))
 
 (***************************************************************************)
-(* All that matters of durations and clocks: a promise outlasts the leases *)
-(* that count on it, also on the clock of somebody else.  A server that has*)
-(* been restarted waits as long as if it had just promised.                *)
+(* The only assumption about time: a promise outlasts the leases that rely *)
+(* on it, although they run on different clocks. A restarted server waits  *)
+(* as long as if it had just promised.                                     *)
 (***************************************************************************)
 MayEndPromise(s) ==
     \A l \in {u \in Server : IsLeader(u) /\ node[u].lead.lease.runs} :
@@ -890,7 +901,7 @@ PromiseEnds(s) ==
     /\ Up(s) /\ node[s].word.given /\ MayEndPromise(s)
     /\ Takes(s, Turn(s, [node[s] EXCEPT !.word = NotGiven]))
 
-\* Refusals are left out, and what would change nothing.
+\* Requests that would be refused or would change nothing are omitted.
 ChangeMembers(s, voters) ==
     /\ Up(s) /\ MayAppendMembers(node[s]) /\ voters # {}
     /\ LET members == MembersOf(node[s].log)
@@ -898,8 +909,8 @@ ChangeMembers(s, voters) ==
            ELSE members.next # {} /\ voters = members.voters
     /\ Takes(s, OnChangeMembers(Turn(s, node[s]), voters))
 
-\* A server takes a snapshot of its state at any moment.  The application makes
-\* bytes of it, and returns them part by part.
+\* A server may take a snapshot at any moment. The application encodes the state, and
+\* returns it part by part.
 TakeSnapshot(s) == Up(s) /\ Takes(s, OnTakeSnapshot(Turn(s, node[s])))
 
 SavePart(s) ==
@@ -919,7 +930,7 @@ RECURSIVE ApplyAll(_, _)
 ApplyAll(d, records) ==
     IF records = <<>> THEN d ELSE ApplyAll(ApplyRecord(d, Head(records)), Tail(records))
 
-\* The oldest batch becomes durable; a write of several is several of these.
+\* The oldest batch becomes durable. A sync of several batches is several such steps.
 Sync(s) ==
     /\ Up(s)
     /\ unsynced[s] # <<>>
@@ -957,7 +968,8 @@ Next ==
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-(* What must hold.  The names are those of crates/protocols/raft/src/invariants.rs.  *)
+(* Invariants. The names are those of                                      *)
+(* crates/protocols/raft/src/invariants.rs.                                *)
 
 Alive == {s \in Server : Up(s)}
 Leaders == {s \in Server : IsLeader(s)}
@@ -975,7 +987,7 @@ TypeOK ==
         /\ \A i \in 1..Len(promised[s]) : promised[s][i].needs \in 1..Len(unsynced[s])
     /\ \A m \in net : m.from \in Server /\ m.to \in Server \ {m.from}
 
-\* What one server's own state must satisfy.
+\* The invariants of a single server.
 NodeIsSound ==
     \A s \in Alive :
         LET n == node[s]
@@ -990,7 +1002,7 @@ NodeIsSound ==
                     /\ pr.round <= n.lead.round
                     /\ pr.promised <= n.lead.lease.asked
 
-\* Disk and memory differ by the outstanding batches and by nothing else.
+\* Disk and memory differ only by the unsynced batches.
 RECURSIVE AfterSyncs(_, _)
 AfterSyncs(d, batches) ==
     IF batches = <<>> THEN d ELSE AfterSyncs(ApplyAll(d, Head(batches)), Tail(batches))
@@ -1005,8 +1017,7 @@ DiskFollows ==
 ElectionSafety ==
     \A s, u \in Leaders : node[s].term = node[u].term => s = u
 
-\* Logs that share a position are the same up to it.  Checked of memory and
-\* of disks.
+\* Logs that share a position are identical up to it, in memory and on disk.
 LogsMatch(a, b) ==
     \A i \in 1..Min(Len(a), Len(b)) :
         a[i].term = b[i].term => SubSeq(a, 1, i) = SubSeq(b, 1, i)
@@ -1016,10 +1027,10 @@ LogMatching ==
     IN  \A a, b \in logs : LogsMatch(a, b)
 
 (***************************************************************************)
-(* A leader has everything that was committed in earlier terms.  The term  *)
-(* that counts is the one an entry was committed in, not the entry's own:  *)
-(* a leader of term 2 that has not heard of term 3 need not have an entry  *)
-(* of term 1 that the leader of term 3 committed.                          *)
+(* A leader has every entry that was committed in an earlier term. This    *)
+(* refers to the term of the commit, not of the entry: a leader of term 2  *)
+(* that does not know of term 3 may lack an entry of term 1 that the       *)
+(* leader of term 3 committed.                                             *)
 (***************************************************************************)
 LeaderCompleteness ==
     \A s \in Leaders : \A i \in 1..Len(decided) :
@@ -1032,9 +1043,9 @@ StateMachineSafety ==
         /\ node[s].commit <= Len(decided)
         /\ \A i \in 1..node[s].commit : node[s].log[i] = decided[i].entry
 
-\* A majority of the last committed configuration has every entry ever committed on
-\* its disks.  Of a joint one, both majorities have what it was committed with; the
-\* new one is enough for what follows, as the leader may have left it.
+\* Every committed entry is on the disks of a quorum of the last committed
+\* configuration. For entries after a joint configuration, a majority of the new voters
+\* is enough, because the leader may already have left the joint configuration.
 CommittedIsDurable ==
     LET log == [i \in 1..Len(decided) |-> decided[i].entry]
         members == MembersOf(log)
@@ -1043,8 +1054,8 @@ CommittedIsDurable ==
         has(s, i) == i <= Len(disk[s].log) /\ disk[s].log[i] = decided[i].entry
     IN  \A i \in 1..Len(decided) : decide(i, {s \in Server : has(s, i)})
 
-\* What a message claims of its sender's disk.  A sender that has moved on to
-\* a later term made its claim in good faith earlier.
+\* Whether disk d supports what message m claims about its sender. A disk with a later
+\* term supports every claim of an earlier one.
 Backed(m, d) ==
     CASE m.kind \in {"RequestPreVote", "PreVoted", "Promised"} -> TRUE
       [] m.kind \in {"RequestVote", "Append", "Conflicted", "Install", "Installing", "HandOver",
@@ -1058,7 +1069,7 @@ Backed(m, d) ==
 
 ReleasedIsBacked == \A m \in net : Backed(m, disk[m.from])
 
-\* A write that was answered takes effect once, and a session's writes in order.
+\* An answered write takes effect once, and the writes of a session do so in order.
 ExactlyOnce ==
     LET log == [i \in 1..Len(decided) |-> decided[i].entry]
         effective == {i \in 1..Len(log) : TakesEffect(log, i)}
@@ -1070,9 +1081,9 @@ ExactlyOnce ==
 \* A read sees everything that was committed anywhere when it arrived.
 ReadsAreLinearizable == \A answer \in answers : answer.saw >= answer.must
 
-(* What a step may do.                                                     *)
+(* Properties of steps.                                                    *)
 
-\* No crash and no recovery of s in between.
+\* Server s is up before and after the step.
 Runs(s) == Up(s) /\ node'[s].role # "Down"
 
 LeaderAppendOnly ==

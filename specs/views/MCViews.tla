@@ -1,22 +1,23 @@
 ------------------------------ MODULE MCViews ------------------------------
 (***************************************************************************)
-(* Views within bounds, so that TLC sees all of it, and what must be       *)
-(* reachable.  Each .cfg beside this file is one configuration.            *)
+(* Views with bounds, so that TLC can explore every state. Each .cfg file  *)
+(* is one configuration.                                                   *)
 (***************************************************************************)
 EXTENDS Views, TLC, Sequences
 
-CONSTANT Sought \* what must be reached (below)
+CONSTANT Sought \* the situations that must be reached
 
 \* One of three members is replaced.
 Replaced == <<{1, 2, 3}, {1, 2, 4}>>
 \* A member leaves and comes back with an empty disk.
 Returns == <<{1, 2, 3}, {1, 2}, {1, 2, 3}>>
-\* A member goes that has entered a view which another one has missed.
+\* A member that has entered a view leaves, while another one has missed that view.
 Misses == <<{1, 2, 3}, {1, 2, 3}, {2, 3}>>
 
 (***************************************************************************)
-(* What must be reachable, or the properties hold of nothing.  TLC prints  *)
-(* what it sees for the first time; specs/check insists on all of `Sought'.*)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously. TLC prints each when it first reaches it, and specs/check    *)
+(* requires all those in `Sought'.                                         *)
 (***************************************************************************)
 Happens(what) ==
     CASE what = "held-before" -> \E one \in held : one[2] = 0

@@ -1,14 +1,15 @@
 --------------------------- MODULE MCViewsBroken ---------------------------
 (***************************************************************************)
-(* Views with a mistake, to see that the properties notice.  Each          *)
-(* configuration MCViewsBroken*.cfg puts one of the operators below in the *)
-(* place of the right one, and TLC must refute it.                         *)
+(* Views with deliberate bugs, which the properties must detect. Each      *)
+(* MCViewsBroken*.cfg replaces a correct operator by one of those below,   *)
+(* and TLC must refute it.                                                 *)
 (***************************************************************************)
 EXTENDS MCViews
 
-(* What any one member of the view before has is taken for enough. *)
+(* The notes of any one member of the previous view count as enough.       *)
 OneIsEnough(s) == Stopped(s) # {}
 
-(* A member tells what it has and goes on: what it keeps afterwards is lost. *)
+(* A member reports its notes without stopping, so the notes that it       *)
+(* stores afterwards are lost.                                             *)
 TellsAndGoesOn(t, s) == TRUE
 =============================================================================

@@ -1,13 +1,13 @@
 ------------------------------- MODULE Views -------------------------------
 (***************************************************************************)
-(* Members that change: crates/protocols/views, around the smallest        *)
-(* protocol that has something to lose. Notes are held once a majority of   *)
-(* a view has them on its disks. A view is followed by the next one when    *)
-(* its members have stopped; whoever enters the next one has what those     *)
-(* knew who are a part of every majority of the one before.                 *)
+(* Membership changes, as implemented in crates/protocols/views, around    *)
+(* the smallest protocol that has state to lose. A note is held once a     *)
+(* majority of a view has it on disk. The next view begins when members of *)
+(* the previous one have stopped. A node enters it with the notes of a set *)
+(* of nodes that intersects every majority of the previous view.           *)
 (*                                                                         *)
-(* A record is durable when it is written: what may leave before it is the  *)
-(* business of Gate, which the other specifications cover.                  *)
+(* A record is durable as soon as it is written. The other specifications  *)
+(* cover the gate, which holds messages until then.                        *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 
@@ -17,10 +17,10 @@ CONSTANTS Nodes, Notes, Views
 ASSUME \A n \in DOMAIN Views : Views[n] \subseteq Nodes /\ Views[n] # {}
 
 VARIABLES view,    \* the latest view that a node has entered or left
-          next,    \* the latest view that it has heard of; it has stopped if that is a later one
+          next,    \* the latest view that it knows of; it has stopped if that is a later one
           kept,    \* the notes on its disk
-          told,    \* what others have told it for the next view: node -> the view they were in, and their notes
-          acked,   \* who has said in which view that it has a note
+          told,    \* the reports that it has fetched for the next view: node -> that node's view and notes
+          acked,   \* the acknowledgements: note, view and node
           held     \* the notes that a majority had, each with the number of the view
 
 vars == <<view, next, kept, told, acked, held>>
@@ -29,7 +29,7 @@ Members(n) == Views[n + 1]
 Last == Cardinality(DOMAIN Views) - 1
 IsMember(s, n) == s \in Members(n)
 Runs(s) == view[s] = next[s] /\ IsMember(s, view[s])
-\* No majority of `all' is without one of these.
+\* Every majority of `all' contains a node of `some'.
 Stops(some, all) == 2 * Cardinality(all \ some) <= Cardinality(all)
 Majority(some, all) == 2 * Cardinality(some \cap all) > Cardinality(all)
 
@@ -42,7 +42,8 @@ Init == /\ view = [s \in Nodes |-> 0]
         /\ acked = {}
         /\ held = {}
 
-(* A member keeps a note, a new one or that of another member of its view, and says so. *)
+(* A member stores and acknowledges a note, either a new one or that of    *)
+(* another member of its view.                                             *)
 Keep(s, m) == /\ Runs(s)
               /\ <<m, view[s], s>> \notin acked
               /\ \/ \A t \in Nodes : m \notin kept[t]
@@ -52,13 +53,14 @@ Keep(s, m) == /\ Runs(s)
               /\ acked' = acked \cup {<<m, view[s], s>>}
               /\ UNCHANGED <<view, next, told, held>>
 
-(* A majority of a view has said that it has a note. *)
+(* A majority of a view has acknowledged a note.                           *)
 Hold(m, n) == /\ Majority({s \in Nodes : <<m, n, s>> \in acked}, Members(n))
               /\ <<m, n>> \notin held
               /\ held' = held \cup {<<m, n>>}
               /\ UNCHANGED <<view, next, kept, told, acked>>
 
-(* A node hears of a view: it stops, or leaves and forgets. The view before it was entered by a majority. *)
+(* A node learns of a view and stops, or leaves and discards its notes. A  *)
+(* majority must have entered the previous view.                           *)
 Entered(n) == Majority({s \in Nodes : view[s] >= n /\ IsMember(s, n)}, Members(n))
 Hear(s, n) == /\ n > next[s]
               /\ Entered(n - 1)
@@ -70,11 +72,12 @@ Hear(s, n) == /\ n > next[s]
                       /\ kept' = [kept EXCEPT ![s] = {}]
               /\ UNCHANGED <<acked, held>>
 
-(* Whether t has stopped in its view, as it must before it tells s what it has. *)
+(* Whether t has stopped in its view, which it must do before it reports   *)
+(* its notes to s.                                                         *)
 HasStopped(t, s) == next[t] >= next[s]
 
-(* Another node tells what it has: it has stopped in the view before, or has entered the next one. One that has missed the view before will
-   never enter it, and tells that. *)
+\* Node s fetches the notes of t, which has stopped in the previous view or has entered
+\* the next one. If t has missed the previous view, it reports that it will never enter it.
 Fetch(s, t) == /\ s # t
                /\ next[s] > view[s]
                /\ t \in DOMAIN told[s] => told[s][t][1] + 1 < next[s] /\ view[t] + 1 >= next[s]
@@ -85,7 +88,8 @@ Fetch(s, t) == /\ s # t
                               IF u = t THEN <<view[t], IF view[t] + 1 < next[s] THEN {} ELSE kept[t]>> ELSE @[u]]]
                /\ UNCHANGED <<view, next, kept, acked, held>>
 
-(* What a node knows of the view before its next one is enough: no majority of it is without one that has stopped in it, or has missed it. *)
+(* A node has enough reports if every majority of the previous view        *)
+(* contains a node that has stopped in that view or has missed it.         *)
 Stopped(s) == {t \in DOMAIN told[s] : told[s][t][1] + 1 = next[s]}
               \cup (IF view[s] + 1 = next[s] /\ IsMember(s, view[s]) THEN {s} ELSE {})
 Missed(s) == {t \in DOMAIN told[s] : told[s][t][1] + 1 < next[s]}
@@ -94,7 +98,8 @@ IsKnown(s) == \/ \E t \in DOMAIN told[s] : told[s][t][1] = next[s]
               \/ /\ Stopped(s) # {}
                  /\ Stops(Stopped(s) \cup Missed(s), Members(next[s] - 1))
 
-(* A node that was no member for a while, and did not hear of it, is a new one: it forgets what it has. *)
+(* A node that missed a view in which it was not a member joins as a new   *)
+(* one, and discards its notes.                                            *)
 WasAway(s) == \E n \in view[s]..(next[s] - 1) : ~IsMember(s, n)
 
 Enter(s) == /\ next[s] > view[s]
@@ -104,7 +109,7 @@ Enter(s) == /\ next[s] > view[s]
             /\ told' = [told EXCEPT ![s] = Nothing]
             /\ UNCHANGED <<next, acked, held>>
 
-(* A node that crashes has its disk. *)
+(* A crash loses only the fetched reports.                                 *)
 Crash(s) == /\ told[s] # Nothing
             /\ told' = [told EXCEPT ![s] = Nothing]
             /\ UNCHANGED <<view, next, kept, acked, held>>
@@ -119,11 +124,13 @@ Next == \E s \in Nodes :
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-(* What a majority had before a change is known to all who go on after it. *)
+(* Every node that runs in a later view has the notes that were held in an *)
+(* earlier one.                                                            *)
 HeldIsKnown == \A one \in held, s \in Nodes :
                  Runs(s) /\ view[s] > one[2] => one[1] \in kept[s]
 
-(* In each view at most one set of members decides: nobody goes on in a view that a majority has stopped in and left behind. *)
+(* Once a node runs in a later view, no majority still runs in an earlier  *)
+(* one.                                                                    *)
 OneViewDecides == \A n \in 0..Last :
                     (\E s \in Nodes : view[s] > n /\ IsMember(s, view[s]) /\ Runs(s))
                       => ~Majority({t \in Nodes : Runs(t) /\ view[t] = n}, Members(n))
