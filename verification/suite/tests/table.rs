@@ -56,13 +56,13 @@ fn every_mapping_to_a_specification_is_in_the_table_with_configurations_for_ci()
 #[test]
 fn the_documents_list_every_protocol() {
     let page = |path: &str| std::fs::read_to_string(format!("../../{path}")).unwrap();
-    let readme = page("README.md");
+    let overview = page("docs/protocols.md");
     let mutants = page("docs/verification/mutants.md");
     let results = page("docs/verification/results.md");
     for name in PROTOCOLS.iter().map(|protocol| protocol.name) {
         assert!(results.contains(&format!("\n| {name} |")), "{name}");
         if name != "known-bad-designs" {
-            let mut rows = readme.lines().filter(|line| line.starts_with("| ["));
+            let mut rows = overview.lines().filter(|line| line.starts_with("| ["));
             assert!(rows.any(|row| row.contains(&format!("/{name}"))), "{name}");
             assert!(mutants.contains(&format!("(mutants/{name}.md)")), "{name}");
         }

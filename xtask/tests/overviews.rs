@@ -1,0 +1,110 @@
+//! The overviews of the manual must list what the source tree has.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn path(relative: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("..")
+        .join(relative)
+}
+
+fn read(relative: &str) -> String {
+    fs::read_to_string(path(relative)).unwrap_or_else(|error| panic!("{relative}: {error}"))
+}
+
+/// The text between `start` and the next `end`.
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let (_, rest) = text
+        .split_once(start)
+        .unwrap_or_else(|| panic!("{start:?} is missing"));
+    rest.split(end).next().unwrap_or(rest)
+}
+
+/// The numbers in `text`, such as `27 205`, `0.3` and `3.4.16`. A space before three digits separates thousands.
+fn numbers(text: &str) -> Vec<String> {
+    let mut found: Vec<String> = Vec::new();
+    let mut may_continue = false;
+    for word in text.split(' ') {
+        let is_digit = |c: char| c.is_ascii_digit();
+        let runs = word.split(|c| !is_digit(c) && c != '.');
+        for (position, run) in runs.map(|run| run.trim_matches('.')).enumerate() {
+            match found.last_mut() {
+                Some(last) if may_continue && position == 0 && run.len() == 3 => last.push_str(run),
+                _ if run.is_empty() => {}
+                _ => found.push(run.to_owned()),
+            }
+        }
+        may_continue = word.ends_with(is_digit);
+    }
+    found
+}
+
+/// The names of the fields of the struct `name` in a source file.
+fn fields(file: &str, name: &str) -> Vec<String> {
+    let source = read(file);
+    let lines = between(&source, &format!("struct {name} {{\n"), "\n}").lines();
+    let declarations = lines
+        .map(str::trim)
+        .filter(|line| !line.starts_with(['#', '/']));
+    let names = declarations.filter_map(|line| line.split_once(": ")?.0.rsplit(' ').next());
+    let names: Vec<_> = names.map(str::to_owned).collect();
+    assert!(!names.is_empty(), "{file}: {name} has no fields");
+    names
+}
+
+/// Asserts that `page` mentions each of `names` as a key or as a section of a TOML file.
+fn assert_documented(page: &str, names: &[String]) {
+    let text = read(page);
+    for name in names {
+        let forms = [
+            format!("| `{name}` |"),
+            format!("`[{name}]`"),
+            format!("`[{name}."),
+        ];
+        let is_documented = forms.iter().any(|form| text.contains(form));
+        assert!(is_documented, "{page} does not describe `{name}`");
+    }
+}
+
+#[test]
+fn every_protocol_is_in_the_table_of_engines() {
+    let page = read("docs/verification/engines.md");
+    let section = between(&page, "\n## What is checked\n", "\n## ");
+    for entry in fs::read_dir(path("verification/protocols")).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        let is_listed = section.contains(&format!("| `{name}` |"));
+        assert!(is_listed, "the table in engines.md lacks `{name}`");
+    }
+}
+
+#[test]
+fn every_figure_of_the_readme_is_in_the_benchmarks() {
+    let (readme, known) = (read("README.md"), numbers(&read("docs/benchmarks.md")));
+    let figures = numbers(between(&readme, "\n## Performance\n", "\n## "));
+    assert!(!figures.is_empty());
+    for figure in figures {
+        assert!(known.contains(&figure), "benchmarks.md lacks {figure}");
+    }
+}
+
+#[test]
+fn numbers_are_read_whole() {
+    assert_eq!(
+        numbers("| 64 clients | 27 205/s | 550/s | 4.9× of etcd 3.4.16, in 2 s."),
+        ["64", "27205", "550", "4.9", "3.4.16", "2"]
+    );
+}
+
+#[test]
+fn every_section_of_a_members_configuration_is_in_its_reference() {
+    let names = fields("crates/server/src/config.rs", "File");
+    assert_documented("docs/operations/configuration.md", &names);
+}
+
+#[test]
+fn every_section_of_the_collectors_configuration_is_in_its_reference() {
+    let mut names = fields("crates/traces/collector/src/config.rs", "Config");
+    names.extend(fields("crates/traces/collector/src/access.rs", "Additions"));
+    assert_documented("docs/collector/configuration.md", &names);
+}
