@@ -97,8 +97,8 @@ Reached(members, f) ==
 (***************************************************************************)
 (* Entries, logs and positions. An entry is a no-op, a write with a        *)
 (* session and a sequence number, or a configuration, which is stored in   *)
-(* the field `session'. Sessions are open from the start, because opening  *)
-(* one affects no other session.                                           *)
+(* the field `session'. Sessions are open from the start: opening one      *)
+(* would be one more kind of entry, with no effect on other sessions.      *)
 (***************************************************************************)
 Noop == [session |-> Nil, sequence |-> 0]
 IsWrite(entry) == entry.sequence > 0
