@@ -1,16 +1,16 @@
 ------------------------------ MODULE Assembly ------------------------------
 (***************************************************************************)
-(* Assembly of one trace: spans arrive in any order, or not, or twice; a   *)
-(* log holds what was accepted, a store what was sealed; a crash leaves    *)
-(* these two and nothing else.                                             *)
+(* Assembly of one trace. Spans arrive in any order, twice or never. The   *)
+(* log has the accepted spans and the store the sealed ones, and only      *)
+(* these two survive a crash.                                              *)
 (*                                                                         *)
-(* Traces do not meet each other, so one is enough.  Time is not modelled: *)
-(* the quiet window and the deadline end at any moment.                    *)
+(* Traces are independent, so one is enough. Time is not modelled: the     *)
+(* quiet window and the deadline may end at any moment.                    *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS
-    Span,       \* the spans that there are
+    Span,       \* all spans of the trace
     Parent,     \* a function: the parent of each span, which may never come, or Root
     Root        \* no parent
 
@@ -18,12 +18,12 @@ VARIABLES
     unlogged,   \* offered, and not yet in the log
     log,        \* durable: accepted and not released
     store,      \* durable: the revisions of the trace, in order
-    told,       \* the spans whose senders know that they are accepted
+    told,       \* the spans that were acknowledged to their senders
     open,       \* memory: spans of the next revision
-    sealing,    \* memory: spans that the sealer has
-    phase,      \* of the trace, or "down" while the node is
-    cause,      \* why the sealer has it
-    given       \* what is on its way to the store, or Nothing
+    sealing,    \* memory: spans that are being sealed
+    phase,      \* the phase of the trace, or "down" after a crash
+    cause,      \* the reason for the current seal
+    given       \* the revision that is being written to the store, or Nothing
 
 vars == <<unlogged, log, store, told, open, sealing, phase, cause, given>>
 
@@ -32,7 +32,7 @@ Nothing == [spans |-> {}, verdict |-> "nothing"]
 ASSUME Parent \in [Span -> Span \cup {Root}] /\ Root \notin Span
 
 -----------------------------------------------------------------------------
-(* What a trace is.                                                        *)
+(* Definitions on the spans of a trace.                                    *)
 
 StoredUpTo(n) == UNION {store[i].spans : i \in 1..n}
 Stored == StoredUpTo(Len(store))
@@ -56,8 +56,7 @@ Init ==
     /\ open = {} /\ sealing = {} /\ phase = "absent" /\ cause = "none" /\ given = Nothing
 
 -----------------------------------------------------------------------------
-(* A span arrives: first it is durable, then it enters, then its sender is *)
-(* told.                                                                   *)
+(* A span is logged, then added to its trace, and then acknowledged.       *)
 
 Offer(s) ==
     /\ Up /\ s \notin unlogged
@@ -78,8 +77,8 @@ Logged(s) ==
     /\ UNCHANGED <<store, sealing, cause, given>>
 
 -----------------------------------------------------------------------------
-(* A trace is sealed: its spans go to the sealer, who looks at the store,  *)
-(* judges, writes, and lets go.                                            *)
+(* The sealer takes a trace's spans, reads the store, judges the trace,    *)
+(* writes the revision, and releases the spans.                            *)
 
 Ripen(why) ==
     /\ phase \in {"active", "collecting"}
@@ -88,7 +87,7 @@ Ripen(why) ==
     /\ cause' = why
     /\ UNCHANGED <<unlogged, log, store, told, given>>
 
-\* What waited begins the next revision.
+\* Spans that arrived during the seal begin the next revision.
 LetGo ==
     /\ log' = log \ sealing
     /\ sealing' = {} /\ given' = Nothing /\ cause' = "none"
@@ -122,7 +121,7 @@ Sealed ==
     /\ LetGo
 
 -----------------------------------------------------------------------------
-(* A crash leaves log and store.  A start offers the whole log again.      *)
+(* A crash preserves the log and the store. A start replays the whole log. *)
 
 Crash ==
     /\ Up
@@ -137,8 +136,8 @@ Start ==
     /\ UNCHANGED <<unlogged, log, store, told, sealing, cause, given>>
 
 -----------------------------------------------------------------------------
-(* The node's own steps: they are fair, and so every accepted span comes   *)
-(* to the store in the end.  The quiet window need not: the deadline does. *)
+(* The node's own steps are fair, so every accepted span is eventually     *)
+(* stored. The deadline must end, but the quiet window need not.           *)
 
 Own ==
     \/ \E s \in Span : Logged(s)
@@ -153,7 +152,7 @@ Next ==
     \/ Crash
 
 -----------------------------------------------------------------------------
-(* What must hold.                                                         *)
+(* Properties.                                                             *)
 
 AcknowledgedIsDurable == told \subseteq log \cup Stored
 

@@ -8,17 +8,17 @@ CONSTANTS
     MaxOffers,      \* spans offered, repetitions included
     MaxEvictions,
     MaxCrashes,
-    Sought          \* what must be reached (below)
+    Sought          \* the situations that must be reached
 
 CONSTANTS a, b, c, lost
 
-VARIABLE spent      \* ghost: what of the bounds is used up
+VARIABLE spent      \* ghost: how much of each bound is used
 
 mcvars == <<vars, spent>>
 
 \* A root, its child and a child of that.
 Chain == (a :> Root) @@ (b :> a) @@ (c :> b)
-\* The parent of one never comes; it is a span, but nobody offers it.
+\* The parent of c is a span that is never offered.
 Gap == (a :> Root) @@ (b :> a) @@ (c :> lost) @@ (lost :> a)
 
 Offered == Span \ {lost}
@@ -37,7 +37,8 @@ MCNext ==
 MCSpec == MCInit /\ [][MCNext]_mcvars /\ WF_mcvars(Free /\ Own)
 
 -----------------------------------------------------------------------------
-(* What must be reachable, or the properties hold of nothing.              *)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously.                                                              *)
 Newly == Len(store') > Len(store)
 Verdict == store'[Len(store')].verdict
 

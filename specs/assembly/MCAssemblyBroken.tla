@@ -1,14 +1,13 @@
 -------------------------- MODULE MCAssemblyBroken --------------------------
 (***************************************************************************)
-(* Assembly with a mistake, to see that the properties notice.             *)
+(* Assembly with deliberate bugs, which the properties must detect.        *)
 (***************************************************************************)
 EXTENDS MCAssembly
 
 Change(step) == step /\ Free
 
-(* A trace is complete as soon as every parent that its spans name has     *)
-(* arrived, and then it is closed: what comes later is acknowledged, and   *)
-(* belongs to nothing.                                                     *)
+(* A trace is complete, and closed, as soon as every named parent has      *)
+(* arrived. Later spans are acknowledged and lost.                         *)
 Closed == \E i \in 1..Len(store) : store[i].verdict = "complete"
 HastyLogged(s) ==
     /\ Up /\ s \in unlogged
@@ -27,14 +26,15 @@ HastySpec ==
                  \/ /\ spent.offers < MaxOffers /\ Spend("offers")
                     /\ \E s \in Offered : Offer(s)]_mcvars
 
-(* Eviction frees the memory, and that is all that it does.                *)
+(* Eviction drops the spans without sealing them.                          *)
 DroppingEviction ==
     /\ phase \in {"active", "collecting"}
     /\ open' = {} /\ phase' = "absent"
     /\ UNCHANGED <<unlogged, log, store, told, sealing, cause, given>>
 DroppingSpec == MCInit /\ [][MCNext \/ Change(DroppingEviction)]_mcvars
 
-(* The spans leave memory, and the log, when they are given to the store.  *)
+(* The spans are released from memory and the log before the store has     *)
+(* written them.                                                           *)
 EarlyRelease ==
     /\ phase = "sealing" /\ given # Nothing /\ log' = log \ sealing
     /\ UNCHANGED <<unlogged, store, told, open, sealing, phase, cause, given>>

@@ -1,22 +1,22 @@
 ------------------------------ MODULE Barrier -------------------------------
 (***************************************************************************)
-(* Parties come to a barrier, round after round. A round opens once all    *)
-(* have come, and breaks if one of them is lost or gives up. All of a      *)
-(* round hear the same.                                                    *)
+(* A barrier with repeated rounds. A round opens once all parties have     *)
+(* arrived, and breaks if one of them is lost or gives up. All parties of  *)
+(* a round get the same outcome.                                           *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS
-    Parties,   \* whoever may come
-    Wanted,    \* so many have to
-    EntriesMax \* the log has at most so many
+    Parties,   \* the clients that may arrive
+    Wanted,    \* the number of parties that a round needs
+    EntriesMax \* the maximum length of the log
 
 VARIABLES
-    index,   \* of the last entry of the log
-    round,   \* the one that gathers: the index of its first entry; 0 if nobody has come
-    present, \* those who have come to it
-    ended,   \* who has an answer, of which round and which: open or broken
-    passed   \* the last round that each party has had an answer of
+    index,   \* the index of the last log entry
+    round,   \* the current round: the index of its first entry, or 0 if no party has arrived
+    present, \* the parties that have arrived in it
+    ended,   \* the outcomes so far: party, round, and open or broken
+    passed   \* the last round whose outcome each party has received
 
 vars == <<index, round, present, ended, passed>>
 
@@ -41,10 +41,10 @@ Come(p) ==
            ELSE round' = of /\ present' = all /\ UNCHANGED ended
         /\ UNCHANGED passed
 
-\* The answer of those who were left behind.
+\* The parties that are notified when p breaks a round.
 Rest(p) == present
 
-\* One that waits gives up, or its lease ends.
+\* A waiting party gives up, or its lease ends.
 GiveUp(p) ==
     /\ index < EntriesMax
     /\ p \in present

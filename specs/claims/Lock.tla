@@ -1,24 +1,24 @@
 -------------------------------- MODULE Lock --------------------------------
 (***************************************************************************)
-(* Clients take a lock in turn, and change something that it protects. A   *)
-(* lease may end at any moment, whatever its client believes: so does a    *)
-(* client that was paused see it. What is protected refuses tokens that    *)
-(* are lower than one that it has seen.                                    *)
+(* Clients take a lock in turn, and change a resource that it protects. A  *)
+(* lease may end at any moment without its client knowing, as happens to a *)
+(* paused client. The resource refuses a token that is lower than one that *)
+(* it has seen.                                                            *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences
 
 CONSTANTS
     Clients,
-    EntriesMax \* the log has at most so many
+    EntriesMax \* the maximum length of the log
 
 VARIABLES
-    index,    \* of the last entry of the log
-    queue,    \* those who have asked; the first one holds the lock
+    index,    \* the index of the last log entry
+    queue,    \* the clients that have requested the lock; the first one holds it
     token,    \* of each client that holds it: the index of the entry that granted it; 0 for others
-    answers,  \* on their way: who holds it, and its token
+    answers,  \* grants in flight: the holder and its token
     believes, \* the token with which each client believes to hold it, or 0
-    changes,  \* on their way to what is protected: the token of each
-    highest,  \* the highest token that it has seen
+    changes,  \* the tokens of changes in flight to the resource
+    highest,  \* the highest token that the resource has seen
     outdated  \* whether a change of an earlier holder was taken after one of a later holder
 
 vars == <<index, queue, token, answers, believes, changes, highest, outdated>>
@@ -35,7 +35,7 @@ Init ==
 
 Waits(c) == \E i \in 1..Len(queue) : queue[i] = c
 
-\* An entry of the log leaves this queue behind: its first one holds the lock from now on.
+\* A log entry sets the queue to `rest', whose first client then holds the lock.
 Entry(rest) ==
     /\ index < EntriesMax
     /\ index' = index + 1
@@ -52,7 +52,8 @@ Ask(c) ==
     /\ Entry(Append(queue, c))
     /\ UNCHANGED <<believes, changes, highest, outdated>>
 
-\* The client gives the lock back, or its lease ends; the log does not tell one from the other.
+\* The client releases the lock, or its lease ends. Both have the same effect on the
+\* log.
 Leave(c) ==
     /\ Waits(c)
     /\ Entry(SelectSeq(queue, LAMBDA other : other # c))
@@ -74,7 +75,7 @@ Forget(c) ==
     /\ believes' = [believes EXCEPT ![c] = 0]
     /\ UNCHANGED <<index, queue, token, answers, changes, highest, outdated>>
 
-\* What is protected looks at the token.
+\* The resource checks the fencing token.
 Admits(change) == change >= highest
 
 Take(change) ==
@@ -95,12 +96,12 @@ Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
 
-\* The one property that a lock is for.
+\* The resource accepts changes in the order of their lock holders.
 InOrder == ~outdated
 
 OneHolds == \A c, d \in Clients : token[c] > 0 /\ token[d] > 0 => c = d
 
-\* Nobody overtakes: the lock is with the first who has asked.
+\* The lock is granted in the order of the requests.
 FirstHolds == queue # <<>> => token[Head(queue)] > 0
 
 =============================================================================

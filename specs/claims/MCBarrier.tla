@@ -1,14 +1,15 @@
 ----------------------------- MODULE MCBarrier ------------------------------
 (***************************************************************************)
-(* The barrier within bounds, and what must be reachable.                  *)
+(* The barrier with bounds, and the situations that must be reachable.     *)
 (***************************************************************************)
 EXTENDS Barrier, Sequences, TLC
 
-CONSTANT Sought \* what must be reached (below)
+CONSTANT Sought \* the situations that must be reached
 
 (***************************************************************************)
-(* What must be reachable, or the properties hold of nothing.  TLC prints  *)
-(* what it sees for the first time; specs/check insists on all of `Sought'.*)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously. TLC prints each when it first reaches it, and specs/check    *)
+(* requires all those in `Sought'.                                         *)
 (***************************************************************************)
 Happens(what) ==
     CASE what = "opens-again" -> Cardinality({a[2] : a \in {b \in ended : b[3] = "open"}}) > 1
@@ -29,6 +30,7 @@ Sometimes ==
              THEN TLCSet(i, TRUE) /\ PrintT(<<"sometimes", Occasions[i]>>)
              ELSE TRUE
 
-(* A mistake: only the one that gives up hears that the round is broken. The others wait, and pass with those who come later. *)
+(* A bug: only the party that gives up learns that the round is broken.    *)
+(* The others keep waiting, and pass with later arrivals.                  *)
 OnlyItself(p) == {p}
 =============================================================================

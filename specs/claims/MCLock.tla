@@ -1,14 +1,15 @@
 ------------------------------- MODULE MCLock -------------------------------
 (***************************************************************************)
-(* The lock within bounds, and what must be reachable.                     *)
+(* The lock with bounds, and the situations that must be reachable.        *)
 (***************************************************************************)
 EXTENDS Lock, FiniteSets, TLC
 
-CONSTANT Sought \* what must be reached (below)
+CONSTANT Sought \* the situations that must be reached
 
 (***************************************************************************)
-(* What must be reachable, or the properties hold of nothing.  TLC prints  *)
-(* what it sees for the first time; specs/check insists on all of `Sought'.*)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously. TLC prints each when it first reaches it, and specs/check    *)
+(* requires all those in `Sought'.                                         *)
 (***************************************************************************)
 Happens(what) ==
     CASE what = "two-believe" ->
@@ -30,6 +31,6 @@ Sometimes ==
              THEN TLCSet(i, TRUE) /\ PrintT(<<"sometimes", Occasions[i]>>)
              ELSE TRUE
 
-(* A mistake: what is protected takes every change. *)
+(* A bug: the resource accepts every change.                               *)
 TakesAll(change) == TRUE
 =============================================================================

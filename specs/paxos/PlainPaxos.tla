@@ -1,9 +1,9 @@
 ----------------------------- MODULE PlainPaxos -----------------------------
 (***************************************************************************)
-(* Paxos at the grain at which it is usually specified (Lamport, "Paxos    *)
-(* Made Simple"): ballots that anybody may begin, acceptors that promise   *)
-(* or accept and say so in one step, no crashes, no clients.  It is here   *)
-(* to be counted beside Paxos.tla, and beside what others have published.  *)
+(* Paxos with the usual step size (Lamport, "Paxos Made Simple"): ballots  *)
+(* have no owner, an acceptor changes its state and replies in one step,   *)
+(* and there are no crashes or clients. Its state counts can be compared   *)
+(* with published ones.                                                    *)
 (***************************************************************************)
 EXTENDS Integers, FiniteSets
 

@@ -1,14 +1,16 @@
 ------------------------------- MODULE MCSaga -------------------------------
 (***************************************************************************)
-(* Sagas within bounds, what must be reachable, and mistakes.              *)
+(* Sagas with bounds, the situations that must be reachable, and           *)
+(* deliberate bugs.                                                        *)
 (***************************************************************************)
 EXTENDS Saga, Sequences, TLC
 
-CONSTANT Sought \* what must be reached (below)
+CONSTANT Sought \* the situations that must be reached
 
 (***************************************************************************)
-(* What must be reachable, or the properties hold of nothing.  TLC prints  *)
-(* what it sees for the first time; specs/check insists on all of `Sought'.*)
+(* Situations that must be reachable, so that the properties do not hold   *)
+(* vacuously. TLC prints each when it first reaches it, and specs/check    *)
+(* requires all those in `Sought'.                                         *)
 (***************************************************************************)
 Happens(what) ==
     CASE what = "done" -> Done
@@ -29,9 +31,9 @@ Sometimes ==
              THEN TLCSet(i, TRUE) /\ PrintT(<<"sometimes", Occasions[i]>>)
              ELSE TRUE
 
-(* A mistake: a compensation that finds nothing to undo leaves no trace. *)
+(* A bug: a compensation that finds nothing to undo is not recorded.       *)
 NoTrace == "open"
 
-(* A mistake: the step that was refused is taken for one without an effect. *)
+(* A bug: the refused step is assumed to have had no effect.               *)
 TheOneBefore(s) == s - 1
 =============================================================================

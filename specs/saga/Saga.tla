@@ -6,13 +6,13 @@
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS
-    Steps,   \* the last one; they are numbered from 1 on
-    Refused  \* those that may be refused
+    Steps,   \* the number of steps, which are numbered from 1
+    Refused  \* the steps that may be refused
 
 VARIABLES
     doing,   \* the step that is asked for, or Steps + 1 once all are done; 0 while steps are undone
     undoing, \* the step that is to be undone, or 0
-    asked,   \* requests on their way: <<"do", step>> and <<"undo", step>>
+    asked,   \* requests in flight: <<"do", step>> and <<"undo", step>>
     part,    \* of each step: "open", "done" or "undone"
     effects  \* how often each has taken effect
 
@@ -25,7 +25,7 @@ Init ==
     /\ part = [s \in 1..Steps |-> "open"]
     /\ effects = [s \in 1..Steps |-> 0]
 
-\* Ends with nothing to do and nothing to undo.
+\* The saga has ended after undoing all its steps.
 Undone == doing = 0 /\ undoing = 0
 Done == doing = Steps + 1
 
@@ -34,13 +34,13 @@ Ask ==
     /\ asked' = asked \union {IF doing > 0 THEN <<"do", doing>> ELSE <<"undo", undoing>>}
     /\ UNCHANGED <<doing, undoing, part, effects>>
 
-\* A request that stays may arrive again. The answer is heard at once, or not at all.
+\* A request may stay in flight and arrive again. Its answer arrives at once or never.
 Arrives(request) == \E stays \in {{}, {request}} : asked' = (asked \ {request}) \union stays
 
-\* Where it begins to undo when this step was refused.
+\* The first step to undo when step s was refused.
 UndoneFrom(s) == s
 
-\* What a participant keeps of a compensation that has found nothing.
+\* A participant's state after a compensation that found nothing to undo.
 AfterNothing == "undone"
 
 Refuse(s) ==
