@@ -1,5 +1,7 @@
 //! The machine on the first screen of the README, and the counterexample that the checker finds for it.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
 use quorate_check::{Checks, Engine, Evidence, Run, Settings, Table, passed};
 use quorate_machine::{Effects, Event, Machine, NodeId};
 use quorate_model::{Bounds, Scenario};
