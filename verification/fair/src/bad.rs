@@ -24,6 +24,16 @@ impl<'a> Bad<'a> {
         Some(Bad { graph, form, p, q })
     }
 
+    /// The same property in another graph of the same states.
+    pub(crate) fn in_graph(&self, graph: &'a Graph) -> Self {
+        Bad { graph, ..*self }
+    }
+
+    /// Whether the state satisfies the condition that the property waits for.
+    pub(crate) fn is_goal(&self, state: u32) -> bool {
+        self.q.get(state)
+    }
+
     pub(crate) fn allowed(&self, state: u32) -> bool {
         match self.form {
             Form::Eventually | Form::AlwaysEventually => !self.p.get(state),

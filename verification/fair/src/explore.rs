@@ -8,6 +8,7 @@ use crate::report::{Size, Stop};
 use ahash::RandomState;
 use hashbrown::{HashMap, HashTable};
 use stateright::Model;
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::hash::Hash;
 use std::ops::ControlFlow;
@@ -18,12 +19,19 @@ use std::time::{Duration, Instant};
 const MOST_STATES: usize = 1 << 29;
 /// Edges are counted in 32 bits.
 const MOST_EDGES: usize = u32::MAX as usize - 1;
-/// Progress is told after so many states.
-const STATES_PER_PROGRESS: u32 = 1 << 14;
+/// The number of states between two calls of the progress callback.
+const STATES_PER_PROGRESS: u32 = 1 << 10;
 
 /// To which class an action belongs in a state.
 pub(crate) type Classify<'m, M, C> =
     Box<dyn Fn(&<M as Model>::State, &<M as Model>::Action) -> Option<C> + 'm>;
+
+/// The steps of a state that a bound withholds, each with the state that it leads to.
+pub(crate) type HeldBack<'m, M> =
+    Box<dyn Fn(&<M as Model>::State) -> Vec<(<M as Model>::Action, <M as Model>::State)> + 'm>;
+
+/// The states beyond the boundary into which a run may be continued.
+pub(crate) type Beyond<'m, M> = Box<dyn Fn(&<M as Model>::State) -> bool + 'm>;
 
 type OnProgress<'m> = Box<dyn FnMut(Progress) -> ControlFlow<()> + 'm>;
 
@@ -31,6 +39,8 @@ type OnProgress<'m> = Box<dyn FnMut(Progress) -> ControlFlow<()> + 'm>;
 pub struct Explorer<'m, M: Model, C> {
     model: &'m M,
     class: Classify<'m, M, C>,
+    held_back: HeldBack<'m, M>,
+    beyond: Option<Beyond<'m, M>>,
     properties: Vec<Property<M>>,
     max_states: usize,
     progress: OnProgress<'m>,
@@ -64,6 +74,9 @@ pub struct Explored<'m, M: Model, C> {
     pub(crate) truths: Vec<Vec<Bits>>,
     pub(crate) graph: Graph,
     pub(crate) class: Classify<'m, M, C>,
+    pub(crate) held_back: HeldBack<'m, M>,
+    pub(crate) beyond: Option<Beyond<'m, M>>,
+    progress: RefCell<OnProgress<'m>>,
     /// The class of each label, from label 1.
     pub(crate) classes: Vec<C>,
     pub(crate) bounded: bool,
@@ -85,10 +98,32 @@ where
         Explorer {
             model,
             class: Box::new(class),
+            held_back: Box::new(|_| Vec::new()),
+            beyond: None,
             properties: Vec::new(),
             max_states: MOST_STATES,
             progress: Box::new(|_| ControlFlow::Continue(())),
         }
+    }
+
+    /// Declares the steps that the model does not offer only because of a bound, each with the state that it leads to.
+    /// They count as steps that leave the boundary, so a state is no dead end because of them.
+    pub fn held_back(
+        mut self,
+        steps: impl Fn(&M::State) -> Vec<(M::Action, M::State)> + 'm,
+    ) -> Self {
+        self.held_back = Box::new(steps);
+        self
+    }
+
+    /// Where the boundary cuts off every path to a goal, accepts one fair run that reaches the goal beyond it. The run
+    /// stays in states that `allows` is true of, and may take steps that are [held back](Explorer::held_back).
+    ///
+    /// One run cannot show a livelock that needs a particular schedule. So do not lift the bound on a counter that grows
+    /// in every round of a possible livelock.
+    pub fn continuing(mut self, allows: impl Fn(&M::State) -> bool + 'm) -> Self {
+        self.beyond = Some(Box::new(allows));
+        self
     }
 
     /// Adds a property.
@@ -129,7 +164,7 @@ where
                     bits.push(predicate(&state));
                 }
             }
-            walk.expand(expanded, &state, &self.class)?;
+            walk.expand(expanded, &state, &self.class, &self.held_back)?;
             expanded += 1;
             levels.expanded(expanded, walk.graph.states());
             if walk.graph.targets.len() > MOST_EDGES {
@@ -154,6 +189,9 @@ where
             truths,
             graph: walk.graph,
             class: self.class,
+            held_back: self.held_back,
+            beyond: self.beyond,
+            progress: RefCell::new(self.progress),
             classes: walk.classes,
             bounded: walk.bounded,
             stop: walk.stop,
@@ -183,6 +221,16 @@ impl<M: Model, C> Explored<'_, M, C> {
     /// The classes that occur, in the order in which they were found.
     pub fn classes(&self) -> &[C] {
         &self.classes
+    }
+
+    /// Whether the progress callback asks to end the work on the finished graph.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        let progress = Progress {
+            states: self.size.states,
+            expanded: self.size.states,
+            edges: self.size.edges,
+        };
+        (self.progress.borrow_mut())(progress).is_break()
     }
 
     /// The fairness of each label.
@@ -281,6 +329,7 @@ where
         number: u32,
         state: &M::State,
         class: &Classify<'m, M, C>,
+        held_back: &HeldBack<'m, M>,
     ) -> Result<(), ExploreError> {
         let own = self.graph.fingerprints[number as usize];
         let mut actions = std::mem::take(&mut self.actions);
@@ -299,6 +348,14 @@ where
             let target = self.number(fingerprint, next, number);
             if target != OUTSIDE || label != UNLABELLED {
                 self.edges.push(Edge { target, label });
+            }
+        }
+        for (action, next) in held_back(state) {
+            let class = class(state, &action).filter(|_| self.hasher.hash_one(&next) != own);
+            if let Some(class) = class {
+                let (target, label) = (OUTSIDE, self.label(class)?);
+                self.edges.push(Edge { target, label });
+                self.bounded = true;
             }
         }
         self.actions = actions;

@@ -12,7 +12,7 @@ pub(crate) const UNLABELLED: u16 = 0;
 pub(crate) const NO_STATE: u32 = u32::MAX;
 
 /// States and edges. Per state a hash, a predecessor and an offset, 16 bytes; per edge 6.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Graph {
     /// The hash of each state.
     pub(crate) fingerprints: Vec<u64>,

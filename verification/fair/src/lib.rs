@@ -68,10 +68,12 @@
 //!
 //! States outside of [`within_boundary`](stateright::Model::within_boundary) are not explored. An action
 //! that leads there is enabled all the same, so no cycle is called fair because of the bound: a violation
-//! is one of the unbounded model too, while [`Verdict::Holds`] then holds only of the behaviours that stay
-//! inside ([`Report::bounded`]). Likewise at the limit on states ([`Explorer::max_states`]), except that
-//! a property not violated in what was seen is [`Verdict::Undecided`]. [`Explored::vacuity`] tells whether a property
-//! holds only because the bounds leave nothing that could violate it.
+//! is one of the unbounded model too. Without a violation, a property [holds](Verdict::Holds) only if the boundary hides
+//! no [`Stall`]: fair steps must lead to the goal from every state that waits for it, inside the boundary or, if
+//! [`Explorer::continuing`] allows that, in one run beyond it.
+//! Otherwise it is [`Verdict::Undecided`], as it is at the limit on states
+//! ([`Explorer::max_states`]). [`Explored::vacuity`] tells whether a property holds only because the bounds leave nothing
+//! that could violate it.
 //!
 //! States are known by a 64-bit hash and two of the same hash are taken for one, as stateright does.
 
@@ -84,8 +86,10 @@ mod fairness;
 mod graph;
 mod lasso;
 mod property;
+mod reach;
 mod replay;
 mod report;
+mod stall;
 mod stem;
 mod vacuity;
 mod validate;
@@ -96,5 +100,6 @@ pub use lasso::{Lasso, LassoStep};
 pub use property::{Form, Property};
 pub use replay::CheckError;
 pub use report::{ClassReport, PropertyReport, Report, Size, Stop, Verdict};
+pub use stall::{Stall, StallKind};
 pub use vacuity::Vacuity;
 pub use validate::Flaw;

@@ -85,6 +85,11 @@ impl<M: Model> Property<M> {
         self.form
     }
 
+    /// Whether the state satisfies the condition that the property waits for.
+    pub(crate) fn is_goal(&self, state: &M::State) -> bool {
+        self.predicates.last().is_some_and(|goal| goal(state))
+    }
+
     /// P, and for *leads to* Q.
     pub(crate) fn predicates(&self) -> &[Predicate<M::State>] {
         &self.predicates

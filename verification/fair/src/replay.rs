@@ -86,7 +86,7 @@ where
         })
     }
 
-    fn class_of(&self, label: u16) -> Option<&C> {
+    pub(crate) fn class_of(&self, label: u16) -> Option<&C> {
         self.classes.get(usize::from(label.checked_sub(1)?))
     }
 

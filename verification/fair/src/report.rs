@@ -8,6 +8,7 @@ use crate::fairness::Fairness;
 use crate::lasso::Lasso;
 use crate::property::Form;
 use crate::replay::CheckError;
+use crate::stall::{Progressing, Stall};
 use crate::stem;
 use stateright::Model;
 use std::fmt;
@@ -99,12 +100,19 @@ pub enum Verdict<S, A, C> {
     Holds,
     /// This fair behaviour violates the property.
     Violated(Box<Lasso<S, A, C>>),
-    /// No violation was found, but the exploration ended early ([`Report::stop`]).
+    /// No violation was found, but the exploration ended early ([`Report::stop`]), or the boundary may hide one
+    /// ([`Explored::explain`]).
     Undecided,
 }
 
 /// The decision of a property of a model.
 type Judged<M, C> = PropertyReport<<M as Model>::State, <M as Model>::Action, C>;
+
+/// A decision with the stall that leaves it undecided, if there is one.
+type Explained<M, C> = (
+    Judged<M, C>,
+    Option<Stall<<M as Model>::State, <M as Model>::Action, C>>,
+);
 
 impl<M: Model, C: Clone + Eq + Hash + Ord> Explored<'_, M, C>
 where
@@ -116,8 +124,9 @@ where
         &self,
         fairness: impl Fn(&C) -> Fairness,
     ) -> Result<Report<M::State, M::Action, C>, CheckError> {
-        let labels = self.labels(fairness);
-        let properties = (0..self.properties.len()).map(|property| self.judge(property, &labels));
+        let labels = self.labels(&fairness);
+        let properties = (0..self.properties.len())
+            .map(|property| self.judge(property, &fairness).map(|(report, _)| report));
         Ok(Report {
             size: self.size,
             bounded: self.bounded,
@@ -135,28 +144,36 @@ where
         property: &str,
         fairness: impl Fn(&C) -> Fairness,
     ) -> Result<Option<Judged<M, C>>, CheckError> {
+        let explained = self.explain(property, &fairness)?;
+        Ok(explained.map(|(report, _)| report))
+    }
+
+    /// [`Explored::decide`], with the [`Stall`] if the boundary leaves the property undecided.
+    pub fn explain(
+        &self,
+        property: &str,
+        fairness: &dyn Fn(&C) -> Fairness,
+    ) -> Result<Option<Explained<M, C>>, CheckError> {
         let mut names = self.properties.iter();
         let property = names.position(|known| known.name() == property);
-        let labels = self.labels(fairness);
         property
-            .map(|property| self.judge(property, &labels))
+            .map(|property| self.judge(property, fairness))
             .transpose()
     }
 
     fn judge(
         &self,
         property: usize,
-        fairness: &[Fairness],
-    ) -> Result<PropertyReport<M::State, M::Action, C>, CheckError> {
+        of_class: &dyn Fn(&C) -> Fairness,
+    ) -> Result<Explained<M, C>, CheckError> {
         let start = Instant::now();
+        let fairness = &self.labels(of_class);
+        let mut stall = None;
         let (form, truths) = (self.properties[property].form(), &self.truths[property]);
         let mut report = PropertyReport {
             name: self.properties[property].name().to_owned(),
             form,
-            verdict: match self.stop {
-                None => Verdict::Holds,
-                Some(_) => Verdict::Undecided,
-            },
+            verdict: Verdict::Undecided,
             region: 0,
             components: 0,
             fair_components: 0,
@@ -179,10 +196,23 @@ where
             {
                 let lasso = self.replay(&outline, fairness)?;
                 report.verdict = Verdict::Violated(Box::new(lasso));
+            } else if components.fair == 0 && self.stop.is_none() && self.graph.initial > 0 {
+                drop(components);
+                let progressing = match self.bounded {
+                    true => {
+                        self.progresses(&self.properties[property], &bad, fairness, of_class)?
+                    }
+                    false => Progressing::Yes,
+                };
+                match progressing {
+                    Progressing::Yes => report.verdict = Verdict::Holds,
+                    Progressing::No(found) => stall = Some(*found),
+                    Progressing::Interrupted => {}
+                }
             }
         }
         report.time = start.elapsed();
-        Ok(report)
+        Ok((report, stall))
     }
 
     fn class_reports(&self, fairness: &[Fairness]) -> Vec<ClassReport<C>> {

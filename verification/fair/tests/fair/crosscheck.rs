@@ -1,14 +1,12 @@
 //! The engine agrees with TLC: the systems of `specs/fair`, in Rust, have the same number of states and
 //! the same verdicts under the same fairness as what is recorded there of TLC.
 
-use crate::systems;
-
+use crate::systems::alternating_bit::{self, Channels};
+use crate::systems::philosophers::{self, Philosophers};
+use crate::systems::ring::{self, Ring};
+use crate::systems::{Outcome, peterson, spinlock};
 use quorate_fair::Fairness::{None, Strong, Weak};
 use std::path::Path;
-use systems::alternating_bit::{self, Channels};
-use systems::philosophers::{self, Philosophers};
-use systems::ring::{self, Ring};
-use systems::{Outcome, peterson, spinlock};
 
 /// A configuration's file, decided here.
 fn decide(configuration: &str) -> Outcome {

@@ -2,11 +2,9 @@
 //! which each one reaches each other one, so all such sets are tried. Within a set, taking every edge
 //! is fairest: what is enabled depends on the states alone.
 
-use crate::random;
-
+use crate::random::{Edge, Graph, STATES, graphs};
 use proptest::prelude::*;
 use quorate_fair::{Explorer, Fairness, Form, Property, Verdict};
-use random::{Graph, STATES, graphs};
 
 /// All states that the pairs lead to from `from`, within `allowed`.
 fn reach(graph: &Graph, from: u8, allowed: u8) -> u8 {
@@ -32,7 +30,7 @@ fn is_strongly_connected(graph: &Graph, set: u8) -> bool {
 fn is_fair(graph: &Graph, set: u8) -> bool {
     (0..graph.fairness.len() as u8).all(|class| {
         let of_class = |from: u8| {
-            let own = move |edge: &&random::Edge| edge.from == from && edge.class == Some(class);
+            let own = move |edge: &&Edge| edge.from == from && edge.class == Some(class);
             graph
                 .edges
                 .iter()
@@ -68,6 +66,21 @@ fn violated(graph: &Graph, form: Form) -> bool {
     })
 }
 
+/// Whether a state waits for the goal, and no steps of fair classes lead there inside the boundary.
+fn stalls(graph: &Graph, form: Form) -> bool {
+    let reachable = reach(graph, graph.initial, graph.inside);
+    let (begins, goal) = match form {
+        Form::Eventually => (graph.initial, graph.p),
+        Form::LeadsTo => (reachable & graph.p, graph.q),
+        Form::AlwaysEventually | Form::EventuallyAlways => (reachable, graph.p),
+    };
+    let mut fair = graph.clone();
+    let is_fair = |class: u8| graph.fairness[usize::from(class)] != Fairness::None;
+    fair.edges.retain(|edge| edge.class.is_some_and(is_fair));
+    let mut waiting = members(reach(graph, begins, graph.inside & !goal));
+    waiting.any(|state| reach(&fair, 1 << state, graph.inside) & goal == 0)
+}
+
 fn property(graph: &Graph, form: Form) -> Property<Graph> {
     let (p, q) = (graph.p, graph.q);
     let p = move |state: &u8| p >> state & 1 == 1;
@@ -87,7 +100,7 @@ const FORMS: [Form; 4] = [
     Form::EventuallyAlways,
 ];
 
-fn class(_: &u8, action: &random::Edge) -> Option<u8> {
+fn class(_: &u8, action: &Edge) -> Option<u8> {
     action.class
 }
 
@@ -106,7 +119,9 @@ proptest! {
         for (form, found) in FORMS.into_iter().zip(&report.properties) {
             let expected = violated(&graph, form);
             prop_assert_eq!(found.verdict.lasso().is_some(), expected, "{}\n{}", form, report);
-            prop_assert_eq!(matches!(found.verdict, Verdict::Holds), !expected);
+            let holds = matches!(found.verdict, Verdict::Holds);
+            prop_assert!(holds || expected || report.bounded || reachable == 0);
+            prop_assert!(!holds || !stalls(&graph, form), "{}\n{}", form, report);
             if let Some(lasso) = found.verdict.lasso() {
                 let flaw = lasso.check(&graph, class, fairness, &property(&graph, form));
                 prop_assert_eq!(flaw, Ok(()), "{}", lasso);
@@ -129,6 +144,7 @@ proptest! {
                 (Verdict::Violated(_), _) => prop_assert!(violated(&graph, form)),
                 (Verdict::Holds, None) => prop_assert!(!violated(&graph, form)),
                 (Verdict::Undecided, Some(_)) => {}
+                (Verdict::Undecided, None) => prop_assert!(report.bounded),
                 (verdict, stop) => prop_assert!(false, "{} though {:?}", verdict, stop),
             }
         }
