@@ -58,6 +58,19 @@ impl<M: Machine> Default for Gate<M> {
 }
 
 impl<M: Machine> Gate<M> {
+    /// The same gate with each promise converted; see [`Host::convert`](crate::Host::convert).
+    pub(crate) fn convert<N: Machine>(
+        &self,
+        promise: impl Fn(&Promise<M>) -> Promise<N>,
+    ) -> Gate<N> {
+        let waiting = self.waiting.iter();
+        Gate {
+            absorbed: self.absorbed,
+            durable: self.durable,
+            waiting: waiting.map(|(needs, one)| (*needs, promise(one))).collect(),
+        }
+    }
+
     /// An empty gate, for a node that has just started.
     pub fn new() -> Self {
         Gate {

@@ -199,6 +199,29 @@ impl<M: Machine> Host<M> {
     pub fn gate(&self) -> &Gate<M> {
         self.queue.gate()
     }
+
+    /// The same host for another representation of its machine. The model checker uses this to erase a machine's types.
+    #[doc(hidden)]
+    pub fn convert<N: Machine>(
+        &self,
+        machine: N,
+        message: fn(&M::Message) -> N::Message,
+        output: fn(&M::Output) -> N::Output,
+    ) -> Host<N> {
+        let EffectQueue { id, gate, own } = &self.queue;
+        let gate = gate.convert(|promise| match promise {
+            Promise::Send { to, message: sent } => Promise::Send {
+                to: *to,
+                message: message(sent),
+            },
+            Promise::Output(one) => Promise::Output(output(one)),
+        });
+        let (id, own) = (*id, own.iter().map(message).collect());
+        Host {
+            machine,
+            queue: EffectQueue { id, gate, own },
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,14 +2,16 @@
 
 use crate::liveness::LivenessTask;
 use crate::pace::Pace;
+use crate::plan::{Assignments, Plan};
 use crate::safety::SafetyTask;
 use crate::simulation::SimulationTask;
 use crate::{CheckError, Engine, Run, Shard};
 use quorate_model::{
-    Bound, Configuration, Counterexample, Explorable, LivenessCheck, Protocol, Search,
-    default_memory_limit,
+    Bound, Configuration, Counterexample, Declared, Explorable, LivenessCheck, Protocol, Replay,
+    ReplayMismatch, Search, default_memory_limit,
 };
 use quorate_simulator::{Random, Runner, Subject};
+use std::convert::Infallible;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,6 +29,11 @@ pub trait Task {
     /// The configuration in a sentence or two; empty if there is nothing to say.
     fn description(&self) -> String {
         String::new()
+    }
+    /// The properties of the task's configuration. Those for the task's engine must all be in its result, and the others
+    /// must be checked by another task.
+    fn declared(&self) -> Declared {
+        Declared::default()
     }
     /// Runs the check. The caller fills in the `protocol` of the result.
     ///
@@ -58,6 +65,16 @@ pub trait Task {
         None
     }
 
+    /// Replays a counterexample of this task's configuration; `None` if the task has no such configuration.
+    fn replay(
+        self: Box<Self>,
+        counterexample: &Counterexample,
+    ) -> Option<Result<Replay, ReplayMismatch>> {
+        let configuration = self.configuration()?;
+        let is_own = configuration.title() == counterexample.configuration;
+        is_own.then(|| configuration.replay(counterexample))
+    }
+
     /// The configuration for the explorer, if this is a liveness check.
     fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
         None
@@ -87,7 +104,7 @@ pub struct Settings {
     pub threads: usize,
     /// The order in which a search for safety visits states.
     pub search: Search,
-    /// Time limit of a task; after it, its properties are undecided. A simulation begins no run after it.
+    /// Time limit of a task; after it, its properties are undecided.
     pub timeout: Option<Duration>,
     /// Limit on the resident memory of the process; a search stops when it is reached. By default
     /// [`default_memory_limit`].
@@ -158,6 +175,7 @@ pub struct Checks {
     tour: Option<String>,
     is_optional: bool,
     tasks: Vec<Box<dyn Task>>,
+    assignments: Assignments,
 }
 
 impl Checks {
@@ -171,6 +189,7 @@ impl Checks {
             tour: None,
             is_optional: false,
             tasks: Vec::new(),
+            assignments: Assignments::default(),
         }
     }
 
@@ -209,12 +228,14 @@ impl Checks {
         self
     }
 
-    /// Adds a safety check: every state of a configuration.
+    /// Adds a safety check: every state of a configuration. Its liveness properties are undecided unless a liveness
+    /// check has properties of the same names.
     pub fn safety(self, configuration: impl Configuration + 'static) -> Self {
         self.task(SafetyTask::new(Box::new(configuration)))
     }
 
-    /// Adds a liveness check: every fair behaviour of a configuration.
+    /// Adds a liveness check: every fair behaviour of a configuration. Its invariants are undecided unless a safety
+    /// check has invariants of the same names.
     pub fn liveness(self, configuration: impl LivenessCheck + 'static) -> Self {
         self.task(LivenessTask::new(Box::new(configuration)))
     }
@@ -247,6 +268,7 @@ impl Checks {
 
     /// Adds a task of any kind.
     pub fn task(mut self, task: impl Task + 'static) -> Self {
+        self.assignments.add(&task);
         self.tasks.push(Box::new(task));
         self
     }
@@ -337,25 +359,58 @@ impl Checks {
         tasks.filter_map(|task| task.liveness_explorable())
     }
 
-    /// Runs one task after another, each with all threads, until one is interrupted.
+    /// The results before any task has run, in which every property is undecided.
+    pub fn planned(&self) -> Vec<Run> {
+        let plans = self.tasks.iter().map(|task| Plan::of(&**task).not_run());
+        self.named(plans.collect())
+    }
+
+    /// Runs one task after another, each with all threads. There is a run for every task: after an interrupt the
+    /// remaining ones are undecided. Properties that no task checks are undecided too, in runs of their own.
     ///
     /// # Errors
     ///
     /// See [`CheckError`]. A violated property is no error.
     pub fn run(self, settings: &Settings) -> Result<Vec<Run>, CheckError> {
+        self.run_with(settings, |_, error| Err(error))
+    }
+
+    /// [`Checks::run`], but an error only makes the properties of its task undecided, with the error as their reason.
+    pub fn run_all(self, settings: &Settings) -> Vec<Run> {
+        let Ok(runs) = self.run_with::<Infallible>(settings, |plan, error| Ok(plan.failed(&error)));
+        runs
+    }
+
+    fn run_with<E>(
+        mut self,
+        settings: &Settings,
+        recover: fn(&Plan, CheckError) -> Result<Run, E>,
+    ) -> Result<Vec<Run>, E> {
         let mut runs = Vec::new();
-        for task in self.tasks {
-            if let Some(begins) = &settings.begins {
+        for task in std::mem::take(&mut self.tasks) {
+            if let Some(begins) = settings
+                .begins
+                .as_ref()
+                .filter(|_| !settings.is_interrupted())
+            {
                 begins(&Self::title(&self.protocol, &*task));
             }
-            let mut run = task.run(settings)?;
-            run.protocol.clone_from(&self.protocol);
-            runs.push(run);
-            if settings.is_interrupted() {
-                break;
-            }
+            let plan = Plan::of(&*task);
+            runs.push(
+                plan.run(task, settings)
+                    .or_else(|error| recover(&plan, error))?,
+            );
         }
-        Ok(runs)
+        Ok(self.named(runs))
+    }
+
+    /// The runs of the tasks and those of the unchecked properties, with the protocol's name.
+    fn named(&self, mut runs: Vec<Run>) -> Vec<Run> {
+        runs.extend(self.assignments.unchecked());
+        for run in &mut runs {
+            run.protocol.clone_from(&self.protocol);
+        }
+        runs
     }
 }
 

@@ -6,6 +6,9 @@ use crate::{Engine, Run};
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
+/// The last line counts the protocols if there are more than this.
+const NAMES_MAX: usize = 3;
+
 /// A summary of runs: one line for each protocol, then the failures step by step.
 ///
 /// A width, as in `{:12}`, is that of the protocols' names.
@@ -38,7 +41,10 @@ impl Display for Summary<'_> {
 /// The last line of a check: overall verdict, number of states and simulated runs, and duration.
 pub fn conclusion(runs: &[Run]) -> String {
     let protocols: BTreeSet<&str> = runs.iter().map(|run| run.protocol.as_str()).collect();
-    let protocols = Vec::from_iter(protocols).join(", ");
+    let protocols = match protocols.len() {
+        0..=NAMES_MAX => Vec::from_iter(protocols).join(", "),
+        count => format!("{count} protocols"),
+    };
     format!("{}; {protocols} checked, {}", verdict(runs), extent(runs))
 }
 
@@ -49,6 +55,7 @@ pub(crate) fn verdict(runs: &[Run]) -> String {
     let undecided = rows.iter().filter(|row| !row.passed()).count() - failed;
     let noun = if all == 1 { "property" } else { "properties" };
     match (failed, undecided) {
+        (0, 0) if !crate::passed(runs) => "undecided: nothing was checked".to_owned(),
         (0, 0) => format!("passed: {all} {noun}"),
         (0, undecided) => format!("undecided: {undecided} of {all} {noun}"),
         (failed, 0) => format!("FAILED: {failed} of {all} {noun}"),

@@ -1,8 +1,8 @@
 //! A protocol of one's own, checked by an ordinary test.
 
 use crate::write::{counterexample, slug};
-use crate::{Checks, Progress, Settings, Summary, passed, undecided};
-use quorate_model::{Counterexample, Protocol, Replay, ReplayMismatch, replay};
+use crate::{Checks, Progress, Settings, Summary, passed, replay, undecided};
+use quorate_model::{Counterexample, Protocol, Replay, ReplayMismatch};
 use std::env;
 use std::fs;
 use std::io;
@@ -59,7 +59,7 @@ const PROGRESS_SECONDS: u64 = 5;
 /// }
 /// ```
 ///
-/// A counterexample to an `always` property is written to `tests/counterexamples` in the package, and later runs of the test
+/// A counterexample is written to `tests/counterexamples` in the package, and later runs of the test
 /// replay it first: commit the file, and it is a regression test. The search is some ten times as fast with
 /// `cargo test --release`.
 ///
@@ -117,9 +117,17 @@ fn check_in<P: Protocol>(
     make: impl Fn() -> P + Send + Sync + 'static,
 ) -> Result<(), String> {
     let title = make().name().to_owned();
-    for (file, kept) in kept(folder, &title)? {
+    let make = Arc::new(make);
+    let checks = || {
+        let make = Arc::clone(&make);
+        Checks::new(&title).protocol(move || make())
+    };
+    for (file, kept) in kept(folder)? {
         let name = file.display();
-        let replayed = replay(make(), &kept).map_err(|mismatch| {
+        let Some(replayed) = replay(checks(), &kept) else {
+            continue;
+        };
+        let replayed = replayed.map_err(|mismatch| {
             let advice = match mismatch {
                 ReplayMismatch::Bounds { .. } => "Widen the bounds again, or remove the file.",
                 _ => {
@@ -137,10 +145,7 @@ fn check_in<P: Protocol>(
         }
         eprintln!("{name}: {replayed}");
     }
-    let checks = Checks::new(title).protocol(make);
-    let runs = checks
-        .run(&keeping(folder, settings))
-        .map_err(|error| error.to_string())?;
+    let runs = checks().run_all(&keeping(folder, settings));
     if passed(&runs) {
         return Ok(());
     }
@@ -181,8 +186,8 @@ fn keeping(folder: &Path, settings: &Settings) -> Settings {
     }
 }
 
-/// The stored counterexamples of a configuration, with their files.
-fn kept(folder: &Path, configuration: &str) -> Result<Vec<(PathBuf, Counterexample)>, String> {
+/// The stored counterexamples, with their files.
+fn kept(folder: &Path) -> Result<Vec<(PathBuf, Counterexample)>, String> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Ok(Vec::new()); // there are none yet
     };
@@ -196,9 +201,7 @@ fn kept(folder: &Path, configuration: &str) -> Result<Vec<(PathBuf, Counterexamp
         let broken = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
         let text = fs::read_to_string(&file).map_err(|error| broken(&error))?;
         let counterexample: Counterexample = text.parse().map_err(|error| broken(&error))?;
-        if counterexample.configuration == configuration {
-            kept.push((file, counterexample));
-        }
+        kept.push((file, counterexample));
     }
     Ok(kept)
 }
@@ -322,7 +325,7 @@ mod tests {
         };
         check_in(folder.path(), &settings, || notes(true)).unwrap_err();
         assert!(is_first_kept.load(Ordering::Relaxed));
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert!(file.exists());
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use crate::safety::{memory, options, tuned};
 use crate::{CheckError, Count, Engine, Evidence, Finding, Run, Settings, Task};
 use quorate_model::{
-    Bound, Explorable, LivenessCheck, LivenessFinding, LivenessReport, Progress, Tuning, Verdict,
+    Bound, Counterexample, Declared, Explorable, LivenessCheck, LivenessFinding, LivenessReport,
+    Progress, Replay, ReplayMismatch, Tuning, Verdict,
 };
 
 /// The assumption of a run in which a step left the bounds.
@@ -35,12 +36,24 @@ impl Task for LivenessTask {
         self.0.change_bound(name, limit) || self.1.set_bound(name, limit)
     }
 
+    fn declared(&self) -> Declared {
+        self.0.declared()
+    }
+
     fn tuning_mut(&mut self) -> Option<&mut Tuning> {
         Some(&mut self.1)
     }
 
     fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
         self.0.liveness_explorable()
+    }
+
+    fn replay(
+        self: Box<Self>,
+        counterexample: &Counterexample,
+    ) -> Option<Result<Replay, ReplayMismatch>> {
+        let is_own = self.0.title() == counterexample.configuration;
+        is_own.then(|| self.0.replay_liveness(counterexample, &self.1))
     }
 
     fn run(self: Box<Self>, settings: &Settings) -> Result<Run, CheckError> {

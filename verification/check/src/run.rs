@@ -127,10 +127,12 @@ pub enum Evidence {
 }
 
 impl Evidence {
-    /// The trace of an undecided property has no steps, only a reason.
+    /// The trace of an undecided property may have only a reason.
     pub(crate) fn of(verdict: Verdict, trace: Trace) -> Self {
         match verdict {
-            Verdict::Undecided => Evidence::Text(trace.reason.unwrap_or_default()),
+            Verdict::Undecided if trace.nodes.is_empty() => {
+                Evidence::Text(trace.reason.unwrap_or_default())
+            }
             _ => Evidence::Trace(trace),
         }
     }
@@ -178,10 +180,15 @@ impl Finding {
 }
 
 impl Run {
-    /// Whether every verdict is the expected one.
+    /// Whether there are verdicts, and each is the expected one.
     pub fn passed(&self) -> bool {
         let mut findings = self.findings.iter();
-        findings.all(|finding| finding.verdict.is_as_it_should_be())
+        !self.findings.is_empty() && findings.all(|finding| finding.verdict.is_as_it_should_be())
+    }
+
+    /// Whether an interrupt came before the task began.
+    pub(crate) fn has_not_begun(&self) -> bool {
+        self.stopped == Some(Stop::Interrupted) && self.counts.is_empty()
     }
 
     /// Whether [`Summary`](crate::Summary) omits steps of a counterexample that [`Table`](crate::Table) has.
@@ -267,7 +274,7 @@ impl<R: Into<Run>> From<Covered<R>> for Run {
     }
 }
 
-/// Whether every verdict of every run is the expected one.
+/// Whether something was checked, and every verdict of every run is the expected one.
 pub fn passed(runs: &[Run]) -> bool {
-    runs.iter().all(Run::passed)
+    !runs.is_empty() && runs.iter().all(Run::passed)
 }

@@ -2,7 +2,7 @@
 
 use crate::{CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Task};
 use quorate_model::{
-    Bound, Configuration, Counterexample, Options, PropertyReport, Report, Tuning,
+    Bound, Configuration, Counterexample, Declared, Options, PropertyReport, Report, Tuning,
 };
 use std::sync::Arc;
 
@@ -38,6 +38,10 @@ impl Task for SafetyTask {
 
     fn description(&self) -> String {
         self.0.description()
+    }
+
+    fn declared(&self) -> Declared {
+        self.0.declared()
     }
 
     fn tuning_mut(&mut self) -> Option<&mut Tuning> {

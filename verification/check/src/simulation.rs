@@ -3,12 +3,16 @@
 use crate::{
     CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Shard, Simulation, Task,
 };
-use quorate_model::{Bound, Category, Coverage, Effect, Stop, Trace, TraceStep, Verdict, What};
+use quorate_model::{
+    Abandoned, Bound, Category, Counterexample, Coverage, Effect, Replay, ReplayMismatch, Stop,
+    Trace, TraceStep, Verdict, Watchdog, What,
+};
 use quorate_simulator::{
     Campaign, Cause, Consequence, Limits, LoggedEvent, Plan, Random, RunReport, Simulated, Subject,
     campaign, minimise, run,
 };
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long faults are injected in each run, in virtual seconds.
@@ -20,7 +24,17 @@ const EVENTS: usize = 40;
 /// How often progress is told.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-type Runner = Box<dyn Fn(&Plan) -> RunReport + Send + Sync>;
+/// A run that takes longer than this on the wall clock is taken for an endless loop.
+const RUN_TIME_MAX: Duration = Duration::from_secs(600);
+/// The name under which a run records the seed that has failed.
+const FAILED_SEED: &str = "failed seed";
+/// The end of a configuration's name in the counterexample of a simulation, and the beginning of its only step.
+const SIMULATED: &str = " (simulated)";
+const SEED: &str = "seed ";
+const HOLDS: &str = "every invariant after every step; progress once healed";
+const MUTANT_IS_FOUND: &str = "the mutant is found";
+
+type Runner = Arc<dyn Fn(&Plan) -> RunReport + Send + Sync>;
 
 /// A protocol in virtual time.
 pub(crate) struct SimulationTask {
@@ -42,7 +56,7 @@ impl SimulationTask {
             name: None,
             part: part.into(),
             is_mutant: false,
-            runner: Box::new(move |plan| run(plan, &make)),
+            runner: Arc::new(move |plan| run(plan, &make)),
             shard: Shard::default(),
         }
     }
@@ -52,7 +66,7 @@ impl SimulationTask {
             name: Some(protocol.name),
             part: protocol.about.to_owned(),
             is_mutant: protocol.is_mutant,
-            runner: Box::new(protocol.run),
+            runner: Arc::new(protocol.run),
             shard: Shard::default(),
         }
     }
@@ -60,17 +74,14 @@ impl SimulationTask {
     fn finding(&self, campaign: &Campaign) -> Finding {
         let failed = campaign.failures.first();
         let (property, verdict) = match (failed, self.is_mutant) {
-            (Some(_), true) => ("the mutant is found", Verdict::Refuted),
-            (None, true) => ("the mutant is found", Verdict::Survived),
+            (Some(_), true) => (MUTANT_IS_FOUND, Verdict::Refuted),
+            (None, true) => (MUTANT_IS_FOUND, Verdict::Survived),
             (Some(report), false) => {
                 let failure = report.failure.as_ref();
                 let name = failure.map(|failure| failure.violation.property.as_str());
                 (name.unwrap_or_default(), Verdict::Violated)
             }
-            (None, false) => (
-                "every invariant after every step; progress once healed",
-                Verdict::Holds,
-            ),
+            (None, false) => (HOLDS, Verdict::Holds),
         };
         Finding {
             property: property.to_owned(),
@@ -82,12 +93,61 @@ impl SimulationTask {
         }
     }
 
+    /// Runs the seeds, until one fails or a limit is reached.
+    fn campaign(&self, seed: u64, runs: u64, settings: &Settings) -> Result<Campaign, Abandoned> {
+        let watchdog = Watchdog {
+            timeout: settings.timeout,
+            rss_max_bytes: None,
+            interrupt: Some(Arc::clone(&settings.interrupt)),
+            activity_max: RUN_TIME_MAX,
+            activities: Arc::default(),
+        };
+        let (runner, activities) = (Arc::clone(&self.runner), Arc::clone(&watchdog.activities));
+        let watched = move |plan: &Plan| {
+            let seed = plan.seed;
+            let _activity = activities.begin(Box::new(move || format!("the run of seed {seed}")));
+            runner(plan)
+        };
+        let settings = settings.clone();
+        watchdog.run(Box::new(move || {
+            let limits = Limits {
+                seed,
+                runs,
+                seconds: SECONDS,
+                wall: settings.timeout,
+                threads: settings.threads,
+                go_on: false,
+                stop: &settings.interrupt,
+            };
+            let (begun, reported) = (Instant::now(), AtomicU64::new(0));
+            campaign(&watched, limits, &|done| {
+                let elapsed = begun.elapsed();
+                let period = (elapsed.as_millis() / PROGRESS_INTERVAL.as_millis()) as u64;
+                let is_due = reported.fetch_max(period, Ordering::Relaxed) < period;
+                if let Some(listener) = settings.progress.as_ref().filter(|_| is_due) {
+                    let text = format!("{done} of {runs} runs");
+                    listener(&Progress { text, elapsed });
+                }
+            })
+        }))
+    }
+
     /// A failure, made small.
     fn told(&self, report: &RunReport) -> Trace {
         let plan = Plan::new(report.seed, SECONDS);
         let small = minimise(&*self.runner, &plan, MINIMISE_RUNS, EVENTS);
         trace(small.as_ref().map_or(report, |small| &small.report))
     }
+}
+
+/// The file for a violation that a simulation has found. The seed determines the whole run.
+pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexample> {
+    let seed = run.within.iter().find(|bound| bound.name == FAILED_SEED)?;
+    Some(Counterexample {
+        configuration: format!("{}{SIMULATED}", run.part),
+        violates: finding.property.clone(),
+        steps: vec![format!("{SEED}{}", seed.limit)],
+    })
 }
 
 /// The end of a run, in the form of the model's counterexamples.
@@ -185,47 +245,67 @@ impl Task for SimulationTask {
         })
     }
 
+    fn replay(
+        self: Box<Self>,
+        counterexample: &Counterexample,
+    ) -> Option<Result<Replay, ReplayMismatch>> {
+        if counterexample.configuration.strip_suffix(SIMULATED) != Some(&self.part) {
+            return None;
+        }
+        let step = counterexample.steps.first().cloned().unwrap_or_default();
+        let Some(seed) = step.strip_prefix(SEED).and_then(|seed| seed.parse().ok()) else {
+            return Some(Err(ReplayMismatch::Step {
+                number: 1,
+                step,
+                states: 0,
+            }));
+        };
+        let report = (self.runner)(&Plan::new(seed, SECONDS));
+        let steps = usize::try_from(report.steps).unwrap_or(usize::MAX);
+        Some(Ok(match report.failure {
+            Some(_) => Replay::Violated(self.told(&report)),
+            None => Replay::Passed {
+                taken: steps,
+                prevented: None,
+                states: steps,
+            },
+        }))
+    }
+
     fn run(self: Box<Self>, settings: &Settings) -> Result<Run, CheckError> {
         if settings.threads == 0 {
             return Err(CheckError::NoThreads);
         }
         let (seed, runs) = self.shard.seeds(settings.seed, settings.runs);
-        let limits = Limits {
-            seed,
-            runs,
-            seconds: SECONDS,
-            wall: settings.timeout,
-            threads: settings.threads,
-            go_on: false,
-            stop: &settings.interrupt,
-        };
         let begun = Instant::now();
-        let told = std::sync::atomic::AtomicU64::new(0);
-        let tell = |done: u64| {
-            let Some(listener) = &settings.progress else {
-                return;
-            };
-            let elapsed = begun.elapsed();
-            let period = (elapsed.as_millis() / PROGRESS_INTERVAL.as_millis()) as u64;
-            if told.fetch_max(period, Ordering::Relaxed) < period {
-                listener(&Progress {
-                    text: format!("{done} of {runs} runs"),
-                    elapsed,
-                });
-            }
+        let (campaign, stuck) = match self.campaign(seed, runs, settings) {
+            Ok(campaign) => (campaign, None),
+            Err(Abandoned::Panicked(text)) => return Err(CheckError::Worker(text)),
+            Err(Abandoned::Stuck(_, reason)) => (Campaign::default(), reason),
         };
-        let campaign = campaign(&*self.runner, limits, &tell);
         let mut finding = self.finding(&campaign);
-        let decided = finding.verdict != Verdict::Holds || campaign.runs > 0;
-        let interrupted = settings.is_interrupted();
-        if !decided || (interrupted && finding.verdict == Verdict::Survived) {
+        finding.evidence = finding.evidence.or(stuck.map(Evidence::Text));
+        if campaign.runs == 0 {
             finding.verdict = Verdict::Undecided;
         }
+        let stopped = match finding.verdict {
+            Verdict::Violated => Some(Stop::Violation),
+            Verdict::Refuted => None,
+            _ if campaign.runs == runs => None,
+            _ if settings.is_interrupted() => Some(Stop::Interrupted),
+            _ => Some(Stop::Time),
+        };
         let mut within = self.within();
         within.push(Bound {
             name: "first seed".to_owned(),
             limit: seed,
         });
+        if let (Some(failed), Verdict::Violated) = (campaign.failures.first(), finding.verdict) {
+            within.push(Bound {
+                name: FAILED_SEED.to_owned(),
+                limit: failed.seed,
+            });
+        }
         let counts = &campaign.counts;
         let run = Run {
             protocol: String::new(),
@@ -240,14 +320,10 @@ impl Task for SimulationTask {
                 Count::new("faults", counts.total_faults()),
                 Count::new("crashes", counts.crashes),
             ],
-            seconds: campaign.wall.as_secs_f64(),
+            seconds: begun.elapsed().as_secs_f64(),
             peak_rss_bytes: None,
             initial_rss_bytes: None,
-            stopped: match finding.verdict {
-                Verdict::Violated => Some(Stop::Violation),
-                _ if interrupted => Some(Stop::Interrupted),
-                _ => None,
-            },
+            stopped,
             findings: vec![finding],
         };
         Ok(run.with_coverage(&coverage(&campaign)))

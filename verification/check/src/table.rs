@@ -2,7 +2,7 @@
 //! failures, step by step.
 
 use crate::matrix::{grouped, rows};
-use crate::{Count, Engine, Run};
+use crate::{Count, Engine, Evidence, Finding, Run};
 use quorate_model::{Bound, Category};
 use std::fmt::{self, Display, Write};
 
@@ -31,7 +31,12 @@ fn section(f: &mut fmt::Formatter<'_>, engine: Engine, runs: &[&Run]) -> fmt::Re
     writeln!(f, "{}: {}\n", engine.text(), engine.about())?;
     let mut cells = vec![header(runs)];
     let mut memory = Memory::default();
-    cells.extend(runs.iter().map(|run| row(run, &mut memory)));
+    let columns = runs
+        .iter()
+        .map(|run| run.sizes().count())
+        .max()
+        .unwrap_or(0);
+    cells.extend(runs.iter().map(|run| row(run, columns, &mut memory)));
     let notes = runs.iter().map(|run| {
         let mut notes = Vec::new();
         if !run.within.is_empty() {
@@ -50,7 +55,7 @@ fn section(f: &mut fmt::Formatter<'_>, engine: Engine, runs: &[&Run]) -> fmt::Re
 }
 
 fn header(runs: &[&Run]) -> Vec<String> {
-    let first = runs.first();
+    let first = runs.iter().max_by_key(|run| run.sizes().count());
     let counts = first.map(|run| run.sizes().map(|count| count.name.as_str()));
     let mut header = vec!["configuration"];
     header.extend(counts.into_iter().flatten());
@@ -62,9 +67,11 @@ fn header(runs: &[&Run]) -> Vec<String> {
     header.into_iter().map(str::to_owned).collect()
 }
 
-fn row(run: &Run, memory: &mut Memory) -> Vec<String> {
+/// `counts` is the number of columns for counters; a task that has no result leaves them empty.
+fn row(run: &Run, counts: usize, memory: &mut Memory) -> Vec<String> {
     let mut row = vec![run.title()];
     row.extend(run.sizes().map(|Count { value, .. }| grouped(*value)));
+    row.resize(1 + counts, "-".to_owned());
     row.push(format!("{:.1}", run.seconds));
     if run.engine == Engine::Safety {
         let states = run.count("states").unwrap_or(0) as f64;
@@ -188,6 +195,7 @@ pub(crate) enum Steps {
 /// What has failed, step by step.
 pub(crate) fn failures(f: &mut fmt::Formatter<'_>, runs: &[Run], steps: Steps) -> fmt::Result {
     for run in runs {
+        let mut shown: Vec<&Finding> = Vec::new();
         for finding in run.findings.iter().filter(|one| one.has_failed()) {
             let (verdict, property) = (finding.verdict.text(), &finding.property);
             let (protocol, part) = (&run.protocol, &run.part);
@@ -195,6 +203,15 @@ pub(crate) fn failures(f: &mut fmt::Formatter<'_>, runs: &[Run], steps: Steps) -
                 f,
                 "\n{verdict}: {property} ({protocol}, configuration `{part}`)"
             )?;
+            if let Some(earlier) = shown.iter().find(|one| has_same_steps(one, finding)) {
+                let reason = finding.reason().into_iter().flat_map(str::lines);
+                for line in reason {
+                    writeln!(f, "  {line}")?;
+                }
+                writeln!(f, "  by the same steps as `{}`", earlier.property)?;
+                continue;
+            }
+            shown.push(finding);
             match &finding.evidence {
                 Some(_) if steps == Steps::Few && is_searched(runs, run, property) => {
                     writeln!(f, "  in a simulation as well")?;
@@ -206,6 +223,15 @@ pub(crate) fn failures(f: &mut fmt::Formatter<'_>, runs: &[Run], steps: Steps) -
         }
     }
     Ok(())
+}
+
+fn has_same_steps(one: &Finding, other: &Finding) -> bool {
+    match (&one.evidence, &other.evidence) {
+        (Some(Evidence::Trace(one)), Some(Evidence::Trace(other))) => {
+            (&one.steps, &one.cycle) == (&other.steps, &other.cycle)
+        }
+        _ => false,
+    }
 }
 
 /// Whether `run` is a simulation, and a search of the same configuration has a counterexample to `property`.

@@ -2,13 +2,10 @@
 
 use crate::matrix::counted;
 use crate::table::bounds;
-use crate::{Engine, Finding, Run};
+use crate::{Engine, Evidence, Finding, Run};
 use quorate_model::{Stop, Verdict};
 
-const TUTORIAL: &str = concat!(
-    env!("CARGO_PKG_REPOSITORY"),
-    "/blob/HEAD/docs/library/tutorial.md#when-a-search-does-not-end"
-);
+const TUTORIAL: &str = "\"When a search does not end\" in Quorate's docs/library/tutorial.md";
 
 /// Lines of one reason that are printed; a bound that removes one message also removes the answers to it.
 const REASON_LINES_MAX: usize = 4;
@@ -16,27 +13,44 @@ const REASON_LINES_MAX: usize = 4;
 /// The undecided properties of each run, with why it stopped, how far it got, and advice; empty if there are none.
 pub fn undecided(runs: &[Run]) -> String {
     let mut text = String::new();
-    let (mut is_vacuous, mut is_limited) = (false, false);
-    for run in runs {
+    let (mut is_vacuous, mut is_stalled, mut is_limited) = (false, false, false);
+    let mut shown = Vec::new();
+    for run in runs.iter().filter(|run| !run.has_not_begun()) {
         let open = run.findings.iter();
         let open: Vec<&Finding> = open
             .filter(|one| one.verdict == Verdict::Undecided)
             .collect();
-        for alike in open.chunk_by(|one, other| one.reason() == other.reason()) {
+        for alike in open.chunk_by(|one, other| one.evidence == other.evidence) {
             let names = Vec::from_iter(alike.iter().map(|one| one.property.as_str())).join("; ");
             let (protocol, part) = (&run.protocol, &run.part);
             text += &format!("undecided: {names} ({protocol}, configuration `{part}`)\n");
-            match alike[0].reason() {
-                Some(reason) => text += &shortened(reason),
-                None => text += &format!("  {}\n", end(run)),
+            let is_stall = matches!(alike[0].evidence, Some(Evidence::Trace(_)));
+            match (&alike[0].evidence, alike[0].reason()) {
+                (Some(Evidence::Trace(trace)), _) if !shown.contains(&&trace.steps) => {
+                    shown.push(&trace.steps);
+                    text += &trace.to_string();
+                }
+                (_, Some(reason)) => text += &shortened(reason),
+                (_, None) => text += &format!("  {}\n", end(run)),
             }
             // Other limits cannot help before a violation is fixed.
             let mut same = runs.iter().filter(|other| other.protocol == run.protocol);
             if !same.any(has_violation) {
-                is_vacuous |= alike[0].reason().is_some();
+                is_stalled |= is_stall;
+                is_vacuous |=
+                    !is_stall && alike[0].reason().is_some_and(|why| why.contains("bound"));
                 is_limited |= matches!(run.stopped, Some(Stop::Time | Stop::Memory | Stop::States));
             }
         }
+    }
+    match runs.iter().filter(|run| run.has_not_begun()).count() {
+        0 => {}
+        1 => text += "undecided: 1 more check had not begun\n",
+        count => text += &format!("undecided: {count} more checks had not begun\n"),
+    }
+    if is_stalled {
+        text += "Either the protocol is stuck after these steps, or the bound ends a run that would reach the goal. Keep the bounded\n\
+                 number from growing in the model, or see \"Liveness and bounds\" in Quorate's docs/verification/passed.md.\n";
     }
     if is_vacuous {
         text += "Such a search cannot find a violation that needs the missing steps. Widen the bound (--bound NAME=LIMIT), or declare\n\

@@ -61,29 +61,41 @@ fn draw(
     Ok(files)
 }
 
-/// The steps of a failure as a [`Counterexample`], if it is a violation that was found state by state.
+/// A violation as a [`Counterexample`]: its steps, or the seed of its simulated run.
 pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexample> {
-    match &finding.evidence {
-        Some(Evidence::Trace(trace))
-            if run.engine == Engine::Safety && finding.verdict == Verdict::Violated =>
-        {
+    let (Some(Evidence::Trace(trace)), Verdict::Violated) = (&finding.evidence, finding.verdict)
+    else {
+        return None;
+    };
+    match run.engine {
+        Engine::Safety | Engine::Liveness => {
             Some(Counterexample::new(&run.part, &finding.property, trace))
         }
-        _ => None,
+        Engine::Simulation => crate::simulation::counterexample(run, finding),
+        Engine::SeededBugs => None,
     }
 }
 
-fn write_counterexamples(runs: &[Run], directory: &Path) -> io::Result<()> {
+/// Writes a file for [`replay`](crate::replay()) for every violation into `directory`; returns the files.
+///
+/// # Errors
+///
+/// If the directory cannot be made or a file not written.
+pub fn write_counterexamples(runs: &[Run], directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
     for run in runs {
         for finding in &run.findings {
             if let Some(counterexample) = counterexample(run, finding) {
                 fs::create_dir_all(directory)?;
-                let file = Path::new(&file_name(run, &finding.property)).with_extension("txt");
-                fs::write(directory.join(file), counterexample.to_string())?;
+                let file = directory
+                    .join(file_name(run, &finding.property))
+                    .with_extension("txt");
+                fs::write(&file, counterexample.to_string())?;
+                files.push(file);
             }
         }
     }
-    Ok(())
+    Ok(files)
 }
 
 /// Simulations say so in the name: the same property of the same configuration may have failed in a search, too.
@@ -98,7 +110,7 @@ fn file_name(run: &Run, property: &str) -> String {
 
 /// `name` as a part of a file's name.
 pub(crate) fn slug(name: &str) -> String {
-    let parts = name.split(|c: char| !c.is_ascii_alphanumeric());
+    let parts = name.split(|c: char| !c.is_alphanumeric());
     let parts: Vec<_> = parts.filter(|part| !part.is_empty()).collect();
     parts.join("-").to_lowercase()
 }

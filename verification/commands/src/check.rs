@@ -2,19 +2,20 @@
 //!
 //! Tasks run one after another, each with all threads. Progress goes to standard error, as one line that changes on a
 //! terminal and as a line every few seconds elsewhere; the result goes to standard output. Of several protocols, each one
-//! that passes is reported at once; failures come last. An interrupt ends the running task, and the results so far are
-//! printed.
+//! that passes is reported at once; failures come last. SIGINT or SIGTERM ends the running task; the results so far are
+//! printed and written, and the remaining checks are undecided.
 
 pub(crate) mod actors;
 mod designs;
 mod gaps;
 mod progress;
+mod replay;
 mod results;
 #[cfg(test)]
 mod tests;
 
 use std::fs;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,17 +25,17 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use quorate_check::{
     Checks, Engine, Run, Settings, Shard, Table, conclusion, junit, passed, undecided,
-    write_diagrams, write_report,
+    write_counterexamples, write_diagrams, write_report,
 };
-use quorate_model::{Counterexample, Search};
-use signal_hook::consts::SIGINT;
-use signal_hook::iterator::Signals;
+use quorate_model::Search;
 
 use self::designs::{Descriptions, descriptions, refuted};
 use self::progress::Display;
+use self::replay::replay;
 use self::results::{Results, remarks};
 use crate::bounds::BoundArgs;
-use crate::invocation::program;
+use crate::interrupt::on_interrupt;
+use crate::invocation::{program, quoted};
 use crate::protocols::{Protocols, ScopeName, chosen, some_titles};
 use crate::{Failure, Outcome};
 
@@ -166,7 +167,7 @@ pub struct CheckArgs {
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
 
-    /// Where to write the sequence diagram of a counterexample.
+    /// Where to write the sequence diagram of a counterexample, and its file for --replay.
     #[arg(long, value_name = "DIR", default_value = ".")]
     diagrams: PathBuf,
 
@@ -186,8 +187,8 @@ Examples:
   {program} check --scope ci --shard 1/4
   {program} check --list --scope deep
 
-Exit status: 0 if every property holds and everything that must be reachable was reached; 1 if not, or if a \
-limit or a bound left it undecided; 130 after an interrupt.",
+Exit status: 0 if every property was decided and holds; 1 if one is violated or undecided; 130 after SIGINT or \
+SIGTERM.",
         program = program()
     )
 }
@@ -217,7 +218,8 @@ impl CheckArgs {
             self.descriptions = descriptions(&all);
         }
         let interrupt = on_interrupt()?;
-        let results = self.look(all, &interrupt)?;
+        self.write_planned(&all);
+        let results = self.look(all, &interrupt);
         let outcome = self.tell(&results, interrupt.load(Ordering::Relaxed))?;
         match &self.gaps {
             Some(file) if outcome == Outcome::Holds => {
@@ -268,7 +270,7 @@ impl CheckArgs {
         ))
     }
 
-    fn look(&self, all: Vec<Checks>, interrupt: &Arc<AtomicBool>) -> Result<Results, Failure> {
+    fn look(&self, all: Vec<Checks>, interrupt: &Arc<AtomicBool>) -> Results {
         let count = all.iter().map(|checks| checks.tasks().len()).sum();
         let display = Arc::new(Display::new(count));
         let (begun, shown) = (Arc::clone(&display), Arc::clone(&display));
@@ -294,17 +296,27 @@ impl CheckArgs {
         let width = all.iter().map(|checks| checks.name().len()).max();
         let mut results = Results::new(width.unwrap_or(0));
         for checks in all {
-            if settings.is_interrupted() {
-                break;
-            }
-            let runs = checks.run(&settings);
-            let runs = runs.map_err(|error| Failure::Fault(error.to_string()))?;
+            let runs = checks.run_all(&settings);
             if reports_early && passed(&runs) && !settings.is_interrupted() {
                 display.above(|| results.report(&runs));
             }
             results.runs.extend(runs);
         }
-        Ok(results)
+        results
+    }
+
+    /// Writes the files with every property undecided, so that a process that is killed does not leave the green report
+    /// of an earlier run. A failure shows again when the results are written.
+    fn write_planned(&self, all: &[Checks]) {
+        let mut files = self.json.iter().chain(&self.junit);
+        // A pipe or a terminal would get both versions.
+        if files.all(|file| {
+            fs::symlink_metadata(file)
+                .ok()
+                .is_none_or(|kind| kind.is_file())
+        }) {
+            self.write(&Vec::from_iter(all.iter().flat_map(Checks::planned)));
+        }
     }
 
     /// Writes the files, prints the result, and says how it ended.
@@ -317,7 +329,8 @@ impl CheckArgs {
             eprintln!("{}: {failure}", program());
         }
         printed.map_err(Failure::local("printing the result"))?;
-        Ok(match passed(runs) {
+        // Only a shard can have no runs.
+        Ok(match runs.is_empty() || passed(runs) {
             _ if is_interrupted => Outcome::Interrupted,
             false => Outcome::Refuted,
             true if failures.is_empty() => Outcome::Holds,
@@ -338,6 +351,10 @@ impl CheckArgs {
                 lines.extend(files.map(|file| format!("diagram: {}", file.display())));
             }
             Err(error) => failed("writing a diagram to", &self.diagrams, error),
+        }
+        match write_counterexamples(runs, &self.diagrams) {
+            Ok(files) => lines.extend(files.iter().map(|file| self.replay_line(file))),
+            Err(error) => failed("writing a counterexample to", &self.diagrams, error),
         }
         if let Some(directory) = &self.report {
             let shard = self.shard.map(|shard| format!(", shard {shard}"));
@@ -360,6 +377,15 @@ impl CheckArgs {
             failed("writing", file, error);
         }
         (lines, failures)
+    }
+
+    fn replay_line(&self, file: &Path) -> String {
+        let scope = match self.scope {
+            ScopeName::Quick => String::new(),
+            scope => format!(" --scope {}", scope.text()),
+        };
+        let file = quoted(&file.to_string_lossy());
+        format!("replay: {} check{scope} --replay {file}", program())
     }
 
     fn print(&self, results: &Results, files: &[String], is_interrupted: bool) -> io::Result<()> {
@@ -395,53 +421,6 @@ impl CheckArgs {
     }
 }
 
-/// Takes the steps of the counterexample in `file` again, in the configuration that it is of.
-fn replay(file: &Path, all: Vec<Checks>) -> Result<Outcome, Failure> {
-    let shown = file.display();
-    let text =
-        quorate_process::text::read(file).map_err(Failure::local(format!("reading {shown}")))?;
-    let refused = |why: &dyn std::fmt::Display| Failure::Usage(format!("{shown}: {why}"));
-    let counterexample: Counterexample = text.parse().map_err(|why| refused(&why))?;
-    let name = &counterexample.configuration;
-    // Several protocols may have a configuration of that name: the counterexample is of the one that it fits.
-    let (mut replays, mut mismatches) = (Vec::new(), Vec::new());
-    for checks in all {
-        let protocol = checks.name().to_owned();
-        let present = Counterexample {
-            configuration: checks.present_title(name).to_owned(),
-            ..counterexample.clone()
-        };
-        let configurations = checks.configurations();
-        let mut configurations = configurations.filter(|one| one.title() == present.configuration);
-        replays.extend(configurations.find_map(|configuration| {
-            let replayed = configuration.replay(&present);
-            replayed
-                .map_err(|why| mismatches.push(format!("{protocol}: {why}")))
-                .ok()
-        }));
-    }
-    let replayed = match &replays[..] {
-        [replayed] => replayed,
-        [] if mismatches.is_empty() => {
-            return Err(refused(&format!(
-                "no configuration in this scope is called {name:?}"
-            )));
-        }
-        [] => return Err(refused(&mismatches.join("; "))),
-        _ => {
-            return Err(refused(&format!(
-                "several protocols have a configuration {name:?}; name one: check PROTOCOL --replay FILE"
-            )));
-        }
-    };
-    let told = writeln!(io::stdout(), "{}: {replayed}", counterexample.violates);
-    told.map_err(Failure::local("printing the result"))?;
-    Ok(match replayed.passed() {
-        true => Outcome::Holds,
-        false => Outcome::Refuted,
-    })
-}
-
 fn list(all: &[Checks]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let print = |error| Failure::local("printing the list")(error);
@@ -468,23 +447,4 @@ fn list(all: &[Checks]) -> Result<(), Failure> {
     let scopes = ScopeName::value_variants().iter();
     let scopes: Vec<_> = scopes.map(|scope| scope.text()).collect();
     writeln!(out, "scopes: {}", scopes.join(", ")).map_err(print)
-}
-
-/// A flag that the first interrupt sets; the second ends the process at once.
-pub(crate) fn on_interrupt() -> Result<Arc<AtomicBool>, Failure> {
-    let flag = Arc::new(AtomicBool::new(false));
-    let set = Arc::clone(&flag);
-    let signals = Signals::new([SIGINT]);
-    let mut signals = signals.map_err(Failure::local("waiting for signals"))?;
-    std::thread::spawn(move || {
-        for _ in signals.forever() {
-            if set.swap(true, Ordering::Relaxed) {
-                std::process::exit(Outcome::Interrupted as i32);
-            }
-            if io::stderr().is_terminal() {
-                eprintln!("\nstopping; interrupt again to stop at once");
-            }
-        }
-    });
-    Ok(flag)
 }

@@ -69,6 +69,7 @@ mod check;
 #[cfg(test)]
 mod echo;
 mod explore;
+mod interrupt;
 mod invocation;
 mod protocols;
 mod simulate;

@@ -10,17 +10,19 @@ use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use clap::{Args, Command};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_check::{Checks, IDLE, REQUESTS, Shard};
+use quorate_model::Watchdog;
 use quorate_simulator::{
     Campaign, Keep, Limits, Minimal, Plan, RunReport, Runner, Time, campaign, minimise,
 };
 use serde_json::{Value, json};
 
-use crate::check::on_interrupt;
+use crate::interrupt::on_interrupt;
 use crate::invocation::{program, quoted, without_options};
 use crate::protocols::{Protocols, ScopeName};
 use crate::{Failure, Outcome};
@@ -64,7 +66,7 @@ pub struct SimulateArgs {
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
 
-    /// Begin no run after this many seconds on the wall clock.
+    /// Begin no run after this many seconds on the wall clock; the result says how many seeds were run.
     #[arg(long, value_name = "SECONDS", value_parser = crate::whole_seconds)]
     timeout: Option<u64>,
 
@@ -281,9 +283,9 @@ impl SimulateArgs {
     }
 
     /// Runs seed after seed, until `stop` is set.
-    fn many<'a>(&self, simulated: &'a Simulated<'a>, stop: &AtomicBool) -> Found<'a> {
+    fn many<'a>(&self, simulated: &'a Simulated<'a>, stop: &Arc<AtomicBool>) -> Found<'a> {
         let seeds = |runs| self.shard.unwrap_or_default().seeds(self.seed, runs);
-        let (seed, runs) = seeds(self.runs.unwrap_or(RUNS));
+        let (seed, mut runs) = seeds(self.runs.unwrap_or(RUNS));
         let bar = if io::stderr().is_terminal() {
             let style = ProgressStyle::with_template("{prefix}: {pos} of {len} runs, {elapsed}");
             let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
@@ -302,14 +304,15 @@ impl SimulateArgs {
             go_on: self.keep_going,
             stop,
         };
-        let mut found = campaign(simulated.run, limits, &|_| bar.inc(1));
+        let campaign = |limits| watched(simulated, limits, stop, &|_| bar.inc(1));
+        let mut found = campaign(limits);
         // All shards must agree on the number of seeds, so it cannot depend on the results of one.
         let is_open = self.runs.is_none() && self.shard.is_none();
-        if is_open && found.failures.is_empty() && has_few_requests(&found) {
-            let runs = RUNS_OF_FEW_REQUESTS;
+        if is_open && found.failures.is_empty() && found.runs == runs && has_few_requests(&found) {
+            runs = RUNS_OF_FEW_REQUESTS;
             bar.set_length(runs);
             bar.set_position(0);
-            found = campaign(simulated.run, Limits { runs, ..limits }, &|_| bar.inc(1));
+            found = campaign(Limits { runs, ..limits });
         }
         bar.finish_and_clear();
         let first = found.failures.first();
@@ -320,6 +323,7 @@ impl SimulateArgs {
         });
         Found {
             simulated,
+            planned: runs,
             campaign: found,
             small,
         }
@@ -328,6 +332,7 @@ impl SimulateArgs {
     fn to_text(&self, found: &Found<'_>) -> String {
         let Found {
             simulated,
+            planned,
             campaign,
             small,
         } = found;
@@ -337,6 +342,12 @@ impl SimulateArgs {
         }
         text += &idle(campaign, self.seconds);
         text += "\n";
+        if campaign.failures.is_empty() && campaign.runs < *planned {
+            text += &format!(
+                "ended early: {} of {planned} seeds were run\n",
+                campaign.runs
+            );
+        }
         for report in &campaign.failures {
             let plan = Plan::new(report.seed, self.seconds);
             text += &format!("FAILED: {}\n", report.outcome());
@@ -352,6 +363,7 @@ impl SimulateArgs {
     fn to_json(&self, found: &Found<'_>) -> Value {
         let Found {
             simulated,
+            planned,
             campaign,
             small,
         } = found;
@@ -361,6 +373,7 @@ impl SimulateArgs {
         json!({
             "protocol": simulated.name,
             "runs": campaign.runs,
+            "planned_runs": planned,
             "virtual_seconds": campaign.lasted.as_seconds(),
             "wall_seconds": campaign.wall.as_secs_f64(),
             "steps": campaign.steps,
@@ -378,8 +391,41 @@ impl SimulateArgs {
 /// What many runs of a protocol came to.
 struct Found<'a> {
     simulated: &'a Simulated<'a>,
+    /// The number of seeds that were to be run.
+    planned: u64,
     campaign: Campaign,
     small: Option<Minimal>,
+}
+
+/// Runs a campaign, and ends the process if a run does not return after the time limit or an interrupt.
+fn watched(
+    simulated: &Simulated<'_>,
+    limits: Limits<'_>,
+    interrupt: &Arc<AtomicBool>,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Campaign {
+    let watchdog = Watchdog {
+        // A run that began before the limit is completed, which takes longer the more virtual time it has.
+        timeout: (limits.wall).map(|wall| wall + Duration::from_secs(limits.seconds)),
+        rss_max_bytes: None,
+        interrupt: Some(Arc::clone(interrupt)),
+        activity_max: Duration::MAX,
+        activities: Arc::default(),
+    };
+    let (_running, ended) = mpsc::channel::<()>();
+    let (name, interrupt) = (simulated.name.to_owned(), Arc::clone(interrupt));
+    std::thread::spawn(move || {
+        if watchdog.run(Box::new(move || ended.recv())).is_err() {
+            eprintln!(
+                "undecided: a run of {name} has not ended; `check` names a step that does not return"
+            );
+            std::process::exit(match interrupt.load(Ordering::Relaxed) {
+                true => Outcome::Interrupted,
+                false => Outcome::Refuted,
+            } as i32);
+        }
+    });
+    campaign(simulated.run, limits, progress)
 }
 
 fn list(all: &[Simulated<'_>]) -> String {

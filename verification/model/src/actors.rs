@@ -15,7 +15,7 @@ mod view;
 
 pub(crate) use erased::{AnyActorSystem, NodeStates};
 pub use explore::explore_in_stateright;
-pub(crate) use model::{Actors, Snapshot};
+pub(crate) use model::{Actors, Snapshot, Stepper};
 pub use scenario::{ActorHistory, ActorScenario, ActorScenarioError, ModelActor, ModelHistory};
 pub use system::{ActorState, ActorSystem};
 

@@ -1,10 +1,11 @@
 //! Values that are shared between states and hashed once.
 
 use ahash::RandomState;
+use std::any::Any;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A shared, immutable value with its hash.
 ///
@@ -23,6 +24,8 @@ pub struct Cached<T>(Arc<Inner<T>>);
 struct Inner<T> {
     hash: u64,
     value: T,
+    /// The value in the types of its protocol, once it was needed; see [`Cached::converted`].
+    converted: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
 /// The 64-bit hash of `value` under the checker's fixed seeds.
@@ -43,6 +46,7 @@ impl<T: Hash> Cached<T> {
         Cached(Arc::new(Inner {
             hash: fixed_hash(&value),
             value,
+            converted: OnceLock::new(),
         }))
     }
 }
@@ -50,7 +54,11 @@ impl<T: Hash> Cached<T> {
 impl<T> Cached<T> {
     /// Keeps `value` without its hash, for states that no search compares.
     pub(crate) fn unhashed(value: T) -> Self {
-        Cached(Arc::new(Inner { hash: 0, value }))
+        Cached(Arc::new(Inner {
+            hash: 0,
+            value,
+            converted: OnceLock::new(),
+        }))
     }
 
     /// The value, to be changed; without its hash from now on.
@@ -60,7 +68,24 @@ impl<T> Cached<T> {
     {
         let inner = Arc::make_mut(&mut self.0);
         inner.hash = 0;
+        inner.converted.take();
         &mut inner.value
+    }
+
+    /// The result of `convert`, which is called only once for each shared value.
+    pub(crate) fn converted<U: Hash + Send + Sync + 'static>(
+        &self,
+        convert: fn(&T) -> U,
+    ) -> Cached<U> {
+        let converted = self
+            .0
+            .converted
+            .get_or_init(|| Cached::new(convert(self)).0);
+        Cached(
+            Arc::clone(converted)
+                .downcast()
+                .expect("a value is converted to one type"),
+        )
     }
 
     /// The hash of the value, computed when it was made.

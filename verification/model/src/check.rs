@@ -5,19 +5,20 @@ mod found;
 
 pub(crate) use self::found::{Example, Outcome};
 
-use self::found::{Examples, Found};
-use crate::erased::Erased;
+use self::found::{Examples, Found, Planned};
+use crate::any::AnyProtocol;
 use crate::memory::{default_memory_limit, rss_bytes};
 use crate::protocol::Expectation;
 use crate::report::{Report, Stop};
 use crate::step::panic_text;
 use crate::trace::PathStep;
+use crate::watchdog::{Abandoned, Activities, Watchdog};
 use crate::{Covered, LivenessError, NO_SYMMETRY, Protocol, System, Trace, Tuning};
 use stateright::{Checker, CheckerBuilder, HasDiscoveries, Model, Path};
 use std::hash::Hash;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,9 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How often progress is told.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A step that takes longer than this is taken for an endless loop.
+const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// In which order states are visited. Both orders visit all of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,6 +88,18 @@ impl Default for Options {
     }
 }
 
+impl Options {
+    pub(crate) fn watchdog(&self) -> Watchdog {
+        Watchdog {
+            timeout: self.timeout,
+            rss_max_bytes: self.rss_max_bytes,
+            interrupt: self.interrupt.clone(),
+            activity_max: STEP_TIME_MAX,
+            activities: Arc::default(),
+        }
+    }
+}
+
 /// The progress of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Progress {
@@ -106,7 +122,7 @@ pub struct Progress {
 /// Why a check gave no result.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CheckError {
-    /// A property, or another of the protocol's functions that judge states, panicked.
+    /// One of the protocol's functions panicked, other than a step or a property.
     #[error("a worker of the search panicked: {0}")]
     Worker(String),
     /// The bounds exclude the initial state.
@@ -129,10 +145,6 @@ pub enum CheckError {
 /// # Errors
 ///
 /// See [`CheckError`]. A violated property is no error.
-///
-/// # Panics
-///
-/// As [`System::new`].
 pub fn check<P: Protocol>(protocol: P, options: Options) -> Result<Report, CheckError> {
     check_covered(protocol, options, &Tuning::default()).map(|covered| covered.report)
 }
@@ -142,78 +154,72 @@ pub fn check<P: Protocol>(protocol: P, options: Options) -> Result<Report, Check
 /// # Errors
 ///
 /// As [`check()`].
-///
-/// # Panics
-///
-/// As [`System::new`].
 pub fn check_covered<P: Protocol>(
     protocol: P,
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
-    // Without optimisation, the time to compile a search is most of its cost.
-    #[cfg(debug_assertions)]
-    return check_few(protocol, options, tuning);
-    #[cfg(not(debug_assertions))]
-    check_many(protocol, options, tuning)
+    let protocol = Arc::new(protocol);
+    if tuning.actors.is_some() || options.search == Search::Dfs {
+        return check_any(AnyProtocol::shared(protocol), options, tuning);
+    }
+    let planned = Planned::new(&*protocol, &options, tuning);
+    let begin = move |plan: &Plan<'_>| plan.breadth_first(plan.system(&protocol));
+    judge(planned, Box::new(begin), options, tuning)
 }
 
-/// With a search that is compiled for this protocol.
-#[cfg_attr(debug_assertions, allow(dead_code))]
-fn check_many<P: Protocol>(
-    protocol: P,
+/// [`check_covered`] with engines that are already compiled.
+pub(crate) fn check_any(
+    protocol: Arc<AnyProtocol>,
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
-    let protocol = Arc::new(protocol);
+    let planned = Planned::new(&*protocol, &options, tuning);
     if let Some(network) = tuning.actors {
-        return actors::check(&protocol, network, options, tuning);
+        return actors::check(planned, &protocol, network, options, tuning);
     }
-    let begin = |plan: &Plan<'_>| match plan.search {
-        Search::Bfs => Box::new(Searching::new(plan.of(plan.system(&protocol)).spawn_bfs())),
-        Search::Dfs => plan.begin(Erased::new(plan.system(&protocol))),
+    let begin = move |plan: &Plan<'_>| match plan.search {
+        Search::Bfs => plan.breadth_first(plan.system(&protocol)),
+        Search::Dfs => Box::new(Searching::new(plan.of(plan.system(&protocol)).spawn_dfs())),
     };
-    judge(&*protocol, &begin, options, tuning)
+    judge(planned, Box::new(begin), options, tuning)
 }
 
-/// Explores every state of a protocol with few of them: slower than [`check`], and compiled in a fraction of the time.
-pub(crate) fn check_few<P: Protocol>(
-    protocol: P,
+type Begin = Box<dyn Fn(&Plan<'_>) -> Box<dyn Running> + Send>;
+
+fn judge(
+    planned: Planned,
+    begin: Begin,
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
-    let protocol = Arc::new(protocol);
-    if let Some(network) = tuning.actors {
-        return actors::check(&protocol, network, options, tuning);
-    }
-    let begin = |plan: &Plan<'_>| plan.begin(Erased::new(plan.system(&protocol)));
-    judge(&*protocol, &begin, options, tuning)
-}
-
-type Begin<'a> = &'a dyn Fn(&Plan<'_>) -> Box<dyn Running>;
-
-fn judge<P: Protocol>(
-    protocol: &P,
-    begin: Begin<'_>,
-    options: Options,
-    tuning: &Tuning,
-) -> Result<Covered<Report>, CheckError> {
-    let bounds = tuning.applied_to(protocol.bounds());
-    let bounds = bounds.list(protocol.nodes().len());
-    let threads = options.threads;
-    let found = search(begin, options, tuning)?;
-    Ok(found.report(protocol.name().to_owned(), bounds, threads))
-}
-
-fn search(begin: Begin<'_>, mut options: Options, tuning: &Tuning) -> Result<Found, CheckError> {
     if options.threads == 0 {
         return Err(CheckError::NoThreads);
     }
+    if let Some(refusal) = planned.refusal() {
+        return Ok(planned.undecided(None, Some(refusal)));
+    }
+    let watchdog = options.watchdog();
+    let (limits, tuning) = (watchdog.clone(), tuning.clone());
+    match watchdog.run(Box::new(move || search(&begin, options, &tuning, &limits))) {
+        Ok(found) => Ok(found?.report(planned)),
+        Err(Abandoned::Panicked(text)) => Err(CheckError::Worker(text)),
+        Err(Abandoned::Stuck(stop, reason)) => Ok(planned.undecided(Some(stop), reason)),
+    }
+}
+
+fn search(
+    begin: &Begin,
+    mut options: Options,
+    tuning: &Tuning,
+    limits: &Watchdog,
+) -> Result<Found, CheckError> {
     let mut first = Plan {
         search: options.search,
         threads: options.threads,
         states_max: options.states_max,
-        timeout: options.timeout,
+        limits,
+        began: Instant::now(),
         shortening: false,
         symmetry: tuning.uses_symmetry(),
         tuning,
@@ -222,7 +228,6 @@ fn search(begin: Begin<'_>, mut options: Options, tuning: &Tuning) -> Result<Fou
     if let Some(asymmetry) = found.outcome.asymmetry.take() {
         let wasted = found.elapsed;
         first.symmetry = false;
-        first.timeout = first.timeout.map(|limit| limit.saturating_sub(wasted));
         found = first.watch(begin(&first), &mut options)?;
         found.elapsed += wasted;
         let note = format!("{NO_SYMMETRY}, because {asymmetry}");
@@ -239,7 +244,6 @@ fn search(begin: Begin<'_>, mut options: Options, tuning: &Tuning) -> Result<Fou
             search: Search::Bfs,
             threads: 1,
             states_max: Some(options.shorten_states_max),
-            timeout: options.timeout,
             shortening: true,
             ..first
         };
@@ -288,16 +292,6 @@ impl<P: Protocol> Searched for System<P> {
         shortens: bool,
     ) -> (&'static str, Example) {
         System::example(self, slot, path, shortens)
-    }
-}
-
-impl Searched for Erased {
-    fn watched(&self) -> &dyn Watched {
-        Erased::watched(self)
-    }
-
-    fn example(&self, slot: usize, path: Steps<Self>, shortens: bool) -> (&'static str, Example) {
-        Erased::example(self, slot, path, shortens)
     }
 }
 
@@ -354,7 +348,9 @@ struct Plan<'a> {
     search: Search,
     threads: usize,
     states_max: Option<usize>,
-    timeout: Option<Duration>,
+    limits: &'a Watchdog,
+    /// The time limit is for all searches of a check together.
+    began: Instant,
     shortening: bool,
     symmetry: bool,
     tuning: &'a Tuning,
@@ -372,7 +368,8 @@ impl Plan<'_> {
     fn system<P: Protocol>(&self, protocol: &Arc<P>) -> System<P> {
         let bounds = self.tuning.applied_to(protocol.bounds());
         let system = System::bounded(Arc::clone(protocol), bounds);
-        let system = system.counting().stopping_at_violation();
+        let mut system = system.counting().stopping_at_violation();
+        system.repeated.activities = Arc::<Activities>::clone(&self.limits.activities);
         if self.symmetry {
             system.reduced()
         } else {
@@ -380,11 +377,8 @@ impl Plan<'_> {
         }
     }
 
-    fn begin(&self, system: Erased) -> Box<dyn Running> {
-        match self.search {
-            Search::Dfs => Box::new(Searching::new(self.of(system).spawn_dfs())),
-            Search::Bfs => Box::new(Searching::new(self.of(system).spawn_bfs())),
-        }
+    fn breadth_first<P: Protocol>(&self, system: System<P>) -> Box<dyn Running> {
+        Box::new(Searching::new(self.of(system).spawn_bfs()))
     }
 
     /// Waits for a search to end, and ends it when a limit is reached.
@@ -407,7 +401,7 @@ impl Plan<'_> {
             let rss = rss_bytes();
             peak_rss_bytes = peak_rss_bytes.max(rss);
             let progress = self.progress(&*running, began, told, rss);
-            stopped = stopped.or_else(|| self.limit(&progress, options));
+            stopped = stopped.or_else(|| self.limit(&progress));
             if stopped.is_some() {
                 running.system().set_stopped(true);
             }
@@ -484,22 +478,9 @@ impl Plan<'_> {
         }
     }
 
-    fn limit(&self, progress: &Progress, options: &Options) -> Option<Stop> {
-        let reached = |value: Option<u64>, limit: Option<u64>| match (value, limit) {
-            (Some(value), Some(limit)) => value >= limit,
-            _ => false,
-        };
-        let interrupt = options.interrupt.as_ref();
-        if interrupt.is_some_and(|flag| flag.load(Ordering::Relaxed)) {
-            Some(Stop::Interrupted)
-        } else if self.states_max.is_some_and(|max| progress.states >= max) {
-            Some(Stop::States)
-        } else if self.timeout.is_some_and(|max| progress.elapsed >= max) {
-            Some(Stop::Time)
-        } else if reached(progress.rss_bytes, options.rss_max_bytes) {
-            Some(Stop::Memory)
-        } else {
-            None
-        }
+    fn limit(&self, progress: &Progress) -> Option<Stop> {
+        let is_full = self.states_max.is_some_and(|max| progress.states >= max);
+        let limit = self.limits.limit(self.began.elapsed());
+        limit.or(is_full.then_some(Stop::States))
     }
 }

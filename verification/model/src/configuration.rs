@@ -1,16 +1,18 @@
 //! Configurations of any protocol in one list.
 //!
-//! There is a trait for each engine, because a search is compiled anew for every protocol: a configuration that is there
-//! for one engine does not cost the time of the other.
+//! There is a trait for each engine, because a protocol that implements one directly has that search compiled for its
+//! own types. [`boxed`] and [`liveness_checks`] use searches that are compiled once for all protocols.
 
+use crate::any::{AnyConfiguration, AnyProtocol};
 use crate::protocol::Bound;
 use crate::{
-    CheckError, Counterexample, Covered, Explorable, LivenessReport, Options, Protocol, Replay,
-    ReplayMismatch, Report, Tuning,
+    CheckError, Counterexample, Covered, Declared, Explorable, LivenessReport, Options, Protocol,
+    Replay, ReplayMismatch, Report, Tuning,
 };
 use crate::{check, check_covered, check_liveness, check_liveness_covered, explore_all, replay};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// A [`Protocol`] whose states are explored, without its types.
 pub trait Configuration {
@@ -21,6 +23,10 @@ pub trait Configuration {
     /// See [`Protocol::about`].
     fn description(&self) -> String {
         String::new()
+    }
+    /// The properties that the configuration declares, also those for the other engine; none by default.
+    fn declared(&self) -> Declared {
+        Declared::default()
     }
     /// See [`check()`](crate::check()).
     ///
@@ -80,6 +86,10 @@ impl<P: Protocol> Configuration for P {
         Protocol::about(self)
     }
 
+    fn declared(&self) -> Declared {
+        Declared::of(self)
+    }
+
     fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError> {
         check(*self, options)
     }
@@ -126,6 +136,10 @@ impl<C: Configuration> Configuration for Explained<C> {
         self.description.to_owned()
     }
 
+    fn declared(&self) -> Declared {
+        self.configuration.declared()
+    }
+
     fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError> {
         Box::new(self.configuration).check(options)
     }
@@ -158,6 +172,10 @@ pub trait LivenessCheck {
     fn title(&self) -> &str;
     /// The bounds, as in [`LivenessReport::bounds`].
     fn limits(&self) -> Vec<Bound>;
+    /// The properties that the configuration declares, also those for the other engine; none by default.
+    fn declared(&self) -> Declared {
+        Declared::default()
+    }
     /// See [`check_liveness`].
     ///
     /// # Errors
@@ -179,6 +197,18 @@ pub trait LivenessCheck {
     /// The configuration for [`explore_all`]; see [`Explorable::for_liveness`].
     fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
         None
+    }
+    /// Looks for the violation of a liveness property along the steps of `counterexample` and around them.
+    ///
+    /// # Errors
+    ///
+    /// See [`ReplayMismatch`]. By default, no counterexample fits.
+    fn replay_liveness(
+        self: Box<Self>,
+        counterexample: &Counterexample,
+        _tuning: &Tuning,
+    ) -> Result<Replay, ReplayMismatch> {
+        Err(ReplayMismatch::Property(counterexample.violates.clone()))
     }
     /// See [`Protocol::set_bound`].
     fn change_bound(&mut self, _name: &str, _limit: u64) -> bool {
@@ -211,19 +241,33 @@ impl<P: Protocol> LivenessCheck for P {
         Some(Explorable::for_liveness(*self))
     }
 
+    fn declared(&self) -> Declared {
+        Declared::of(self)
+    }
+
+    fn replay_liveness(
+        self: Box<Self>,
+        counterexample: &Counterexample,
+        tuning: &Tuning,
+    ) -> Result<Replay, ReplayMismatch> {
+        crate::liveness::replay(AnyProtocol::shared(Arc::new(*self)), counterexample, tuning)
+    }
+
     fn change_bound(&mut self, name: &str, limit: u64) -> bool {
         self.set_bound(name, limit)
     }
 }
 
 /// Configurations of one protocol, for the engine that explores states.
+///
+/// These build several times faster than configurations that are boxed directly, and search more slowly.
 pub fn boxed<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn Configuration>> {
-    let boxed = |one| Box::new(one) as Box<dyn Configuration>;
+    let boxed = |one| AnyConfiguration::new(one) as Box<dyn Configuration>;
     configurations.into_iter().map(boxed).collect()
 }
 
-/// Configurations of one protocol, for the engine that decides liveness.
+/// Configurations of one protocol, for the engine that decides liveness; see [`boxed`].
 pub fn liveness_checks<P: Protocol>(configurations: Vec<P>) -> Vec<Box<dyn LivenessCheck>> {
-    let boxed = |one| Box::new(one) as Box<dyn LivenessCheck>;
+    let boxed = |one| AnyConfiguration::new(one) as Box<dyn LivenessCheck>;
     configurations.into_iter().map(boxed).collect()
 }

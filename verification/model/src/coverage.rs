@@ -9,7 +9,7 @@ mod vacuity;
 
 pub(crate) use kind::{Shape, ShapeId, name};
 pub(crate) use tally::{Held, Tally};
-pub(crate) use vacuity::{Observed, Scrutiny};
+pub(crate) use vacuity::{Observed, Scrutiny, described};
 
 use std::fmt;
 

@@ -1,10 +1,7 @@
-//! A system without the types of its protocol.
-//!
-//! stateright's searches are compiled anew for every type of system, which takes longer than anything else in a
-//! build. So only the search that has to be fast is: the breadth-first one. The explorer, depth-first searches and
-//! checks of small designs run on an [`Erased`] system, for all protocols with the same code.
+//! The system of an [`AnyProtocol`] as the explorer and the replay use it.
 
 use crate::actors::{ActorNetwork, AnyActorSystem};
+use crate::any::AnyProtocol;
 use crate::cached::fixed_hash;
 use crate::check::{Example, Watched};
 use crate::explore::Look;
@@ -32,7 +29,7 @@ pub(crate) struct Part(Arc<dyn AnyPart>);
 type Parts = Vec<(Part, Option<Part>)>;
 
 impl Erased {
-    pub(crate) fn new<P: Protocol>(system: System<P>) -> Self {
+    pub(crate) fn new(system: System<AnyProtocol>) -> Self {
         Erased {
             listed: system.listed(),
             system: Arc::new(system),
@@ -195,7 +192,7 @@ impl<P: Protocol> AnySystem for System<P> {
 
     fn is_true(&self, slot: usize, of: &Part) -> bool {
         let property = &self.slots[slot].property;
-        property.is_true(state::<P>(of), self.protocol())
+        property.holds(state::<P>(of), self.protocol())
     }
 
     fn next_state(&self, from: &Part, by: &Part) -> Option<Part> {

@@ -14,6 +14,7 @@ pub(crate) use look::Look;
 
 use self::lassos::{Decide, Lassos};
 use self::search::{Search, Searched};
+use crate::any::AnyProtocol;
 use crate::counterexample::line;
 use crate::erased::{Erased, Part};
 use crate::trace::COPY;
@@ -329,7 +330,7 @@ impl Explorable {
     ///
     /// As [`System::new`].
     pub fn new<P: Protocol>(protocol: P) -> Self {
-        Explorable::shared(&Arc::new(protocol))
+        Explorable::of(&AnyProtocol::shared(Arc::new(protocol)))
     }
 
     /// A configuration whose page shows the liveness properties, and searches for their lassos.
@@ -338,13 +339,16 @@ impl Explorable {
     ///
     /// As [`System::new`].
     pub fn for_liveness<P: Protocol>(protocol: P) -> Self {
-        let protocol = Arc::new(protocol);
-        let explorable = Explorable::shared(&protocol);
+        Explorable::with_liveness(AnyProtocol::shared(Arc::new(protocol)))
+    }
+
+    pub(crate) fn with_liveness(protocol: Arc<AnyProtocol>) -> Self {
+        let explorable = Explorable::of(&protocol);
         Explorable {
             promises: protocol.liveness().titles(),
             decide: Some(Arc::new(move |options| {
                 let decided =
-                    crate::liveness::decide(Arc::clone(&protocol), options, &Tuning::default());
+                    crate::liveness::decide_any(Arc::clone(&protocol), options, &Tuning::default());
                 decided.map(|covered| covered.report)
             })),
             ..explorable
@@ -356,7 +360,7 @@ impl Explorable {
         &self.title
     }
 
-    fn shared<P: Protocol>(protocol: &Arc<P>) -> Self {
+    pub(crate) fn of(protocol: &Arc<AnyProtocol>) -> Self {
         let shared = Arc::clone(protocol);
         let renewed = move || Erased::new(System::new(Arc::clone(&shared)).counting());
         Explorable {

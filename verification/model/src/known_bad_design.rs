@@ -1,12 +1,14 @@
 //! A design that is known to be wrong: a check that refutes it has passed.
 
-use crate::check::check_few;
+use crate::any::AnyProtocol;
+use crate::check::check_any;
 use crate::protocol::Bound;
 use crate::replay;
 use crate::{
-    CheckError, Configuration, Counterexample, Covered, Explorable, Options, Protocol, Replay,
-    ReplayMismatch, Report, Tuning, Verdict,
+    CheckError, Configuration, Counterexample, Covered, Declared, Explorable, Options, Protocol,
+    Replay, ReplayMismatch, Report, Tuning, Verdict,
 };
+use std::sync::Arc;
 
 /// A protocol that must break a property.
 pub struct KnownBadDesign<P> {
@@ -32,6 +34,13 @@ impl<P: Protocol> Configuration for KnownBadDesign<P> {
         self.protocol.about()
     }
 
+    fn declared(&self) -> Declared {
+        Declared {
+            safety: vec![self.breaks.to_owned()],
+            ..Declared::default()
+        }
+    }
+
     fn check(self: Box<Self>, options: Options) -> Result<Report, CheckError> {
         let covered = self.check_covered(options, &Tuning::default());
         covered.map(|covered| covered.report)
@@ -42,7 +51,11 @@ impl<P: Protocol> Configuration for KnownBadDesign<P> {
         options: Options,
         tuning: &Tuning,
     ) -> Result<Covered<Report>, CheckError> {
-        let covered = check_few(self.protocol, options, tuning)?;
+        let covered = check_any(
+            AnyProtocol::shared(Arc::new(self.protocol)),
+            options,
+            tuning,
+        )?;
         Ok(Covered {
             report: turned(covered.report, self.breaks),
             ..covered

@@ -47,8 +47,8 @@
 //!
 //! # What a result means
 //!
-//! [`Verdict::Holds`] means: in every state within the [`Bounds`], but for hash collisions (see
-//! [`Cached`]). A `sometimes` property that is found shows that the bounds are wide enough for the
+//! [`Verdict::Holds`] means: in every state within the [`Bounds`] and in every state one step beyond them, but for hash
+//! collisions (see [`Cached`]). A `sometimes` property that is found shows that the bounds are wide enough for the
 //! thing it names. [`Report::complete`] tells whether the whole bounded space was explored.
 //! If a bound makes a kind of step impossible, or a property's premise never holds, the verdict is
 //! [`Verdict::Undecided`], and [`PropertyReport::reason`] names the bound. [`check_covered`] also returns the
@@ -56,12 +56,16 @@
 //! Whole behaviours are judged by [`check_liveness`], under the fairness that [`Liveness`] states.
 
 pub mod actors;
+mod any;
 mod cached;
 mod check;
 mod compat;
 mod configuration;
 mod counterexample;
 mod coverage;
+mod cut;
+mod declared;
+mod determinism;
 mod erased;
 mod explore;
 mod known_bad_design;
@@ -85,6 +89,7 @@ mod symmetry;
 mod system;
 mod trace;
 mod tuning;
+mod watchdog;
 mod xml;
 
 pub use cached::Cached;
@@ -96,6 +101,7 @@ pub use compat::{Lively, Misfit, hunt, hunt_with_liveness, lively};
 pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};
 pub use counterexample::{Counterexample, NoCounterexample};
 pub use coverage::{Category, Coverage, Covered};
+pub use declared::Declared;
 pub use explore::{Explorable, explore, explore_all};
 pub use known_bad_design::{KnownBadDesign, Specimen};
 pub use liveness::{
@@ -117,4 +123,6 @@ pub use symmetry::{NO_SYMMETRY, Renaming, Symmetry};
 pub use system::System;
 pub use trace::{ApplicationStep, Cycle, Effect, Trace, TraceStep, Underway, What};
 pub use tuning::Tuning;
+#[doc(hidden)]
+pub use watchdog::{Abandoned, Activities, Activity, Watchdog};
 pub use xml::escape;

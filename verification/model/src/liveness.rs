@@ -30,11 +30,11 @@
 //!
 //! Runs that leave the [`Bounds`](crate::Bounds), those with more messages in flight included, are cut off:
 //! [`LivenessReport::cut`] tells whether there are any. A violation is still real, since an action that leads outside
-//! counts as enabled and no cycle is fair because of a bound; a property that holds then holds for the runs that stay
-//! inside. The result is strongest if no run is cut off: a machine that answers each message and sends nothing unasked
-//! needs no bound.
+//! counts as enabled and no cycle is fair because of a bound. Without a violation, a property holds only if the bounds
+//! hide no stall: from every state that waits for the goal, fair steps must lead to it within the protocol's own bounds.
+//! Otherwise the property is undecided, and its trace leads to such a state. The result is strongest if no run is cut off.
 //!
-//! A property is [undecided](crate::Verdict::Undecided) instead if it would hold vacuously: if a bound cuts off every
+//! A property is [undecided](crate::Verdict::Undecided) also if it would hold vacuously: if a bound cuts off every
 //! step of some kind, if the premise of a *leads to* holds in no state, or if no run reaches the goal within the bounds.
 //!
 //! # Timing
@@ -55,14 +55,18 @@
 
 mod check;
 mod class;
+mod erased;
 mod followed;
+mod judge;
 mod model;
+mod replay;
 mod report;
 
-pub(crate) use check::decide;
+pub(crate) use check::decide_any;
 pub use check::{LivenessError, check_liveness, check_liveness_covered};
 pub use class::{Class, Pattern};
 pub use followed::Followed;
+pub(crate) use replay::replay;
 pub use report::{LivenessFinding, LivenessReport};
 
 use crate::{Protocol, State};
@@ -83,12 +87,17 @@ pub struct Liveness<P: Protocol> {
     same: Option<Same<P>>,
     fails: bool,
     enough: Option<usize>,
+    /// The timers for which `Protocol::fires` is an assumption.
+    held_back: Vec<Pattern>,
+    /// Whether a run may be continued beyond the protocol's own bounds.
+    continues: bool,
+    /// The bounds that no run may exceed.
+    never_exceeded: Vec<&'static str>,
 }
 
 type Condition<P> = Arc<dyn Fn(&State<P>, &P) -> bool + Send + Sync>;
 
 /// A property.
-#[derive(Clone)]
 struct Promise<P: Protocol> {
     name: String,
     form: Form,
@@ -168,29 +177,16 @@ impl<P: Protocol> Default for Liveness<P> {
             same: None,
             fails: false,
             enough: None,
+            held_back: Vec::new(),
+            continues: false,
+            never_exceeded: Vec::new(),
         }
     }
 }
 
 impl<P: Protocol> Clone for Liveness<P> {
     fn clone(&self) -> Self {
-        Liveness {
-            promises: self.promises.iter().map(Promise::cloned).collect(),
-            assumed: self.assumed.clone(),
-            without: self.without.clone(),
-            timing: self.timing.as_ref().map(|timing| Timing {
-                due: Arc::clone(&timing.due),
-                ..*timing
-            }),
-            losses: self.losses,
-            lossy: self.lossy.clone(),
-            same: self.same.as_ref().map(|same| Same {
-                digest: Arc::clone(&same.digest),
-                ..*same
-            }),
-            fails: self.fails,
-            enough: self.enough,
-        }
+        self.converted(&Arc::clone, &Arc::clone, &Arc::clone)
     }
 }
 
@@ -329,6 +325,38 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
+    /// Declares that [`Protocol::fires`] holds back the timers that `pattern` names as an assumption about time. Without
+    /// this, the rule is a bound, and a run that waits for such a timer is cut off.
+    #[must_use]
+    pub fn assume_held_back(mut self, pattern: Pattern) -> Self {
+        self.held_back.push(pattern);
+        self
+    }
+
+    /// Where the protocol's own bounds cut off every run to a goal, accepts one fair run without further faults that
+    /// reaches the goal beyond them. Use this for a bound on retries.
+    ///
+    /// One run cannot show a livelock that needs a particular schedule, so do not use this with a bound on a number that
+    /// such a livelock would raise, such as a ballot.
+    #[must_use]
+    pub fn continue_beyond_bounds(mut self) -> Self {
+        self.continues = true;
+        self
+    }
+
+    /// Makes the properties undecided if any run exceeds the protocol's bound of this name. A property that holds then
+    /// holds for any value of that bound.
+    #[must_use]
+    pub fn never_exceeding(mut self, bound: &'static str) -> Self {
+        self.never_exceeded.push(bound);
+        self
+    }
+
+    /// The names of the properties.
+    pub(crate) fn names(&self) -> Vec<String> {
+        Vec::from_iter(self.promises.iter().map(|promise| promise.name.clone()))
+    }
+
     /// Whether there are no properties.
     pub fn is_empty(&self) -> bool {
         self.promises.is_empty()
@@ -336,7 +364,7 @@ impl<P: Protocol> Liveness<P> {
 
     /// The titles of the findings that a check will have, in their order.
     pub(crate) fn titles(&self) -> Vec<String> {
-        let assumed = self.promises.iter().map(|promise| promise.name.clone());
+        let assumed = self.names().into_iter();
         let without = self.without.iter();
         let without = without.map(|one| format!("{}, without {}", one.property, one.label));
         assumed.chain(without).collect()
@@ -372,6 +400,15 @@ impl<P: Protocol> Liveness<P> {
         all.push(format!("losses: {}", self.losses));
         let lossy = self.lossy.iter();
         all.extend(lossy.map(|pattern| format!("{pattern} are lost without limit")));
+        let held_back = self.held_back.iter();
+        all.extend(
+            held_back.map(|pattern| format!("{pattern} fire only as the model's rule allows")),
+        );
+        if self.continues {
+            all.push(
+                "one fair run beyond the bounds stands for the runs that they cut off".to_owned(),
+            );
+        }
         if let Some(same) = &self.same {
             all.push(format!("states are the same except for {}", same.but_for));
         }

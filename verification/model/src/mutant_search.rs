@@ -12,12 +12,14 @@
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 
-use crate::check::check_few;
+use crate::any::AnyProtocol;
+use crate::check::check_any;
 use crate::{
     Effect, LivenessCheck, LivenessReport, Options, PropertyReport, Protocol, Report, Scope,
     Tuning, Verdict,
 };
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A bug that is not found by then counts as one that survives.
@@ -78,7 +80,8 @@ pub fn search_mutant_with_liveness<P: Protocol>(
             let named = scopes
                 .flat_map(configurations)
                 .find(|one| one.name() == title);
-            named.map(|one| check_few(one, options, &tuning).map(|found| tell(&found.report)))
+            let named = named.map(|one| AnyProtocol::shared(Arc::new(one)));
+            named.map(|one| check_any(one, options, &tuning).map(|found| tell(&found.report)))
         }
     };
     match checked {

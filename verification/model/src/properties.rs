@@ -12,33 +12,42 @@
 //! For each state and each of its properties, stateright looks into a map that all threads share, which costs more than most
 //! conditions. So a search that ends at a violation shows it few slots: see [`System::watched`].
 
+use crate::declared::duplicate;
 use crate::protocol::Expectation;
 use crate::state::{Envelope, Node};
 use crate::{Bounds, Property, Protocol, State, System};
 use quorate_machine::Machine;
 use stateright::Model;
-use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A property and whether it has been decided: violated, or an example found.
 pub(crate) struct Slot<P: Protocol> {
     pub(crate) property: Property<P>,
-    decided: AtomicBool,
+    pub(crate) decided: AtomicBool,
     /// Whether the property has no premise, or a state has satisfied it.
     pub(crate) has_applied: AtomicBool,
 }
 
 /// The properties of `protocol`, the built-in ones first.
-pub(crate) fn slots<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Slot<P>> {
+pub(crate) fn all<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Property<P>> {
     let mut all = built_in(protocol, bounds);
     all.extend(protocol.properties());
-    assert!(
-        all.len() <= SLOTS,
-        "{} properties, and no more than {SLOTS} are possible",
-        all.len()
-    );
-    let names: HashSet<_> = all.iter().map(|property| property.name).collect();
-    assert_eq!(names.len(), all.len(), "two properties have the same name");
+    all
+}
+
+/// The reason why a search cannot have properties of these names, if there is one.
+pub(crate) fn refusal(names: &[&str]) -> Option<String> {
+    let count = names.len();
+    let too_many = || format!("{count} properties, and no more than {SLOTS} are possible");
+    duplicate(names).or_else(|| (count > SLOTS).then(too_many))
+}
+
+/// A slot for each of [`all`] properties.
+pub(crate) fn slots<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Slot<P>> {
+    let all = all(protocol, bounds);
+    if let Some(reason) = refusal(&Vec::from_iter(all.iter().map(|property| property.name))) {
+        panic!("{reason}");
+    }
     all.into_iter()
         .map(|property| Slot {
             has_applied: AtomicBool::new(property.premise.is_none()),
@@ -50,7 +59,8 @@ pub(crate) fn slots<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Slot<P>> 
 
 /// Name of the built-in property that every message in flight is backed by its sender's disk.
 pub const BACKED: &str = "a released message is backed by its sender's disk";
-/// Name of the built-in property that no machine panics, messages itself for ever, or fails `Protocol::stepped`.
+/// Name of the built-in property that no step panics, has two results, messages itself for ever, or fails
+/// `Protocol::stepped`.
 pub const NO_FAILURE: &str = "no step panics or goes on for ever";
 /// Name of the built-in property that a crash can lose unsynced records. The crash itself is the next step, always
 /// enabled.
@@ -61,21 +71,20 @@ pub const RECOVERS: &str = "a node recovers";
 pub const RESTORED: &str = "a node that has lost its disk returns";
 
 fn built_in<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Property<P>> {
-    let mut all = vec![
-        Property::always_because(BACKED, backed),
-        Property::always_because(NO_FAILURE, |state: &State<P>, protocol: &P| {
-            let mut nodes = protocol.nodes().iter().zip(state.nodes());
-            nodes.try_for_each(|(id, node)| match node {
-                Node::Failed { reason, .. } => Err(format!("{id}: {reason}")),
-                _ => Ok(()),
-            })
-        }),
-    ];
+    let mut all = vec![Property::always_because(BACKED, backed)];
+    // These come before `NO_FAILURE`, so that a refused step is reported under the name of its own property.
+    for name in protocol.step_properties() {
+        all.push(Property::always(name, move |state: &State<P>, _: &P| {
+            let mut nodes = state.nodes();
+            !nodes.any(|node| matches!(node, Node::Failed { reason, .. } if **reason == *name))
+        }));
+    }
+    all.push(Property::always_because(NO_FAILURE, no_failure));
     // Said of the state before the crash, and by counting crashes: a flag of its own in every state
     // would double the states.
     if bounds.crashes > 0 {
         // Records that say nothing are those of a machine that never writes any.
-        if size_of::<<P::Machine as Machine>::Record>() > 0 {
+        if protocol.has_records() {
             let crashes = bounds.crashes;
             all.push(Property::sometimes(
                 CRASH_LOSES,
@@ -96,6 +105,14 @@ fn built_in<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Property<P>> {
         }));
     }
     all
+}
+
+pub(crate) fn no_failure<P: Protocol>(state: &State<P>, protocol: &P) -> Result<(), String> {
+    let mut nodes = protocol.nodes().iter().zip(state.nodes());
+    nodes.try_for_each(|(id, node)| match node {
+        Node::Failed { reason, .. } => Err(format!("{id}: {reason}")),
+        _ => Ok(()),
+    })
 }
 
 fn backed<P: Protocol>(state: &State<P>, protocol: &P) -> Result<(), String> {
@@ -162,7 +179,7 @@ impl<P: Protocol> System<P> {
 
     /// The slot of the invariant that `state` violates, among those that `slot` stands for.
     pub(crate) fn culprit(&self, mut slot: usize, state: &State<P>) -> usize {
-        while self.is_joined(slot + 1) && self.slots[slot].property.is_true(state, &self.protocol) {
+        while self.is_joined(slot + 1) && self.slots[slot].property.holds(state, &self.protocol) {
             slot += 1;
         }
         slot
@@ -178,10 +195,12 @@ impl<P: Protocol> System<P> {
         if decided.load(Ordering::Relaxed) || self.is_stopped() {
             return quiet;
         }
-        if !has_applied.load(Ordering::Relaxed) && property.applies(state, &self.protocol) {
+        let reports = property.holds(state, &self.protocol) != quiet;
+        if !has_applied.load(Ordering::Relaxed)
+            && (reports || property.applies(state, &self.protocol))
+        {
             has_applied.store(true, Ordering::Relaxed);
         }
-        let reports = property.is_true(state, &self.protocol) != quiet;
         // Of two threads that find something at the same time, one reports.
         let first = reports && !decided.swap(true, Ordering::Relaxed);
         if first && property.expectation == Expectation::Always {
@@ -229,4 +248,5 @@ macro_rules! slot_conditions {
 slot_conditions! {
     0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23
     24 25 26 27 28 29 30 31 32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47
+    48 49 50 51 52 53 54 55 56 57 58 59 60 61 62 63
 }

@@ -1,9 +1,13 @@
 //! The interface that a protocol implements to be model checked.
 
+use crate::any::{AnyProtocol, typed};
 use crate::explore::fields;
-use crate::{Liveness, State, Symmetry, Up};
+use crate::step::panic_text;
+use crate::{Cached, Liveness, Node, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId, Value};
 use serde::{Deserialize, Serialize};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 pub(crate) const CRASHES: &str = "crashes";
 pub(crate) const DUPLICATIONS: &str = "duplications";
@@ -113,8 +117,14 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The reasons that [`Protocol::stepped`] can return. Reports list each as a property of its own.
+    fn step_properties(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Whether an armed timer of `node` may fire in `state`. It is a bound like any other, to be named
-    /// in [`Bounds::own`].
+    /// in [`Bounds::own`]: a liveness check counts a timer that is held back as cut off, unless
+    /// [`Liveness::assume_held_back`] declares the rule an assumption.
     fn fires(
         &self,
         _state: &State<Self>,
@@ -130,6 +140,18 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         false
     }
 
+    /// [`Protocol::is_busy`] for a shared node, which a protocol without types converts only once.
+    #[doc(hidden)]
+    fn is_node_busy(&self, node: &Cached<Node<Self::Machine>>) -> bool {
+        node.up().is_some_and(|up| self.is_busy(up))
+    }
+
+    /// Whether the machine's records can hold anything.
+    #[doc(hidden)]
+    fn has_records(&self) -> bool {
+        size_of::<<Self::Machine as Machine>::Record>() > 0
+    }
+
     /// Equal messages from one node to another that can be in flight together. With 1, one that is sent again while it
     /// is in flight is the same message: that it arrives twice is what [`Bounds::duplications`] are for. Protocols that
     /// repeat requests have far fewer states this way; one that counts arrivals needs more.
@@ -138,7 +160,7 @@ pub trait Protocol: Sized + Send + Sync + 'static {
     }
 
     /// The name of one of the protocol's own bounds that `state` exceeds, such as terms or log lengths. Such a state is
-    /// not explored.
+    /// not explored, but its invariants are evaluated.
     ///
     /// List each name in [`Bounds::own`], so that it is printed beside the result.
     fn exceeded(&self, _state: &State<Self>) -> Option<&'static str> {
@@ -431,6 +453,38 @@ impl<P: Protocol> Property<P> {
         match &self.condition {
             Condition::Plain(condition) => condition(state, protocol),
             Condition::Reasoned(condition) => condition(state, protocol).is_ok(),
+        }
+    }
+
+    /// [`Property::is_true`] for a search. A panic counts as the result that the search reports, so that it has a path.
+    pub(crate) fn holds(&self, state: &State<P>, protocol: &P) -> bool {
+        let result = catch_unwind(AssertUnwindSafe(|| self.is_true(state, protocol)));
+        result.unwrap_or(self.expectation == Expectation::Sometimes)
+    }
+
+    /// The message of the panic that evaluating the property causes, if it does.
+    pub(crate) fn panic(&self, state: &State<P>, protocol: &P) -> Option<String> {
+        let payload = catch_unwind(AssertUnwindSafe(|| self.is_true(state, protocol))).err()?;
+        Some(format!("the property panicked: {}", panic_text(&*payload)))
+    }
+
+    /// The same property of the protocol without its types.
+    pub(crate) fn erased(self, protocol: &Arc<P>) -> Property<AnyProtocol> {
+        fn erased<P: Protocol, T: 'static>(
+            over: Over<P, T>,
+            protocol: &Arc<P>,
+        ) -> Over<AnyProtocol, T> {
+            let protocol = Arc::clone(protocol);
+            Box::new(move |state, _| over(&typed(state), &protocol))
+        }
+        Property {
+            name: self.name,
+            expectation: self.expectation,
+            condition: match self.condition {
+                Condition::Plain(over) => Condition::Plain(erased(over, protocol)),
+                Condition::Reasoned(over) => Condition::Reasoned(erased(over, protocol)),
+            },
+            premise: self.premise.map(|over| erased(over, protocol)),
         }
     }
 

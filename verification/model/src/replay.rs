@@ -4,6 +4,7 @@
 //! action of the same kind is taken instead. Where a step is not enabled any more, the protocol does something else
 //! now; so the states around the path are searched before the counterexample counts as refuted.
 
+use crate::any::AnyProtocol;
 use crate::counterexample::line;
 use crate::erased::{Erased, Part};
 use crate::trace::COPY;
@@ -14,7 +15,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// States that are searched around the steps that can still be taken.
-const STATES_MAX: usize = 10_000;
+pub(crate) const STATES_MAX: usize = 10_000;
 
 /// The outcome of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,6 +149,13 @@ pub fn replay<P: Protocol>(
     protocol: P,
     counterexample: &Counterexample,
 ) -> Result<Replay, ReplayMismatch> {
+    replay_any(AnyProtocol::shared(Arc::new(protocol)), counterexample)
+}
+
+pub(crate) fn replay_any(
+    protocol: Arc<AnyProtocol>,
+    counterexample: &Counterexample,
+) -> Result<Replay, ReplayMismatch> {
     let name = line(protocol.name());
     if name != counterexample.configuration {
         return Err(ReplayMismatch::Configuration(
@@ -161,10 +169,8 @@ pub fn replay<P: Protocol>(
         in_flight: usize::MAX,
         ..protocol.bounds().clone()
     };
-    let system = Erased::new(System::bounded(Arc::new(protocol), bounds));
-    let is_violated = |(name, expectation): &(&str, Expectation)| {
-        *expectation == Expectation::Always && line(name) == counterexample.violates
-    };
+    let system = Erased::new(System::bounded(protocol, bounds));
+    let is_violated = |(name, _): &(&str, Expectation)| line(name) == counterexample.violates;
     let Some(slot) = system.listed().iter().position(is_violated) else {
         return Err(ReplayMismatch::Property(counterexample.violates.clone()));
     };
@@ -311,7 +317,12 @@ impl Walk {
     }
 
     fn is_violated(&self, at: usize) -> bool {
-        !self.system.is_true(self.slot, &self.reached[at].state)
+        let state = &self.reached[at].state;
+        match self.system.listed()[self.slot] {
+            (_, Expectation::Always) => !self.system.is_true(self.slot, state),
+            // Such a property fails in a state only by a panic.
+            (name, Expectation::Sometimes) => self.system.reason(name, state).is_some(),
+        }
     }
 
     /// The way to a state that violates the property.
@@ -335,7 +346,7 @@ impl Walk {
 pub(crate) const LOST: &str = "lost, ";
 
 /// The offer with the text of `step`; if there is none, of those of its kind, by the same nodes, the one most like it.
-fn closest(step: &str, offers: Vec<(Part, String)>) -> Option<Part> {
+pub(crate) fn closest<A>(step: &str, offers: Vec<(A, String)>) -> Option<A> {
     let alike = |text: &str| {
         let ahead = step.bytes().zip(text.bytes());
         let behind = step.bytes().rev().zip(text.bytes().rev());
@@ -343,7 +354,7 @@ fn closest(step: &str, offers: Vec<(Part, String)>) -> Option<Part> {
         ahead + behind.take_while(|(a, b)| a == b).count()
     };
     let same = kind(step, &[]);
-    let mut best: Option<(usize, Part)> = None;
+    let mut best: Option<(usize, A)> = None;
     for (action, text) in offers {
         if text == step {
             return Some(action);
@@ -357,7 +368,7 @@ fn closest(step: &str, offers: Vec<(Part, String)>) -> Option<Part> {
 }
 
 /// A step without its values, and without the names of `nodes`: `n → n: Copy` of `n1 → n2: Copy { view: 3 }`.
-fn kind(step: &str, nodes: &[String]) -> String {
+pub(crate) fn kind(step: &str, nodes: &[String]) -> String {
     let (head, value) = step.split_once(": ").unwrap_or((step, ""));
     let anonymous = |word: &str| {
         let name = word.trim_end_matches("'s");

@@ -82,13 +82,18 @@ impl<P: Protocol> System<P> {
             let Some(next) = next.flatten() else {
                 continue;
             };
-            if self.exceeds(&state, &action, &next) {
+            if self.leaves_out(&state, &action) {
                 return None;
             }
             path.push((std::mem::replace(&mut state, next), Some(action)));
-            if property.is_true(&state, self.protocol()) == wanted {
+            // Only the last state of a counterexample may be beyond the bounds.
+            let is_within = self.exceeded(&state).is_none();
+            if (is_within || !wanted) && property.holds(&state, self.protocol()) == wanted {
                 path.push((state, None));
                 return Some(path);
+            }
+            if !is_within {
+                return None;
             }
         }
         None

@@ -5,7 +5,9 @@ mod orbits;
 
 pub(crate) use mirror::Mirror;
 
+use crate::any::{AnyMachine, AnyTimer, AnyValue};
 use quorate_machine::{Machine, NodeId};
+use std::sync::Arc;
 
 /// The work for each transition grows with the number of permutations, so no more than these are used.
 const PERMUTATIONS_MAX: usize = 120;
@@ -23,23 +25,25 @@ pub type Renaming<'a> = &'a dyn Fn(NodeId) -> NodeId;
 ///
 /// A machine needs no code to rename the ids in its states or messages. The checker finds the renamed values by taking
 /// each step of a node again at the other nodes, and thereby verifies that all of them react alike. It also compares the
-/// properties, bounds and requests of the first 20 000 states, and of every 64th state after them, with those of their
-/// permutations. If it finds a difference, it says so and searches again without symmetry.
+/// properties, bounds and possible steps of every state with those of its permutations.
+/// If it finds a difference, it says so and searches again without symmetry.
 ///
 /// Ties that are broken by node id, as in the ballots of Paxos, are not symmetric.
 pub struct Symmetry<M: Machine> {
     groups: Vec<Vec<NodeId>>,
-    commands: fn(&M::Command, Renaming<'_>) -> M::Command,
-    timers: fn(M::Timer, Renaming<'_>) -> M::Timer,
+    commands: Rename<M::Command>,
+    timers: Rename<M::Timer>,
 }
+
+type Rename<T> = Arc<dyn Fn(&T, Renaming<'_>) -> T + Send + Sync>;
 
 /// No nodes are interchangeable.
 impl<M: Machine> Default for Symmetry<M> {
     fn default() -> Self {
         Symmetry {
             groups: Vec::new(),
-            commands: |command, _| command.clone(),
-            timers: |timer, _| timer,
+            commands: Arc::new(|command, _| command.clone()),
+            timers: Arc::new(|timer, _| *timer),
         }
     }
 }
@@ -48,7 +52,8 @@ impl<M: Machine> Clone for Symmetry<M> {
     fn clone(&self) -> Self {
         Symmetry {
             groups: self.groups.clone(),
-            ..*self
+            commands: Arc::clone(&self.commands),
+            timers: Arc::clone(&self.timers),
         }
     }
 }
@@ -89,7 +94,7 @@ impl<M: Machine> Symmetry<M> {
     #[must_use]
     pub fn commands(self, rename: fn(&M::Command, Renaming<'_>) -> M::Command) -> Self {
         Symmetry {
-            commands: rename,
+            commands: Arc::new(rename),
             ..self
         }
     }
@@ -98,8 +103,22 @@ impl<M: Machine> Symmetry<M> {
     #[must_use]
     pub fn timers(self, rename: fn(M::Timer, Renaming<'_>) -> M::Timer) -> Self {
         Symmetry {
-            timers: rename,
+            timers: Arc::new(move |timer, renaming| rename(*timer, renaming)),
             ..self
+        }
+    }
+
+    /// The same symmetry for the machine without its types.
+    pub(crate) fn erased(self) -> Symmetry<AnyMachine> {
+        let Symmetry {
+            groups,
+            commands,
+            timers,
+        } = self;
+        Symmetry {
+            groups,
+            commands: Arc::new(move |one: &AnyValue, by| AnyValue::new(commands(one.get(), by))),
+            timers: Arc::new(move |one: &AnyTimer, by| AnyTimer::new(timers(&one.get(), by))),
         }
     }
 

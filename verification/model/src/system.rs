@@ -2,6 +2,8 @@
 
 use crate::cached::fixed_hash;
 use crate::coverage::{Held, Shape, ShapeId, Tally};
+use crate::cut::Harmless;
+use crate::determinism::Repeated;
 use crate::pool::Parts;
 use crate::properties::{self, Slot};
 use crate::protocol::{CRASHES, DUPLICATIONS, IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
@@ -23,6 +25,8 @@ pub struct System<P: Protocol> {
     pub(crate) bounds: Bounds,
     pub(crate) parts: Parts<P>,
     recent: Recent<P>,
+    pub(crate) repeated: Repeated,
+    pub(crate) harmless: Harmless,
     /// Present in a search that reports its coverage.
     pub(crate) tally: Option<Tally>,
     /// Present in a search with symmetry reduction.
@@ -74,6 +78,8 @@ impl<P: Protocol> System<P> {
             bounds,
             parts: Parts::default(),
             recent: Recent::new(),
+            repeated: Repeated::new(),
+            harmless: Harmless::new(),
             tally: None,
             mirror: None,
             stopped: AtomicBool::new(false),
@@ -121,7 +127,8 @@ impl<P: Protocol> System<P> {
     pub(crate) fn reason(&self, name: &str, state: &State<P>) -> Option<String> {
         let mut properties = self.slots.iter().map(|slot| &slot.property);
         let property = properties.find(|property| property.name == name)?;
-        property.reason(state, &self.protocol)
+        let panic = property.panic(state, &self.protocol);
+        panic.or_else(|| property.reason(state, &self.protocol))
     }
 
     /// A property that must always hold is violated.
@@ -161,8 +168,9 @@ impl<P: Protocol> System<P> {
         if let Action::Lose(envelope) = action {
             return Some((step::lose(state, envelope), ShapeId::LOSS));
         }
+        let index = action.node(&*self.protocol)?;
         let play = || {
-            let mut played = step::play(&*self.protocol, &self.parts, state, action, &mut ())?;
+            let mut played = self.play(state, index, action)?;
             if let Some(tally) = &self.tally {
                 played.shape = tally.shape(&Shape::outline(&played));
             }
@@ -171,7 +179,7 @@ impl<P: Protocol> System<P> {
             }
             Some(Arc::new(played))
         };
-        let node = &state.nodes[action.node(&*self.protocol)?];
+        let node = &state.nodes[index];
         let played = self
             .recent
             .get_or_play(node, &state.clients, action, play)?;
@@ -186,6 +194,12 @@ impl<P: Protocol> System<P> {
         }
         let name = || self.protocol.exceeded(state).unwrap_or(UNNAMED_BOUND);
         (!self.protocol.within(state)).then(name)
+    }
+
+    /// Whether `state` is visited only for the invariant that it violates. A search that a violation ends never expands
+    /// such a state, so it need not ask.
+    pub(crate) fn is_beyond(&self, state: &State<P>) -> bool {
+        !self.stops_at_violation && self.exceeded(state).is_some()
     }
 
     /// The actions that a search takes in `state`.
@@ -226,7 +240,7 @@ impl<P: Protocol> System<P> {
                 continue;
             };
             running += 1;
-            if self.protocol.is_busy(up) {
+            if self.protocol.is_node_busy(&state.nodes[index]) {
                 let mut requests = Vec::new();
                 self.protocol.requests(state, &mut requests);
                 let requests = requests.iter().filter(|request| request.node == *id);
@@ -272,8 +286,13 @@ impl<P: Protocol> System<P> {
         action: &Action<P::Machine>,
         after: &State<P>,
     ) -> bool {
+        self.leaves_out(before, action) || self.exceeded(after).is_some()
+    }
+
+    /// Whether the bounds keep a search from taking `action`.
+    pub(crate) fn leaves_out(&self, before: &State<P>, action: &Action<P::Machine>) -> bool {
         let bounds = &self.bounds;
-        let is_left_out = match action {
+        match action {
             Action::Crash(_) => before.spent.crashes >= bounds.crashes,
             Action::Duplicate(envelope) => {
                 before.spent.duplications >= bounds.duplications
@@ -286,14 +305,13 @@ impl<P: Protocol> System<P> {
             Action::Request(Request { node, .. }) => !self.takes_events(before, *node),
             Action::Deliver(envelope) => !self.takes_events(before, envelope.to),
             _ => false,
-        };
-        is_left_out || self.exceeded(after).is_some()
+        }
     }
 
     /// Whether the node runs, and is not too [busy](Protocol::is_busy).
     pub(crate) fn takes_events(&self, state: &State<P>, id: NodeId) -> bool {
-        let node = node_index(&*self.protocol, id).and_then(|node| state.nodes[node].up());
-        node.is_some_and(|up| !self.protocol.is_busy(up))
+        let node = node_index(&*self.protocol, id).map(|node| &state.nodes[node]);
+        node.is_some_and(|node| node.up().is_some() && !self.protocol.is_node_busy(node))
     }
 
     fn is_open(&self, state: &State<P>, limits: Limits, id: NodeId) -> bool {
@@ -328,7 +346,8 @@ impl<P: Protocol> System<P> {
                 let id = self.protocol.nodes()[index];
                 let due = up.timers.iter().copied().filter(|timer| {
                     !limits.events
-                        || self.protocol.fires(state, id, *timer) && !self.protocol.is_busy(up)
+                        || self.protocol.fires(state, id, *timer)
+                            && !self.protocol.is_node_busy(&state.nodes[index])
                 });
                 actions.extend(due.map(|timer| Action::Timeout(index, timer)));
                 if !up.unsynced.is_empty() {
@@ -399,7 +418,7 @@ impl<P: Protocol> Model for System<P> {
     type Action = Action<P::Machine>;
 
     fn init_states(&self) -> Vec<State<P>> {
-        let mut state = step::initial(&*self.protocol, &self.parts);
+        let mut state = self.initial();
         if self.tally.is_some() && self.exceeded(&state).is_some() {
             return Vec::new();
         }
@@ -408,7 +427,7 @@ impl<P: Protocol> Model for System<P> {
     }
 
     fn actions(&self, state: &State<P>, actions: &mut Vec<Self::Action>) {
-        if self.is_stopped() {
+        if self.is_stopped() || self.is_beyond(state) {
             return;
         }
         self.bounded_actions(state, actions);
@@ -424,12 +443,8 @@ impl<P: Protocol> Model for System<P> {
     /// A counting search applies the bounds here, where the shape of the step is known.
     fn next_state(&self, last_state: &State<P>, action: Self::Action) -> Option<State<P>> {
         let (mut next, shape) = self.advance(last_state, &action)?;
-        if let Some(tally) = &self.tally {
-            if let Some(bound) = self.exceeded(&next) {
-                tally.cut(shape, bound);
-                return None;
-            }
-            tally.taken(shape, next.spent);
+        if self.tally.is_some() && !self.admits(&next, shape) {
+            return None;
         }
         if let Some(mirror) = &self.mirror {
             next.orbit = mirror.orbit(&next);
@@ -438,7 +453,7 @@ impl<P: Protocol> Model for System<P> {
     }
 
     fn within_boundary(&self, state: &State<P>) -> bool {
-        self.tally.is_some() || self.exceeded(state).is_none()
+        self.tally.is_some() || self.exceeded(state).is_none() || self.violates_invariant(state)
     }
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {

@@ -372,13 +372,6 @@ impl Trace {
                 write!(f, "  {}", sent(sent_in))?;
             }
             f.write_char('\n')?;
-            // In a cycle, losses are an assumption of their own.
-            if matches!(step.what, What::Lose { .. }) && self.cycle.is_none() {
-                writeln!(
-                    f,
-                    "        the network keeps no more than the bound on messages in flight"
-                )?;
-            }
             for effect in &step.effects {
                 writeln!(f, "        {effect}")?;
             }

@@ -1,7 +1,7 @@
 //! The runs of a check, and their summary, of which some lines are printed before the check ends.
 
 use quorate_check::{Run, Summary};
-use quorate_model::{NO_SYMMETRY, Verdict};
+use quorate_model::NO_SYMMETRY;
 use std::io::{self, Write};
 
 /// The runs so far.
@@ -49,14 +49,5 @@ pub(super) fn remarks(runs: &[Run]) -> String {
             text += &format!("note: {note} ({protocol}, configuration `{part}`)\n");
         }
     }
-    let holds = |run: &&Run| run.findings.iter().any(|one| one.verdict == Verdict::Holds);
-    let cut = runs.iter().filter(holds).filter(|run| run.cuts_off_runs());
-    let checks = match cut.count() {
-        0 => return text,
-        1 => "1 liveness check holds".to_owned(),
-        count => format!("{count} liveness checks hold"),
-    };
-    text + &format!(
-        "note: {checks} only for runs that stay within the bounds; --tables shows what each bound cut off\n"
-    )
+    text
 }

@@ -11,6 +11,7 @@ use quorate_machine::{Machine, NodeId};
 use stateright::actor::{
     ActorModel, ActorModelAction, ActorModelState, Envelope, Id, LossyNetwork, Network,
 };
+use std::any::Any;
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -28,7 +29,32 @@ pub(crate) struct Actors<P: Protocol> {
 }
 
 /// A state of [`Actors`]. It is always accompanied by its *view*: the same state as a [`State`], which properties read.
-pub(crate) struct Snapshot<P: Protocol>(pub(super) Arc<ActorsState<P>>);
+#[derive(Clone)]
+pub(crate) struct Snapshot(Arc<dyn Any + Send + Sync>);
+
+impl Snapshot {
+    pub(super) fn get<P: Protocol>(&self) -> &ActorsState<P> {
+        self.0.downcast_ref().expect("a state of this actor model")
+    }
+}
+
+/// The steps of [`Actors`]. A search that holds them as a trait object does not compile the actor model for its protocol.
+pub(crate) trait Stepper<P: Protocol> {
+    /// The initial state with its view.
+    fn initial(&self) -> (Snapshot, State<P>);
+
+    /// Takes `action` in `state`, like [`System::advance`], and returns the new view. `system` only names the step's shape.
+    fn advance(
+        &self,
+        system: &System<P>,
+        state: &mut Snapshot,
+        view: &State<P>,
+        action: &Action<P::Machine>,
+    ) -> Option<(State<P>, ShapeId)>;
+
+    /// Drops the messages of `state` that were removed from its `view`.
+    fn follow(&self, state: &mut Snapshot, view: &State<P>);
+}
 
 /// Lends the configuration of a node from its protocol.
 struct NodeConfig<P>(Arc<P>, NodeId);
@@ -75,22 +101,22 @@ impl<P: Protocol> Actors<P> {
     pub(super) fn clients(&self) -> Id {
         Id::from(self.protocol().nodes().len())
     }
+}
 
-    /// The initial state with its view.
-    pub(crate) fn initial(&self) -> (Snapshot<P>, State<P>) {
+impl<P: Protocol> Stepper<P> for Actors<P> {
+    fn initial(&self) -> (Snapshot, State<P>) {
         let (state, view) = Step::initial(self);
         (Snapshot(Arc::new(state)), view)
     }
 
-    /// Takes `action` in `state`, like [`System::advance`], and returns the new view. `system` only names the step's shape.
-    pub(crate) fn advance(
+    fn advance(
         &self,
         system: &System<P>,
-        state: &mut Snapshot<P>,
+        state: &mut Snapshot,
         view: &State<P>,
         action: &Action<P::Machine>,
     ) -> Option<(State<P>, ShapeId)> {
-        let taken = Step::take(self, &state.0, view, action, None)?;
+        let taken = Step::take(self, state.get::<P>(), view, action, None)?;
         let shape = match (&system.tally, action.node(self.protocol())) {
             (Some(tally), Some(node)) => {
                 let local = |view: &State<P>| (view.nodes[node].clone(), view.clients.clone());
@@ -109,10 +135,9 @@ impl<P: Protocol> Actors<P> {
         Some((taken.view, shape))
     }
 
-    /// Drops the messages of `state` that were removed from its `view`.
-    pub(crate) fn follow(&self, state: &mut Snapshot<P>, view: &State<P>) {
-        if state.0.network.len() > view.network.len() {
-            *state = Snapshot(Arc::new(Step::follow(self, &state.0, view)));
+    fn follow(&self, state: &mut Snapshot, view: &State<P>) {
+        if state.get::<P>().network.len() > view.network.len() {
+            *state = Snapshot(Arc::new(Step::follow(self, state.get::<P>(), view)));
         }
     }
 }
@@ -130,10 +155,4 @@ fn record_output<P: Protocol>(
     let node = protocol.nodes()[usize::from(sent.src)];
     protocol.output(&mut clients, node, output);
     Some(Cached::new(clients))
-}
-
-impl<P: Protocol> Clone for Snapshot<P> {
-    fn clone(&self) -> Self {
-        Snapshot(Arc::clone(&self.0))
-    }
 }

@@ -1,6 +1,6 @@
 //! A protocol's `ActorModel`, restricted to the protocol's bounds.
 
-use super::model::{Actors, ActorsAction, ActorsState, Snapshot};
+use super::model::{Actors, ActorsAction, ActorsState, Snapshot, Stepper};
 use super::step::Step;
 use super::{ActorNetwork, view};
 use crate::properties::Judge;
@@ -28,7 +28,7 @@ pub(super) type PathStep<P> = (ActorState<P>, Option<Action<<P as Protocol>::Mac
 
 /// A state of an [`ActorSystem`].
 pub struct ActorState<P: Protocol> {
-    actors: Snapshot<P>,
+    actors: Snapshot,
     /// The same state in the form that properties read, with the counts of faults.
     view: State<P>,
 }
@@ -111,13 +111,13 @@ impl<P: Protocol> ActorSystem<P> {
             if let Some(action) = action {
                 Step::take(
                     &self.actors,
-                    &state.actors.0,
+                    state.actors.get::<P>(),
                     &state.view,
                     &action,
                     Some(&mut steps),
                 );
             }
-            last = (*state.actors.0).clone();
+            last = state.actors.get::<P>().clone();
         }
         let svg = self.actors.model.as_svg(super::path_of(steps, last)?)?;
         // stateright leaves room for labels of only 30 characters.
@@ -137,7 +137,10 @@ impl<P: Protocol> Model for ActorSystem<P> {
 
     fn actions(&self, state: &ActorState<P>, actions: &mut Vec<Self::Action>) {
         let view = &state.view;
-        if self.system.is_stopped() || view.nodes().any(Node::has_failed) {
+        if self.system.is_stopped()
+            || self.system.is_beyond(view)
+            || view.nodes().any(Node::has_failed)
+        {
             return;
         }
         if view.network.len() > self.system.bounds.in_flight {
@@ -148,7 +151,9 @@ impl<P: Protocol> Model for ActorSystem<P> {
             requests.retain(|request| self.system.takes_events(view, request.node));
             actions.extend(requests.into_iter().map(Action::Request));
             let mut offered = Vec::new();
-            self.actors.model.actions(&state.actors.0, &mut offered);
+            self.actors
+                .model
+                .actions(state.actors.get::<P>(), &mut offered);
             for action in offered {
                 self.offer(view, action, actions);
             }
@@ -161,13 +166,8 @@ impl<P: Protocol> Model for ActorSystem<P> {
         let mut actors = state.actors.clone();
         let (view, shape) =
             (self.actors).advance(&self.system, &mut actors, &state.view, &action)?;
-        let exceeded = self.system.exceeded(&view);
-        match (&self.system.tally, exceeded) {
-            (Some(tally), Some(bound)) => tally.cut(shape, bound),
-            (Some(tally), None) => tally.taken(shape, view.spent),
-            (None, _) => {}
-        }
-        exceeded.is_none().then_some(ActorState { actors, view })
+        let is_admitted = self.system.admits(&view, shape);
+        is_admitted.then_some(ActorState { actors, view })
     }
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {
@@ -209,13 +209,13 @@ impl<P: Protocol> Clone for ActorState<P> {
 
 impl<P: Protocol> PartialEq for ActorState<P> {
     fn eq(&self, other: &Self) -> bool {
-        self.view.spent == other.view.spent && self.actors.0 == other.actors.0
+        self.view.spent == other.view.spent && self.actors.get::<P>() == other.actors.get::<P>()
     }
 }
 
 impl<P: Protocol> Hash for ActorState<P> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        (&self.actors.0, self.view.spent).hash(hasher);
+        (self.actors.get::<P>(), self.view.spent).hash(hasher);
     }
 }
 

@@ -1,7 +1,8 @@
 //! The safety check of a protocol's actor model, and its comparison with Quorate's model.
 
-use super::{Example, Plan, Running, Searched, Searching, Steps, Watched, judge};
+use super::{Example, Plan, Planned, Running, Searched, Searching, Steps, Watched, judge};
 use crate::actors::{ActorNetwork, AnyActorSystem, NodeStates, SAME_STATES};
+use crate::any::AnyProtocol;
 use crate::cached::fixed_hash;
 use crate::{CheckError, Covered, Expectation, Options, PropertyReport, Protocol, Report};
 use crate::{System, Trace, Tuning, Verdict};
@@ -13,20 +14,22 @@ use std::sync::Arc;
 const STATES_RATIO_MAX: usize = 10;
 
 /// Searches the actor model with stateright's breadth-first checker.
-pub(super) fn check<P: Protocol>(
-    protocol: &Arc<P>,
+pub(super) fn check(
+    planned: Planned,
+    protocol: &Arc<AnyProtocol>,
     network: ActorNetwork,
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
     let reached = Arc::new(NodeStates::default());
-    let begin = |plan: &Plan<'_>| {
-        let system = AnyActorSystem::new(plan.system(protocol), network);
-        spawn(plan, system.recording(Arc::clone(&reached)))
+    let (searched, recorded) = (Arc::clone(protocol), Arc::clone(&reached));
+    let begin = move |plan: &Plan<'_>| {
+        let system = AnyActorSystem::new(plan.system(&searched), network);
+        spawn(plan, system.recording(Arc::clone(&recorded)))
     };
-    let mut covered = judge(&**protocol, &begin, options, tuning)?;
+    let mut covered = judge(planned, Box::new(begin), options, tuning)?;
     let report = &mut covered.report;
-    if network == ActorNetwork::Unordered && report.complete() {
+    if network == ActorNetwork::Unordered && report.complete() && report.unique > 0 {
         let system = System::bounded(Arc::clone(protocol), tuning.applied_to(protocol.bounds()));
         let ours = node_states(&system, STATES_RATIO_MAX * report.unique);
         report

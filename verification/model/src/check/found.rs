@@ -5,13 +5,74 @@ use crate::coverage::{Observed, Scrutiny, Tally};
 use crate::protocol::{Bound, Expectation};
 use crate::report::{PropertyReport, Report, Stop, Verdict};
 use crate::trace::PathStep;
-use crate::{Covered, Protocol, System, Trace};
+use crate::{Covered, Options, Protocol, System, Trace, Tuning, properties};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The longest example of a `sometimes` property that a report holds; counterexamples have no limit.
 const EXAMPLE_STEPS_MAX: usize = 200;
+
+/// A search before it begins.
+pub(super) struct Planned {
+    protocol: String,
+    bounds: Vec<Bound>,
+    threads: usize,
+    properties: Vec<(&'static str, Expectation)>,
+    began: Instant,
+}
+
+impl Planned {
+    pub(super) fn new<P: Protocol>(protocol: &P, options: &Options, tuning: &Tuning) -> Self {
+        let bounds = tuning.applied_to(protocol.bounds());
+        let properties = properties::all(protocol, &bounds);
+        Planned {
+            protocol: protocol.name().to_owned(),
+            bounds: bounds.list(protocol.nodes().len()),
+            threads: options.threads,
+            properties: Vec::from_iter(properties.iter().map(|one| (one.name, one.expectation))),
+            began: Instant::now(),
+        }
+    }
+
+    /// The reason why the search cannot begin, if there is one.
+    pub(super) fn refusal(&self) -> Option<String> {
+        properties::refusal(&Vec::from_iter(
+            self.properties.iter().map(|(name, _)| *name),
+        ))
+    }
+
+    /// The report of a search that has no result.
+    pub(super) fn undecided(
+        self,
+        stopped: Option<Stop>,
+        reason: Option<String>,
+    ) -> Covered<Report> {
+        let properties = self
+            .properties
+            .iter()
+            .map(|(name, expectation)| PropertyReport {
+                name: (*name).to_owned(),
+                expectation: *expectation,
+                verdict: Verdict::Undecided,
+                length: None,
+                trace: reason.clone().map(Trace::undecided),
+            });
+        Covered::from(Report {
+            properties: properties.collect(),
+            protocol: self.protocol,
+            bounds: self.bounds,
+            threads: self.threads,
+            states: 0,
+            unique: 0,
+            depth: 0,
+            seconds: self.began.elapsed().as_secs_f64(),
+            peak_rss_bytes: None,
+            initial_rss_bytes: None,
+            stopped,
+        })
+    }
+}
 
 /// What one search found.
 pub(super) struct Found {
@@ -33,6 +94,8 @@ pub(super) type Examples = HashMap<&'static str, Example>;
 /// An example or counterexample.
 pub(crate) struct Example {
     steps: usize,
+    /// Whether the property is violated, or has panicked.
+    is_violation: bool,
     pub(crate) trace: Option<Trace>,
 }
 
@@ -90,12 +153,21 @@ impl<P: Protocol> System<P> {
         mut path: Vec<PathStep<P>>,
         shortens: bool,
     ) -> (&'static str, Example) {
-        let violated = self.slots[slot].property.expectation == Expectation::Always;
-        if let Some((last, _)) = path.last().filter(|_| violated) {
-            slot = self.culprit(slot, last);
+        let mut violated = self.slots[slot].property.expectation == Expectation::Always;
+        let mut has_panicked = false;
+        if let Some((last, _)) = path.last() {
+            if violated {
+                slot = self.culprit(slot, last);
+            }
+            has_panicked = self.slots[slot]
+                .property
+                .panic(last, self.protocol())
+                .is_some();
+            violated |= has_panicked;
         }
         let name = self.slots[slot].property.name;
-        if shortens {
+        // Each attempt to shorten the path would print the panic again.
+        if shortens && !has_panicked {
             path = self.shortened(slot, path);
             self.complete_example(name, &mut path);
         }
@@ -105,7 +177,14 @@ impl<P: Protocol> System<P> {
             ..Trace::new(self.protocol(), &path)
         });
         let steps = path.len() - 1;
-        (name, Example { steps, trace })
+        (
+            name,
+            Example {
+                steps,
+                is_violation: violated,
+                trace,
+            },
+        )
     }
 }
 
@@ -126,13 +205,14 @@ impl Found {
         }
     }
 
-    pub(super) fn report(
-        mut self,
-        protocol: String,
-        bounds: Vec<Bound>,
-        threads: usize,
-    ) -> Covered<Report> {
-        let properties = std::mem::take(&mut self.properties);
+    pub(super) fn report(mut self, planned: Planned) -> Covered<Report> {
+        let Planned {
+            protocol,
+            bounds,
+            threads,
+            properties,
+            ..
+        } = planned;
         let properties = properties
             .into_iter()
             .map(|(name, expectation)| self.verdict(name, expectation))
@@ -159,8 +239,8 @@ impl Found {
     fn verdict(&mut self, name: &'static str, expectation: Expectation) -> PropertyReport {
         let example = self.examples.remove(name);
         let verdict = match (expectation, &example, self.stopped) {
-            (Expectation::Always, Some(_), _) => Verdict::Violated,
-            (Expectation::Sometimes, Some(_), _) => Verdict::Found,
+            (_, Some(example), _) if example.is_violation => Verdict::Violated,
+            (_, Some(_), _) => Verdict::Found,
             (_, None, Some(_)) => Verdict::Undecided,
             (Expectation::Always, None, None) => Verdict::Holds,
             (Expectation::Sometimes, None, None) => Verdict::NotFound,

@@ -8,6 +8,9 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
+/// The beginning of the name under which the timers that a protocol holds back are counted.
+pub(super) const TIMER_RULE: &str = "the rule for timer ";
+
 /// Sets of counters. Threads take them in turn, so up to this many workers never wait for each other.
 const STRIPES: usize = 64;
 
@@ -197,7 +200,7 @@ impl Tally {
                 coverage.add(Category::CutOff, bound, *count);
             }
             for (_, timer, count) in &counts.timers {
-                let rule = format!("the rule for timer {timer}");
+                let rule = format!("{TIMER_RULE}{timer}");
                 coverage.add(Category::CutOff, &rule, *count);
                 coverage.add(Category::Timer, timer, 0);
             }

@@ -7,9 +7,12 @@
 //! the protocol's own whose limit is 0, and timers that [`Protocol::fires`](crate::Protocol::fires) holds back.
 
 use super::kind::{Cause, MESSAGE};
+use super::tally::TIMER_RULE;
 use super::{Category, Coverage, Shape, Tally};
 use crate::Bounds;
 use crate::protocol::{IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
+
+const IDLE: &str = "nothing happens in this model: no request, message or timer changes a state; does it have a client?";
 
 /// How closely steps are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,6 +59,11 @@ impl Observed {
             let bound = described(bounds, IN_FLIGHT);
             let lost = sent.filter(|step| !omitted.contains(&step.as_str()));
             impossible.extend(lost.map(|step| format!("the bound {bound} loses every `{step}`")));
+        }
+        let is_event =
+            |shape: &&Shape| matches!(shape.cause, Cause::Request | Cause::Delivery | Cause::Timer);
+        if impossible.is_empty() && !taken.iter().any(is_event) {
+            impossible.push(IDLE.to_owned());
         }
         impossible.sort();
         impossible.dedup();
@@ -126,17 +134,21 @@ fn is_deliberate(bounds: &Bounds, bound: &str) -> bool {
 }
 
 /// A bound's name with its limit.
-fn described(bounds: &Bounds, bound: &str) -> String {
+pub(crate) fn described(bounds: &Bounds, bound: &str) -> String {
     let listed = bounds.list(0);
     if let Some(listed) = listed.iter().find(|listed| listed.name == bound) {
         return format!("`{bound}: {}`", listed.limit);
     }
-    if bound != UNNAMED_BOUND || bounds.own.is_empty() {
+    let is_rule = bound.starts_with(TIMER_RULE);
+    if bound != UNNAMED_BOUND && !is_rule || bounds.own.is_empty() {
         return format!("`{bound}`");
     }
     let own = bounds.own.iter();
     let own: Vec<_> = own
         .map(|(name, limit)| format!("`{name}: {limit}`"))
         .collect();
-    own.join(" or ")
+    match is_rule {
+        true => format!("`{bound}` (which may apply {})", own.join(" or ")),
+        false => own.join(" or "),
+    }
 }

@@ -93,8 +93,8 @@ impl<P: Protocol> System<P> {
                 .map(|property| Judged {
                     name: property.name,
                     expectation: property.expectation,
-                    holds: property.is_true(state, protocol),
-                    reason: property.reason(state, protocol),
+                    holds: property.holds(state, protocol),
+                    reason: self.reason(property.name(), state),
                 })
                 .collect(),
         }

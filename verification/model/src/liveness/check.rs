@@ -1,22 +1,19 @@
-//! The search, within its limits, and the judgement of what it found.
+//! The search for the graph of a protocol, within its limits.
 
-use super::model::{Live, LiveState};
+use super::judge::{Judge, Panics};
+use super::model::Live;
 use super::report::{LivenessFinding, LivenessReport};
-use super::{Class, Pattern, Promise};
 use crate::actors::{ActorNetwork, Actors};
-use crate::coverage::{Observed, Scrutiny};
+use crate::any::AnyProtocol;
+use crate::coverage::Scrutiny;
+use crate::declared::duplicate;
 use crate::memory::rss_bytes;
-use crate::step::Action;
-use crate::trace::Cycle;
+use crate::watchdog::{Abandoned, Watchdog};
 use crate::{CheckError, Covered, Options, Progress, Protocol, Stop, Trace, Tuning, Verdict};
-use quorate_fair::{
-    Argument, ExploreError, Explored, Explorer, Fairness, Flaw, Lasso, Property, PropertyReport,
-    Reason, Vacuity,
-};
+use quorate_fair::{ExploreError, Explorer, Flaw};
 use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// How often progress is told.
@@ -44,12 +41,6 @@ pub enum LivenessError {
     NoSuchProperty(String),
 }
 
-/// The property, graph and lasso of a protocol.
-type LiveProperty<P> = Property<Live<P>>;
-type LiveGraph<'m, P> = Explored<'m, Live<P>, Class>;
-type LiveLasso<P> = Lasso<LiveState<P>, Action<<P as Protocol>::Machine>, Class>;
-type LiveReport<P> = PropertyReport<LiveState<P>, Action<<P as Protocol>::Machine>, Class>;
-
 /// Decides the properties of [`Protocol::liveness`] on the whole graph of `protocol` within its bounds.
 ///
 /// Only the limits, `interrupt` and `progress` of `options` apply; the search has one thread.
@@ -57,10 +48,6 @@ type LiveReport<P> = PropertyReport<LiveState<P>, Action<<P as Protocol>::Machin
 /// # Errors
 ///
 /// See [`CheckError`]. A violated property is no error.
-///
-/// # Panics
-///
-/// As [`System::new`](crate::System::new).
 pub fn check_liveness<P: Protocol>(
     protocol: P,
     options: Options,
@@ -73,70 +60,177 @@ pub fn check_liveness<P: Protocol>(
 /// # Errors
 ///
 /// As [`check_liveness`].
-///
-/// # Panics
-///
-/// As [`System::new`](crate::System::new).
 pub fn check_liveness_covered<P: Protocol>(
     protocol: P,
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<LivenessReport>, CheckError> {
-    decide(Arc::new(protocol), options, tuning)
+    let protocol = Arc::new(protocol);
+    match tuning.actors {
+        Some(_) => decide_any(AnyProtocol::shared(protocol), options, tuning),
+        None => decide(protocol, Box::new(|_| ()), options, tuning),
+    }
 }
 
-/// [`check_liveness_covered`] for a protocol that is shared.
-pub(crate) fn decide<P: Protocol>(
+/// [`check_liveness_covered`] with an engine that is already compiled.
+pub(crate) fn decide_any(
+    protocol: Arc<AnyProtocol>,
+    options: Options,
+    tuning: &Tuning,
+) -> Result<Covered<LivenessReport>, CheckError> {
+    let uses_actors = tuning.actors.is_some();
+    let prepare = move |live: &mut Live<AnyProtocol>| {
+        if uses_actors {
+            let actors = Actors::new(&live.system.protocol, ActorNetwork::Unordered);
+            live.actors = Some(Box::new(actors));
+        }
+    };
+    decide(protocol, Box::new(prepare), options, tuning)
+}
+
+/// A change to the model before its search.
+type Prepare<P> = Box<dyn FnOnce(&mut Live<P>) + Send>;
+
+pub(super) fn decide<P: Protocol>(
     protocol: Arc<P>,
-    mut options: Options,
+    prepare: Prepare<P>,
+    options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<LivenessReport>, CheckError> {
     let began = Instant::now();
-    let mut live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
-    live.actors = (tuning.actors).map(|_| Actors::new(&protocol, ActorNetwork::Unordered));
+    let planned = planned(&*protocol, tuning);
+    let names = Vec::from_iter(planned.properties.iter().map(LivenessFinding::title));
+    if let Some(reason) = duplicate(&Vec::from_iter(names.iter().map(String::as_str))) {
+        return Ok(undecided(planned, None, Some(reason), began));
+    }
+    let watchdog = options.watchdog();
+    let (watch, tuning, report) = (
+        Watch::new(began, watchdog.clone()),
+        tuning.clone(),
+        planned.clone(),
+    );
+    let engine = move || {
+        let mut live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
+        live.system.repeated.activities = Arc::clone(&watch.limits.activities);
+        prepare(&mut live);
+        search(&live, report, &watch, options, &tuning)
+    };
+    match watchdog.run(Box::new(engine)) {
+        Ok(result) => result,
+        Err(Abandoned::Panicked(text)) => Err(CheckError::Worker(text)),
+        Err(Abandoned::Stuck(stop, reason)) => Ok(undecided(planned, Some(stop), reason, began)),
+    }
+}
+
+/// The report before the search, in which every property is undecided.
+fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
+    let liveness = protocol.liveness();
+    let mut properties = Vec::new();
+    for promise in &liveness.promises {
+        properties.push(LivenessFinding::undecided(
+            &promise.name,
+            &promise.form.to_string(),
+        ));
+    }
+    for without in &liveness.without {
+        let known = properties.iter().find(|one| one.name == without.property);
+        let form = known.map_or("", |one| &one.form);
+        properties.push(LivenessFinding {
+            without: Some(without.label.clone()),
+            ..LivenessFinding::undecided(&without.property, form)
+        });
+    }
+    let mut assumptions = liveness.described();
+    if protocol.lost_disks() > 0 {
+        assumptions.push("no disk is lost".to_owned());
+    }
+    LivenessReport {
+        protocol: protocol.name().to_owned(),
+        bounds: (tuning.applied_to(protocol.bounds())).list(protocol.nodes().len()),
+        assumptions,
+        states: 0,
+        edges: 0,
+        depth: 0,
+        cut: false,
+        seconds: 0.0,
+        peak_rss_bytes: None,
+        initial_rss_bytes: None,
+        stopped: None,
+        properties,
+    }
+}
+
+fn undecided(
+    mut planned: LivenessReport,
+    stopped: Option<Stop>,
+    reason: Option<String>,
+    began: Instant,
+) -> Covered<LivenessReport> {
+    for finding in &mut planned.properties {
+        finding.trace = reason.clone().map(Trace::undecided);
+    }
+    Covered::from(LivenessReport {
+        stopped,
+        seconds: began.elapsed().as_secs_f64(),
+        ..planned
+    })
+}
+
+fn search<P: Protocol>(
+    live: &Live<P>,
+    planned: LivenessReport,
+    watch: &Watch,
+    mut options: Options,
+    tuning: &Tuning,
+) -> Result<Covered<LivenessReport>, CheckError> {
     let most = options.states_max.unwrap_or(usize::MAX);
     let most = live.liveness.enough.map_or(most, |enough| most.min(enough));
-    let watch = Watch::new(began);
-    let explored = Explorer::new(&live, |state, action| live.class(state, action))
-        .properties(live.liveness.promises.iter().map(|p| p.property(&protocol)))
+    let panics = Panics::default();
+    let promises = live.liveness.promises.iter();
+    let mut explorer = Explorer::new(live, |state, action| live.class(state, action))
+        .properties(promises.map(|one| one.property(&live.system.protocol, &panics)))
+        .held_back(|state| live.held_back(state))
         .max_states(most)
         .progress(|progress| {
             tuning.set_queued(progress.states - progress.expanded);
             watch.look(&mut options, progress)
-        })
-        .explore()
-        .map_err(LivenessError::from)?;
+        });
+    if live.only.is_none() {
+        explorer = explorer.continuing(|state| live.may_continue(state));
+    }
+    let explored = explorer.explore().map_err(LivenessError::from)?;
     if explored.size().states == 0 {
         return Err(CheckError::NothingExplored);
     }
     // Replaying lassos takes steps, which must not be counted.
     let observed = live.system.observed(Scrutiny::Effects);
+    // A search that was stopped has found more than it has explored.
+    let (size, found) = (explored.size(), watch.found.get());
     let judge = Judge {
         observed: &observed,
-        live: &live,
+        live,
         explored: &explored,
-        protocol: &protocol,
+        panics: &panics,
     };
-    let properties = judge.all()?;
+    let properties = judge.all(planned.properties)?;
     let mut verdicts = properties.iter().map(|finding| finding.verdict);
     let refuted = verdicts.all(|verdict| verdict == Verdict::Refuted);
-    let size = explored.size();
-    // A search that was stopped has found more than it has explored.
-    let found = watch.found.get();
+    let stopped = match explored.stop() {
+        Some(quorate_fair::Stop::MaxStates | quorate_fair::Stop::MaxEdges) => Some(Stop::States),
+        _ => watch.stopped.get(),
+    };
     let report = LivenessReport {
-        protocol: protocol.name().to_owned(),
-        bounds: live.system.bounds.list(protocol.nodes().len()),
-        assumptions: live.liveness.described(),
         states: size.states.max(found.0),
         edges: size.edges.max(found.1),
         depth: size.depth,
         cut: explored.bounded(),
-        seconds: began.elapsed().as_secs_f64(),
+        seconds: watch.began.elapsed().as_secs_f64(),
         peak_rss_bytes: watch.peak_rss_bytes.get().max(rss_bytes()),
         initial_rss_bytes: watch.initial_rss_bytes,
-        // A search for a lasso ends where it was told to, and has ended well if there is one.
-        stopped: (explored.stop().filter(|_| !refuted)).map(|stop| watch.reason(stop)),
+        // A search for a lasso has ended well if it has found one, wherever it stopped.
+        stopped: stopped.filter(|_| !refuted),
         properties,
+        ..planned
     };
     Ok(Covered {
         coverage: observed.coverage,
@@ -144,156 +238,10 @@ pub(crate) fn decide<P: Protocol>(
     })
 }
 
-impl<P: Protocol> Promise<P> {
-    /// The property as the engine wants it.
-    fn property(&self, protocol: &Arc<P>) -> LiveProperty<P> {
-        let condition = |condition: &super::Condition<P>| {
-            let (condition, protocol) = (Arc::clone(condition), Arc::clone(protocol));
-            move |state: &LiveState<P>| condition(&state.whole, &protocol)
-        };
-        let (name, p) = (self.name.as_str(), condition(&self.p));
-        match (self.form, &self.q) {
-            (quorate_fair::Form::LeadsTo, Some(q)) => Property::leads_to(name, p, condition(q)),
-            (quorate_fair::Form::AlwaysEventually, _) => Property::always_eventually(name, p),
-            (quorate_fair::Form::EventuallyAlways, _) => Property::eventually_always(name, p),
-            _ => Property::eventually(name, p),
-        }
-    }
-}
-
-/// Judges one graph.
-struct Judge<'a, 'm, P: Protocol> {
-    live: &'m Live<P>,
-    explored: &'a LiveGraph<'m, P>,
-    protocol: &'a Arc<P>,
-    observed: &'a Observed,
-}
-
-impl<P: Protocol> Judge<'_, '_, P> {
-    /// Every property as assumed, and those that must fail without something.
-    fn all(&self) -> Result<Vec<LivenessFinding>, LivenessError> {
-        let liveness = &self.live.liveness;
-        let mut findings = Vec::new();
-        for promise in &liveness.promises {
-            findings.push(self.one(promise, None, &[])?);
-        }
-        for without in &liveness.without {
-            let mut promises = liveness.promises.iter();
-            let promise = promises.find(|promise| promise.name == without.property);
-            let missing = || LivenessError::NoSuchProperty(without.property.clone());
-            let label = Some(without.label.clone());
-            findings.push(self.one(promise.ok_or_else(missing)?, label, &without.assumed)?);
-        }
-        Ok(findings)
-    }
-
-    fn one(
-        &self,
-        promise: &Promise<P>,
-        without: Option<String>,
-        instead: &[(Pattern, Fairness)],
-    ) -> Result<LivenessFinding, LivenessError> {
-        let fairness = |class: &Class| {
-            let mut changed = instead.iter();
-            let changed = changed.find(|(pattern, _)| pattern.matches(class));
-            changed.map_or_else(|| self.live.liveness.fairness(class), |(_, f)| *f)
-        };
-        let missing = || LivenessError::NoSuchProperty(promise.name.clone());
-        let decided = self.explored.decide(&promise.name, fairness)?;
-        let decided: LiveReport<P> = decided.ok_or_else(missing)?;
-        let must_fail = self.live.liveness.fails || without.is_some();
-        let lasso = decided.verdict.lasso();
-        if let Some(lasso) = lasso {
-            self.verify(promise, lasso, fairness)?;
-        }
-        let holds = matches!(decided.verdict, quorate_fair::Verdict::Holds);
-        let vacuity = holds.then(|| self.vacuity(promise)).flatten();
-        Ok(LivenessFinding {
-            name: decided.name,
-            form: decided.form.to_string(),
-            without,
-            verdict: match (&decided.verdict, must_fail) {
-                _ if vacuity.is_some() => Verdict::Undecided,
-                (quorate_fair::Verdict::Holds, false) => Verdict::Holds,
-                (quorate_fair::Verdict::Holds, true) => Verdict::Survived,
-                (quorate_fair::Verdict::Violated(_), false) => Verdict::Violated,
-                (quorate_fair::Verdict::Violated(_), true) => Verdict::Refuted,
-                (quorate_fair::Verdict::Undecided, _) => Verdict::Undecided,
-            },
-            region: decided.region,
-            components: decided.components,
-            seconds: decided.time.as_secs_f64(),
-            length: lasso.map(|lasso| lasso.steps.len()),
-            trace: lasso.map_or_else(
-                || vacuity.map(Trace::undecided),
-                |lasso| Some(self.trace(lasso)),
-            ),
-        })
-    }
-
-    /// Why it proves nothing that the property has no lasso, if that is so.
-    fn vacuity(&self, promise: &Promise<P>) -> Option<String> {
-        self.observed.vacuity().or_else(|| {
-            let finding = match self.explored.vacuity(&promise.name)? {
-                Vacuity::PremiseNeverHolds => "the premise holds in no state",
-                _ => "every run leaves the bounds before it reaches the goal",
-            };
-            Some(self.observed.blame(finding))
-        })
-    }
-
-    /// By the definitions alone, with nothing of the search.
-    fn verify(
-        &self,
-        promise: &Promise<P>,
-        lasso: &LiveLasso<P>,
-        fairness: impl Fn(&Class) -> Fairness,
-    ) -> Result<(), LivenessError> {
-        let property = promise.property(self.protocol);
-        let class = |state: &LiveState<P>, action: &_| self.live.class(state, action);
-        let verified = lasso.check(self.live, class, fairness, &property);
-        verified.map_err(|flaw| LivenessError::NotALasso {
-            property: promise.name.clone(),
-            flaw,
-        })
-    }
-
-    fn trace(&self, lasso: &LiveLasso<P>) -> Trace {
-        let whole = lasso.clone().into_path().into_iter();
-        let path: Vec<_> = whole.map(|(state, action)| (state.whole, action)).collect();
-        let mut trace = Trace::new(&**self.protocol, &path);
-        trace.cycle = Some(Cycle {
-            after: lasso.stem,
-            but_for: self
-                .live
-                .liveness
-                .same
-                .as_ref()
-                .map(|same| same.but_for.to_owned()),
-            fairness: arguments(&lasso.fairness),
-        });
-        trace
-    }
-}
-
-/// Why a cycle is fair, a line for each class; what is enabled nowhere in it is only counted.
-fn arguments(fairness: &[Argument<Class>]) -> Vec<String> {
-    let idle = |argument: &&Argument<Class>| argument.reason == Reason::NeverEnabled;
-    let busy = fairness.iter().filter(|argument| !idle(argument));
-    let mut lines: Vec<String> = busy
-        .map(|one| format!("{} ({}): {}", one.class, one.fairness, one.reason))
-        .collect();
-    match fairness.iter().filter(idle).count() {
-        0 => {}
-        1 => lines.push("one more class: enabled nowhere in the cycle".to_owned()),
-        more => lines.push(format!("{more} more classes: enabled nowhere in the cycle")),
-    }
-    lines
-}
-
 /// Watches the limits of a search.
 struct Watch {
     began: Instant,
+    limits: Watchdog,
     initial_rss_bytes: Option<u64>,
     peak_rss_bytes: Cell<Option<u64>>,
     told: RefCell<(Duration, usize)>,
@@ -303,10 +251,11 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(began: Instant) -> Self {
+    fn new(began: Instant, limits: Watchdog) -> Self {
         let rss = rss_bytes();
         Watch {
             began,
+            limits,
             initial_rss_bytes: rss,
             peak_rss_bytes: Cell::new(rss),
             told: RefCell::new((Duration::ZERO, 0)),
@@ -337,31 +286,11 @@ impl Watch {
                 listener(&progress);
             }
         }
-        let interrupt = options.interrupt.as_ref();
-        let over = |value: Option<u64>, limit: Option<u64>| match (value, limit) {
-            (Some(value), Some(limit)) => value >= limit,
-            _ => false,
-        };
-        let stop = if interrupt.is_some_and(|flag| flag.load(Ordering::Relaxed)) {
-            Some(Stop::Interrupted)
-        } else if options.timeout.is_some_and(|limit| elapsed >= limit) {
-            Some(Stop::Time)
-        } else if over(rss, options.rss_max_bytes) {
-            Some(Stop::Memory)
-        } else {
-            None
-        };
+        let stop = self.stopped.get().or_else(|| self.limits.limit(elapsed));
         self.stopped.set(stop);
         match stop {
             Some(_) => ControlFlow::Break(()),
             None => ControlFlow::Continue(()),
-        }
-    }
-
-    fn reason(&self, stop: quorate_fair::Stop) -> Stop {
-        match stop {
-            quorate_fair::Stop::MaxStates | quorate_fair::Stop::MaxEdges => Stop::States,
-            quorate_fair::Stop::Interrupted => self.stopped.get().unwrap_or(Stop::Interrupted),
         }
     }
 }

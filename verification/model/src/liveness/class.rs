@@ -1,6 +1,6 @@
 //! Classes of actions, of which fairness is stated, and patterns that name many of them at once.
 
-use crate::{Envelope, Protocol, State, step::Action};
+use crate::{Envelope, step::Action};
 use quorate_machine::{Machine, NodeId};
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -162,6 +162,11 @@ impl Pattern {
         }
     }
 
+    /// Whether the pattern names a kind of message or timer, which may be misspelt.
+    pub(super) fn has_name(&self) -> bool {
+        self.named.is_some()
+    }
+
     /// Whether the pattern names the class.
     pub fn matches(&self, class: &Class) -> bool {
         let (what, name, from, at) = match class {
@@ -221,11 +226,7 @@ impl<M: Machine> Classes<M> {
         }
     }
 
-    pub(super) fn of<P: Protocol<Machine = M>>(
-        &self,
-        _: &State<P>,
-        action: &Action<M>,
-    ) -> Option<Class> {
+    pub(super) fn of(&self, action: &Action<M>) -> Option<Class> {
         Some(match action {
             Action::Request(request) => Class::Request {
                 client: request.client,

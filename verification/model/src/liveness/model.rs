@@ -2,15 +2,17 @@
 //! as the same.
 
 use super::class::{Class, Classes};
-use super::{Liveness, Moment};
-use crate::actors::{Actors, Snapshot};
+use super::{Liveness, Moment, Pattern};
+use crate::actors::{Snapshot, Stepper};
 use crate::coverage::ShapeId;
 use crate::protocol::{IN_FLIGHT, Protocol};
 use crate::state::{Node, State};
 use crate::step::{Action, node_index};
-use crate::{Bounds, Cached, Envelope, System};
+use crate::{Bounds, Cached, Envelope, Fairness, System};
 use quorate_machine::NodeId;
 use stateright::Model;
+use std::cell::Cell;
+use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -20,7 +22,13 @@ pub(super) struct Live<P: Protocol> {
     pub(super) liveness: Liveness<P>,
     classes: Classes<P::Machine>,
     /// The actor model, if it takes the steps instead of `system`.
-    pub(super) actors: Option<Actors<P>>,
+    pub(super) actors: Option<Box<dyn Stepper<P>>>,
+    /// The keys of the states to which a replay restricts the search.
+    pub(super) only: Option<HashSet<u128>>,
+    /// Whether a state with a failed node was found.
+    pub(super) has_failed: Cell<bool>,
+    /// For each node, whether its syncs are fair in every judgement. Only then is its wait for the disk a mere bound.
+    has_fair_syncs: Vec<bool>,
 }
 
 /// A state, with what the run has spent of its assumptions.
@@ -28,11 +36,13 @@ pub(super) struct LiveState<P: Protocol> {
     pub(super) whole: State<P>,
     spent: Spent,
     /// By this alone states are told apart: a digest of what counts in `whole`, and of `spent`.
-    key: u128,
+    pub(super) key: u128,
     /// The step that led here, unless it was not counted.
     reached_by: Option<ShapeId>,
     /// The state of the actor model, of which `whole` is the view.
-    actors: Option<Snapshot<P>>,
+    actors: Option<Snapshot>,
+    /// Whether a timer that `Protocol::fires` holds back led here.
+    is_against_rule: bool,
 }
 
 /// What a run has spent of what [`Liveness`] allows it.
@@ -44,10 +54,23 @@ struct Spent {
 
 impl<P: Protocol> Live<P> {
     pub(super) fn new(protocol: Arc<P>, bounds: Bounds) -> Self {
+        let mut liveness = protocol.liveness();
+        let omitted = protocol.omitted().into_iter();
+        let omitted = omitted.filter_map(|kind| kind.strip_prefix("timer "));
+        liveness.held_back.extend(omitted.map(Pattern::timers_of));
+        let is_fair = |node: &NodeId| {
+            let class = Class::Sync { node: *node };
+            let mut changed = liveness.without.iter().flat_map(|without| &without.assumed);
+            liveness.fairness(&class) != Fairness::None
+                && !changed.any(|(pattern, _)| pattern.matches(&class))
+        };
         Live {
             classes: Classes::new(protocol.nodes()),
-            liveness: protocol.liveness(),
+            has_fair_syncs: protocol.nodes().iter().map(is_fair).collect(),
+            liveness,
             actors: None,
+            only: None,
+            has_failed: Cell::new(false),
             system: System::bounded(protocol, bounds).counting(),
         }
     }
@@ -60,7 +83,7 @@ impl<P: Protocol> Live<P> {
     pub(super) fn class(&self, state: &LiveState<P>, action: &Action<P::Machine>) -> Option<Class> {
         match action {
             Action::Timeout(node, timer) if !self.is_due(state, *node, *timer) => None,
-            _ => self.classes.of(&state.whole, action),
+            _ => self.classes.of(action),
         }
     }
 
@@ -72,7 +95,100 @@ impl<P: Protocol> Live<P> {
             spent,
             reached_by,
             actors: None,
+            is_against_rule: false,
         }
+    }
+
+    /// The steps that fairness may demand, and that only a bound keeps from happening in `state`.
+    pub(super) fn held_back(
+        &self,
+        state: &LiveState<P>,
+    ) -> Vec<(Action<P::Machine>, LiveState<P>)> {
+        let (protocol, whole) = (self.protocol(), &state.whole);
+        let mut steps = Vec::new();
+        if whole.nodes().any(Node::has_failed) {
+            return steps;
+        }
+        let mut hold = |action: Action<P::Machine>, is_against_rule: bool| {
+            let Some(class) = self.class(state, &action) else {
+                return;
+            };
+            let matters = match is_against_rule {
+                true => !self
+                    .liveness
+                    .held_back
+                    .iter()
+                    .any(|one| one.matches(&class)),
+                // A node is busy only for a while, which suffices for strong fairness.
+                false => self.liveness.fairness(&class) == Fairness::Weak,
+            };
+            if let Some(next) = matters.then(|| self.step(state, &action)).flatten() {
+                let next = LiveState {
+                    is_against_rule,
+                    ..next
+                };
+                steps.push((action, next));
+            }
+        };
+        for (index, (id, node)) in protocol.nodes().iter().zip(&whole.nodes).enumerate() {
+            let is_busy = protocol.is_node_busy(node);
+            let Some(up) = node.up().filter(|_| !is_busy || self.has_fair_syncs[index]) else {
+                continue;
+            };
+            for timer in &up.timers {
+                let is_against_rule = !protocol.fires(whole, *id, *timer);
+                if is_against_rule || is_busy {
+                    hold(Action::Timeout(index, *timer), is_against_rule);
+                }
+            }
+            if is_busy {
+                let mut requests = Vec::new();
+                protocol.requests(whole, &mut requests);
+                for request in requests.into_iter().filter(|request| request.node == *id) {
+                    hold(Action::Request(request), false);
+                }
+                for envelope in whole.distinct_network().filter(|one| one.to == *id) {
+                    hold(Action::Deliver(envelope.clone()), false);
+                }
+            }
+        }
+        steps
+    }
+
+    /// Whether a run that the bounds have cut off may be continued into `state`. The general bounds can always be
+    /// ignored, because they limit no counter of the protocol.
+    pub(super) fn may_continue(&self, state: &LiveState<P>) -> bool {
+        self.liveness.continues || !state.is_against_rule && self.protocol().within(&state.whole)
+    }
+
+    /// The state after `action`. The step is not counted.
+    fn step(&self, last: &LiveState<P>, action: &Action<P::Machine>) -> Option<LiveState<P>> {
+        let mut spent = last.spent;
+        match action {
+            Action::Timeout(node, timer) => spent = self.fired(last, *node, *timer)?,
+            Action::Lose(envelope) if !self.is_lossy(envelope) => spent.losses += 1,
+            _ => {}
+        }
+        let mut actors = last.actors.clone();
+        let advanced = match self.actors.as_ref().zip(actors.as_mut()) {
+            Some((model, state)) => model.advance(&self.system, state, &last.whole, action),
+            None => self.system.advance(&last.whole, action),
+        };
+        // A message whose arrival changes nothing has arrived all the same. In a search for bad states
+        // it may stay, but here it would be something that is for ever about to happen.
+        let (mut next, shape) = match (advanced, action) {
+            (Some((next, shape)), _) => (next, Some(shape)),
+            (None, Action::Deliver(envelope)) => (crate::step::lose(&last.whole, envelope), None),
+            (None, _) => return None,
+        };
+        self.limit_queues(&last.whole, &mut next);
+        if let Some((model, state)) = self.actors.as_ref().zip(actors.as_mut()) {
+            model.follow(state, &next);
+        }
+        Some(LiveState {
+            actors,
+            ..self.state(next, spent, shape)
+        })
     }
 
     /// Whether the timer, if it fires, is in time.
@@ -112,7 +228,7 @@ impl<P: Protocol> Live<P> {
                 let armed = up.timers.iter().copied();
                 let due = armed.filter(|timer| {
                     protocol.fires(&state.whole, id, *timer)
-                        && !protocol.is_busy(up)
+                        && !protocol.is_node_busy(&state.whole.nodes[index])
                         && self.fired(state, index, *timer).is_some()
                 });
                 actions.extend(due.map(|timer| Action::Timeout(index, timer)));
@@ -188,9 +304,8 @@ impl<P: Protocol> Model for Live<P> {
     type Action = Action<P::Machine>;
 
     fn init_states(&self) -> Vec<LiveState<P>> {
-        let (actors, whole) = self.actors.as_ref().map(Actors::initial).unzip();
-        let whole =
-            whole.unwrap_or_else(|| crate::step::initial(self.protocol(), &self.system.parts));
+        let (actors, whole) = self.actors.as_ref().map(|model| model.initial()).unzip();
+        let whole = whole.unwrap_or_else(|| self.system.initial());
         vec![LiveState {
             actors,
             ..self.state(whole, Spent::default(), None)
@@ -198,8 +313,8 @@ impl<P: Protocol> Model for Live<P> {
     }
 
     fn actions(&self, state: &LiveState<P>, actions: &mut Vec<Self::Action>) {
-        let failed = |node: &Node<P::Machine>| matches!(node, Node::Failed { .. });
-        if state.whole.nodes().any(failed) {
+        if state.whole.nodes().any(Node::has_failed) {
+            self.has_failed.set(true);
             return;
         }
         let mut requests = Vec::new();
@@ -214,39 +329,25 @@ impl<P: Protocol> Model for Live<P> {
     }
 
     fn next_state(&self, last: &LiveState<P>, action: Self::Action) -> Option<LiveState<P>> {
-        let mut spent = last.spent;
-        match &action {
-            Action::Timeout(node, timer) => spent = self.fired(last, *node, *timer)?,
-            Action::Lose(envelope) if !self.is_lossy(envelope) => spent.losses += 1,
-            _ => {}
+        let next = self.step(last, &action)?;
+        if let (Some(tally), Some(shape)) = (&self.system.tally, next.reached_by) {
+            tally.taken(shape, next.whole.spent);
         }
-        let mut actors = last.actors.clone();
-        let advanced = match self.actors.as_ref().zip(actors.as_mut()) {
-            Some((model, state)) => model.advance(&self.system, state, &last.whole, &action),
-            None => self.system.advance(&last.whole, &action),
-        };
-        // A message whose arrival changes nothing has arrived all the same. In a search for bad states
-        // it may stay, but here it would be something that is for ever about to happen.
-        let (mut next, shape) = match (advanced, &action) {
-            (Some((next, shape)), _) => (next, Some(shape)),
-            (None, Action::Deliver(envelope)) => (crate::step::lose(&last.whole, envelope), None),
-            (None, _) => return None,
-        };
-        self.limit_queues(&last.whole, &mut next);
-        if let Some((model, state)) = self.actors.as_ref().zip(actors.as_mut()) {
-            model.follow(state, &next);
-        }
-        if let (Some(tally), Some(shape)) = (&self.system.tally, shape) {
-            tally.taken(shape, next.spent);
-        }
-        Some(LiveState {
-            actors,
-            ..self.state(next, spent, shape)
-        })
+        Some(next)
     }
 
     /// The explorer asks this for every step that leaves the bounds, but only once for a state inside them.
     fn within_boundary(&self, state: &LiveState<P>) -> bool {
+        if self
+            .only
+            .as_ref()
+            .is_some_and(|keys| !keys.contains(&state.key))
+        {
+            return false;
+        }
+        if state.whole.nodes().any(Node::has_failed) {
+            return true;
+        }
         let overfull = state.whole.network.len() > self.system.bounds.in_flight;
         let exceeded = overfull.then_some(IN_FLIGHT);
         let Some(bound) = exceeded.or_else(|| self.system.exceeded(&state.whole)) else {

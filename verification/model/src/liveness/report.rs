@@ -18,8 +18,8 @@ pub struct LivenessReport {
     pub edges: usize,
     /// States on the longest of the shortest paths.
     pub depth: usize,
-    /// Whether behaviours that leave the bounds were cut off. A property then holds only for the behaviours that stay
-    /// inside; a violation is still real.
+    /// Whether behaviours that leave the bounds were cut off. A property then holds if no behaviour inside them
+    /// violates it and the bounds hide no stall; a violation is still real.
     pub cut: bool,
     /// Duration of exploring the graph and deciding the properties.
     pub seconds: f64,
@@ -52,12 +52,26 @@ pub struct LivenessFinding {
     pub seconds: f64,
     /// Steps of the lasso, its cycle gone through once.
     pub length: Option<usize>,
-    /// The lasso, verified. If the bounds leave the property undecided, the trace has no steps, only the
-    /// [reason](LivenessFinding::reason).
+    /// The lasso, verified. If the property is undecided, the trace has the [reason](LivenessFinding::reason), and the
+    /// steps to a stall that the bounds hide, if there is one.
     pub trace: Option<Trace>,
 }
 
 impl LivenessFinding {
+    pub(super) fn undecided(name: &str, form: &str) -> Self {
+        LivenessFinding {
+            name: name.to_owned(),
+            form: form.to_owned(),
+            without: None,
+            verdict: Verdict::Undecided,
+            region: 0,
+            components: 0,
+            seconds: 0.0,
+            length: None,
+            trace: None,
+        }
+    }
+
     /// Why the property is undecided although the whole bounded graph was explored.
     pub fn reason(&self) -> Option<&str> {
         self.trace.as_ref()?.reason.as_deref()
@@ -73,10 +87,10 @@ impl LivenessFinding {
 }
 
 impl LivenessReport {
-    /// Whether every verdict is the expected one: properties hold, and fail where an assumption was dropped.
+    /// Whether there are properties, and every verdict is the expected one: they hold, and fail where an assumption was dropped.
     pub fn passed(&self) -> bool {
         let mut findings = self.properties.iter();
-        findings.all(|finding| finding.verdict.is_as_it_should_be())
+        !self.properties.is_empty() && findings.all(|finding| finding.verdict.is_as_it_should_be())
     }
 
     /// Whether the whole bounded graph was explored.

@@ -12,14 +12,15 @@ use crate::pool::Parts;
 use crate::recent::Played;
 use crate::step;
 use crate::trace::describe;
-use crate::{Action, Cached, Envelope, Node, Protocol, Request, State, System};
+use crate::{Action, Cached, Envelope, Expectation, Node, Protocol, Request, State, System};
 use quorate_machine::NodeId;
 use std::collections::HashSet;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{OnceLock, PoisonError, RwLock};
 
-/// The first states of a search are all compared with their permutations; later ones only at an interval.
+/// The successors of the first states of a search are all compared with their permutations; those of later states only
+/// at an interval. Every turn is mirrored anyway, so this only tests `Protocol::is_dead` and `Protocol::is_consumed`.
 const AUDITED_STATES: usize = 20_000;
 const AUDIT_INTERVAL: usize = 64;
 
@@ -158,7 +159,7 @@ impl<P: Protocol> Mirror<P> {
             Action::Duplicate(envelope) => Action::Duplicate(self.envelope(by, envelope)?),
             Action::Lose(envelope) => Action::Lose(self.envelope(by, envelope)?),
             Action::Timeout(node, timer) => {
-                Action::Timeout(at(node), (self.symmetry.timers)(*timer, &rename))
+                Action::Timeout(at(node), (self.symmetry.timers)(timer, &rename))
             }
             Action::Sync(node) => Action::Sync(at(node)),
             Action::Crash(node) => Action::Crash(at(node)),
@@ -246,7 +247,8 @@ impl<P: Protocol> Mirror<P> {
         agrees.then_some(())
     }
 
-    /// Compares a sample of the expanded states with their permutations, in everything that reads a whole state.
+    /// Compares an expanded state with its permutations, in everything that reads a whole state. `actions` are the steps
+    /// that it offers. The search has evaluated the properties of `state` itself.
     pub(crate) fn audit(
         &self,
         system: &System<P>,
@@ -254,39 +256,68 @@ impl<P: Protocol> Mirror<P> {
         actions: &[Action<P::Machine>],
     ) {
         let number = self.expanded.fetch_add(1, Ordering::Relaxed);
-        if number >= AUDITED_STATES && !number.is_multiple_of(AUDIT_INTERVAL) {
-            return;
-        }
-        let protocol = system.protocol();
+        let is_sampled = number < AUDITED_STATES || number.is_multiple_of(AUDIT_INTERVAL);
         let outcome = |state: &State<P>, action: &Action<P::Machine>| {
             let (next, _) = system.advance(state, action)?;
             Some((self.orbit(&next), system.exceeded(&next).is_some()))
         };
-        let outcomes: Vec<_> = actions.iter().map(|one| outcome(state, one)).collect();
-        let properties = || system.slots.iter().map(|slot| &slot.property);
-        let truths = Vec::from_iter(properties().map(|one| one.is_true(state, protocol)));
-        for by in 1..self.permutations.len() {
-            let Some(image) = self.state(by, state) else {
-                return self.refute(|| "a state has no permutation".to_owned());
-            };
-            for (property, truth) in properties().zip(&truths) {
-                if property.is_true(&image, protocol) != *truth {
-                    let name = property.name;
-                    return self.refute(|| format!("the property `{name}` tells the nodes apart"));
-                }
+        let sample = actions.iter().filter(|_| is_sampled);
+        let outcomes: Vec<_> = sample.map(|one| outcome(state, one)).collect();
+        let mut offered = Vec::new();
+        self.compare(state, |by, image| {
+            if let Some(name) = Self::reporting(system, image) {
+                return Some(format!("the property `{name}` tells the nodes apart"));
             }
-            let mut offered = Vec::new();
-            system.bounded_actions(&image, &mut offered);
+            offered.clear();
+            system.bounded_actions(image, &mut offered);
             if offered.len() != actions.len() {
-                return self.refute(|| "the nodes are offered different steps".to_owned());
+                return Some("the nodes are offered different steps".to_owned());
             }
-            for (action, expected) in actions.iter().zip(&outcomes) {
-                let renamed = self.action(by, action).filter(|one| offered.contains(one));
-                if renamed.is_none_or(|renamed| outcome(&image, &renamed) != *expected) {
-                    let step = describe(protocol, action);
-                    return self.refute(|| format!("other nodes have no step like `{step}`"));
+            let mut numbered = actions.iter().enumerate();
+            let (_, action) = numbered.find(|(at, action)| {
+                // Only requests and timers depend on the protocol's functions, apart from the number of steps.
+                if !is_sampled && !matches!(action, Action::Request(_) | Action::Timeout(..)) {
+                    return false;
                 }
-            }
+                let renamed = self.action(by, action).filter(|one| offered.contains(one));
+                renamed.is_none_or(|one| is_sampled && outcome(image, &one) != outcomes[*at])
+            })?;
+            let step = describe(system.protocol(), action);
+            Some(format!("other nodes have no step like `{step}`"))
+        });
+    }
+
+    /// Makes sure that the permutations of a state beyond the bounds are beyond them too, and violate no invariant.
+    pub(crate) fn audit_cut(&self, system: &System<P>, state: &State<P>) {
+        self.compare(state, |_, image| {
+            let differs = system.exceeded(image).is_none() || system.violates_invariant(image);
+            differs.then(|| "a bound or an invariant at a bound tells the nodes apart".to_owned())
+        });
+    }
+
+    /// Gives up the symmetry if `difference` finds one in a permutation of `state`.
+    fn compare(
+        &self,
+        state: &State<P>,
+        mut difference: impl FnMut(usize, &State<P>) -> Option<String>,
+    ) {
+        let found = (1..self.permutations.len()).find_map(|by| match self.state(by, state) {
+            Some(image) => difference(by, &image),
+            None => Some("a state has no permutation".to_owned()),
+        });
+        if let Some(reason) = found {
+            self.refute(|| reason);
         }
+    }
+
+    /// A property that is still open, and of which `image` would be a counterexample or an example.
+    fn reporting(system: &System<P>, image: &State<P>) -> Option<&'static str> {
+        let open = system.slots.iter();
+        let mut open = open.filter(|slot| !slot.decided.load(Ordering::Relaxed));
+        let slot = open.find(|slot| {
+            let is_invariant = slot.property.expectation == Expectation::Always;
+            slot.property.holds(image, system.protocol()) != is_invariant
+        })?;
+        Some(slot.property.name)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{liveness, simulation};
 use quorate_check::Entry;
-use quorate_model::{boxed, liveness_checks};
+use quorate_model::{Configuration, LivenessCheck};
 use quorate_simulator::{Simulated, run};
 
 /// The entry through which engines and commands find the protocol.
@@ -10,8 +10,15 @@ pub static ENTRY: Entry = Entry {
     name: "raft",
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",
     tour: "two nodes",
-    configurations: |scope| boxed(crate::scope(scope)),
-    liveness: |scope| liveness_checks(liveness::scope(scope)),
+    // Raft has the largest searches, so they are compiled for its types.
+    configurations: |scope| {
+        let models = crate::scope(scope).into_iter();
+        Vec::from_iter(models.map(|model| Box::new(model) as Box<dyn Configuration>))
+    },
+    liveness: |scope| {
+        let models = liveness::scope(scope).into_iter();
+        Vec::from_iter(models.map(|model| Box::new(model) as Box<dyn LivenessCheck>))
+    },
     simulations: &[
         Simulated {
             name: "raft",

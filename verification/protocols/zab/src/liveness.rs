@@ -17,8 +17,8 @@ use crate::{Disks, NOTATION, ZabProtocol, display};
 use quorate_machine::{NodeId, majority};
 use quorate_model::liveness::Moment;
 use quorate_model::{
-    Bound, Bounds, Category, CheckError, Covered, Envelope, Explorable, Fairness, Liveness,
-    LivenessCheck, LivenessReport, Options, Pattern, Scope, State, Trace, Tuning, Verdict,
+    Bound, Bounds, Envelope, Fairness, Liveness, LivenessCheck, Pattern, Scope, State,
+    liveness_checks,
 };
 use quorate_replicated::{Config, Consensus, Payload, Replicated, SessionId};
 use quorate_verify_consensus::Digits;
@@ -95,6 +95,7 @@ impl Progress for ZabLiveness {
         liveness
             .fair(Pattern::timers_of("Heartbeat"), Fairness::Strong)
             .fair(Pattern::timers_of("Quorum"), Fairness::Strong)
+            .never_exceeding(EPOCHS)
     }
 
     fn bounds(&self) -> Bounds {
@@ -132,65 +133,9 @@ impl Progress for ZabLiveness {
     }
 }
 
-/// A configuration whose properties are undecided if a run exceeds the bound on epochs.
-///
-/// The checker alone would report that they hold for the other runs, which would hide elections that fail for ever.
-struct EpochBounded(Box<Model<ZabLiveness>>);
-
-impl LivenessCheck for EpochBounded {
-    fn title(&self) -> &str {
-        self.0.title()
-    }
-
-    fn limits(&self) -> Vec<Bound> {
-        LivenessCheck::limits(&*self.0)
-    }
-
-    fn check_liveness(self: Box<Self>, options: Options) -> Result<LivenessReport, CheckError> {
-        let covered = self.check_liveness_covered(options, &Tuning::default())?;
-        Ok(covered.report)
-    }
-
-    fn check_liveness_covered(
-        self: Box<Self>,
-        options: Options,
-        tuning: &Tuning,
-    ) -> Result<Covered<LivenessReport>, CheckError> {
-        let limit = self.0.own().epochs;
-        let mut covered = self.0.check_liveness_covered(options, tuning)?;
-        if covered.coverage.count(Category::CutOff, EPOCHS) == 0 {
-            return Ok(covered);
-        }
-        let reason =
-            format!("the bound `{EPOCHS}: {limit}` cuts off runs whose elections may never end");
-        for finding in &mut covered.report.properties {
-            if matches!(finding.verdict, Verdict::Holds | Verdict::Survived) {
-                finding.verdict = Verdict::Undecided;
-                finding.trace = Some(Trace {
-                    nodes: Vec::new(),
-                    reason: Some(reason.clone()),
-                    steps: Vec::new(),
-                    in_flight: Vec::new(),
-                    cycle: None,
-                });
-            }
-        }
-        Ok(covered)
-    }
-
-    fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
-        self.0.liveness_explorable()
-    }
-
-    fn change_bound(&mut self, name: &str, limit: u64) -> bool {
-        self.0.change_bound(name, limit)
-    }
-}
-
 /// The configurations of a scope.
 pub fn scope(scope: Scope) -> Vec<Box<dyn LivenessCheck>> {
-    let bounded = |model| Box::new(EpochBounded(Box::new(model))) as Box<dyn LivenessCheck>;
-    models(scope).into_iter().map(bounded).collect()
+    liveness_checks(models(scope))
 }
 
 fn models(scope: Scope) -> Vec<Model<ZabLiveness>> {

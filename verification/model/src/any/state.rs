@@ -1,0 +1,75 @@
+//! The conversion of a state back to the types of its protocol.
+//!
+//! States share their parts, and each part keeps its converted form, so only the first use of a part copies it.
+
+use super::machine::AnyDurable;
+use super::{AnyMachine, AnyProtocol, AnyValue};
+use crate::{Cached, Envelope, Node, Protocol, Request, State, Up};
+use quorate_machine::Machine;
+
+/// The same state as a state of `P`, the protocol that the [`AnyProtocol`] was made of.
+pub(crate) fn typed<P: Protocol>(state: &State<AnyProtocol>) -> State<P> {
+    let nodes = state.nodes.iter();
+    let network = state.network.iter();
+    State {
+        nodes: nodes.map(|one| one.converted(node)).collect(),
+        network: network.map(|one| one.converted(envelope)).collect(),
+        clients: state.clients.converted(AnyValue::cloned),
+        spent: state.spent,
+        orbit: None,
+    }
+}
+
+pub(super) fn envelope<M: Machine>(envelope: &Envelope<AnyMachine>) -> Envelope<M> {
+    Envelope {
+        from: envelope.from,
+        to: envelope.to,
+        message: envelope.message.value.cloned(),
+    }
+}
+
+pub(super) fn request<M: Machine>(request: &Request<AnyMachine>) -> Request<M> {
+    Request {
+        client: request.client,
+        node: request.node,
+        command: request.command.cloned(),
+    }
+}
+
+fn durable<M: Machine>(durable: &Cached<AnyDurable>) -> Cached<M::Durable> {
+    durable.converted(|durable| durable.read(M::Durable::clone))
+}
+
+pub(super) fn node<M: Machine>(node: &Node<AnyMachine>) -> Node<M> {
+    let durable = durable::<M>(&node.durable_handle());
+    match node {
+        Node::Up(running) => Node::Up(up(running)),
+        Node::Down { .. } => Node::Down { durable },
+        Node::Lost {
+            learns, answered, ..
+        } => Node::Lost {
+            durable,
+            learns: *learns,
+            answered: answered.clone(),
+        },
+        Node::Failed { reason, .. } => Node::Failed {
+            durable,
+            reason: reason.clone(),
+        },
+    }
+}
+
+pub(super) fn up<M: Machine>(up: &Up<AnyMachine>) -> Up<M> {
+    let batches = up.unsynced.iter();
+    let batches = batches.map(|batch| batch.iter().map(|record| record.value.cloned()).collect());
+    Up {
+        host: up.host.convert(
+            up.machine.0.cloned(),
+            |message| message.value.cloned(),
+            AnyValue::cloned,
+        ),
+        unsynced: batches.collect(),
+        timers: up.timers.iter().map(|timer| timer.get()).collect(),
+        durable: durable::<M>(&up.durable),
+    }
+}

@@ -1,0 +1,273 @@
+//! The verdicts on the liveness properties of an explored graph.
+
+use super::check::LivenessError;
+use super::model::{Live, LiveState};
+use super::report::LivenessFinding;
+use super::{Class, Condition, Pattern, Promise};
+use crate::coverage::Observed;
+use crate::properties::{NO_FAILURE, no_failure};
+use crate::step::{Action, panic_text};
+use crate::trace::Cycle;
+use crate::{Category, Protocol, State, Trace, Verdict};
+use quorate_fair::{
+    Argument, Explored, Fairness, Form, Lasso, Property, Reason, StallKind, Vacuity,
+};
+use stateright::Model;
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+use std::sync::Arc;
+
+type LiveLasso<P> = Lasso<LiveState<P>, Action<<P as Protocol>::Machine>, Class>;
+
+/// The names of the properties whose conditions have panicked.
+pub(super) type Panics = Rc<RefCell<HashSet<String>>>;
+
+impl<P: Protocol> Promise<P> {
+    /// The property for the engine. After a panic, its conditions are false and are not evaluated any more.
+    pub(super) fn property(&self, protocol: &Arc<P>, panics: &Panics) -> Property<Live<P>> {
+        let condition = |condition: &Condition<P>| {
+            let (condition, protocol) = (Arc::clone(condition), Arc::clone(protocol));
+            let (name, panics) = (self.name.clone(), Rc::clone(panics));
+            move |state: &LiveState<P>| {
+                let evaluate = AssertUnwindSafe(|| condition(&state.whole, &protocol));
+                let has_panicked = panics.borrow().contains(&name);
+                !has_panicked
+                    && catch_unwind(evaluate).unwrap_or_else(|_| {
+                        panics.borrow_mut().insert(name.clone());
+                        false
+                    })
+            }
+        };
+        let (name, p) = (self.name.as_str(), condition(&self.p));
+        match (self.form, &self.q) {
+            (Form::LeadsTo, Some(q)) => Property::leads_to(name, p, condition(q)),
+            (Form::AlwaysEventually, _) => Property::always_eventually(name, p),
+            (Form::EventuallyAlways, _) => Property::eventually_always(name, p),
+            _ => Property::eventually(name, p),
+        }
+    }
+
+    /// The message of the panic that one of the conditions causes in `state`.
+    fn panic(&self, state: &State<P>, protocol: &P) -> Option<String> {
+        let evaluate = || {
+            (
+                (self.p)(state, protocol),
+                self.q.as_ref().map(|q| q(state, protocol)),
+            )
+        };
+        let payload = catch_unwind(AssertUnwindSafe(evaluate)).err()?;
+        Some(format!("the property panicked: {}", panic_text(&*payload)))
+    }
+}
+
+/// Judges one graph.
+pub(super) struct Judge<'a, 'm, P: Protocol> {
+    pub(super) live: &'m Live<P>,
+    pub(super) explored: &'a Explored<'m, Live<P>, Class>,
+    pub(super) observed: &'a Observed,
+    pub(super) panics: &'a Panics,
+}
+
+impl<P: Protocol> Judge<'_, '_, P> {
+    /// Decides the `planned` findings, and adds one if a step has failed.
+    pub(super) fn all(
+        &self,
+        mut planned: Vec<LivenessFinding>,
+    ) -> Result<Vec<LivenessFinding>, LivenessError> {
+        let liveness = &self.live.liveness;
+        // Runs that are continued beyond the bounds can set the flag too, and the search for a path does not go there.
+        let has_failed = self.live.has_failed.get();
+        let without = liveness.without.iter().map(|without| &without.assumed[..]);
+        let instead = liveness.promises.iter().map(|_| &[][..]).chain(without);
+        for (finding, instead) in planned.iter_mut().zip(instead) {
+            let mut promises = liveness.promises.iter();
+            let promise = promises.find(|promise| promise.name == finding.name);
+            let missing = || LivenessError::NoSuchProperty(finding.name.clone());
+            self.decide(promise.ok_or_else(missing)?, instead, finding)?;
+        }
+        if has_failed {
+            let mut finding = LivenessFinding::undecided(NO_FAILURE, "always");
+            self.violate(&mut finding, &|state| {
+                no_failure(state, self.live.protocol()).err()
+            });
+            planned.push(finding);
+        }
+        Ok(planned)
+    }
+
+    fn decide(
+        &self,
+        promise: &Promise<P>,
+        instead: &[(Pattern, Fairness)],
+        finding: &mut LivenessFinding,
+    ) -> Result<(), LivenessError> {
+        if self.panics.borrow().contains(&promise.name) {
+            self.violate(finding, &|state| promise.panic(state, self.live.protocol()));
+            return Ok(());
+        }
+        let fairness = |class: &Class| {
+            let mut changed = instead.iter();
+            let changed = changed.find(|(pattern, _)| pattern.matches(class));
+            changed.map_or_else(|| self.live.liveness.fairness(class), |(_, f)| *f)
+        };
+        let missing = || LivenessError::NoSuchProperty(promise.name.clone());
+        let explained = self.explored.explain(&promise.name, &fairness)?;
+        let (decided, stall) = explained.ok_or_else(missing)?;
+        finding.region = decided.region;
+        finding.components = decided.components;
+        finding.seconds = decided.time.as_secs_f64();
+        let must_fail = self.live.liveness.fails || finding.without.is_some();
+        if let Some(lasso) = decided.verdict.lasso() {
+            self.verify(promise, lasso, &fairness)?;
+            finding.verdict = if must_fail {
+                Verdict::Refuted
+            } else {
+                Verdict::Violated
+            };
+            finding.length = Some(lasso.steps.len());
+            finding.trace = Some(self.trace(lasso));
+            return Ok(());
+        }
+        let holds = matches!(decided.verdict, quorate_fair::Verdict::Holds);
+        let vacuity = (holds || stall.is_some()).then(|| self.vacuity(promise));
+        finding.trace = vacuity.flatten().map(Trace::undecided);
+        if let Some(stall) = stall {
+            let mut trace = self.trace(&stall.path);
+            // A bound that removes a kind of step explains the stall better than the stall itself does.
+            let reason = finding.trace.take().and_then(|vacuous| vacuous.reason);
+            trace.reason = reason.or_else(|| Some(self.observed.blame(&stall.kind.to_string())));
+            trace.cycle = trace.cycle.filter(|_| stall.kind != StallKind::Stuck);
+            finding.length = Some(stall.path.steps.len());
+            finding.trace = Some(trace);
+        } else if holds && finding.trace.is_none() {
+            finding.verdict = if must_fail {
+                Verdict::Survived
+            } else {
+                Verdict::Holds
+            };
+        }
+        Ok(())
+    }
+
+    /// Makes `finding` a violation, with a shortest path to a state for which `reason` has one.
+    fn violate(&self, finding: &mut LivenessFinding, reason: &dyn Fn(&State<P>) -> Option<String>) {
+        let live = self.live;
+        let initial = live.init_states().into_iter();
+        let mut found = Vec::from_iter(initial.map(|state| (state, None)));
+        let mut seen: HashSet<u128> = found.iter().map(|(state, _)| state.key).collect();
+        let mut at = 0;
+        while let Some((state, _)) = found.get(at) {
+            if let Some(reason) = reason(&state.whole) {
+                let mut path = vec![(state.whole.clone(), None)];
+                while let Some((before, action)) = found[at].1.clone() {
+                    at = before;
+                    path.push((found[at].0.whole.clone(), Some(action)));
+                }
+                path.reverse();
+                let reason = Some(reason);
+                finding.verdict = Verdict::Violated;
+                finding.length = Some(path.len() - 1);
+                finding.trace = Some(Trace {
+                    reason,
+                    ..Trace::new(live.protocol(), &path)
+                });
+                return;
+            }
+            for (action, next) in live.next_steps(state) {
+                if live.within_boundary(&next) && seen.insert(next.key) {
+                    found.push((next, Some((at, action))));
+                }
+            }
+            at += 1;
+        }
+    }
+
+    /// Why it proves nothing that the property has no lasso, if that is so.
+    fn vacuity(&self, promise: &Promise<P>) -> Option<String> {
+        let of_property = || {
+            let finding = match self.explored.vacuity(&promise.name)? {
+                Vacuity::PremiseNeverHolds => "the premise holds in no state",
+                _ => "every run leaves the bounds before it reaches the goal",
+            };
+            Some(self.observed.blame(finding))
+        };
+        let vacuity = self.observed.vacuity().or_else(of_property);
+        vacuity
+            .or_else(|| self.exceeded())
+            .or_else(|| self.misspelt())
+    }
+
+    /// A bound that no run may exceed, and that one does.
+    fn exceeded(&self) -> Option<String> {
+        let cuts = |bound: &&&str| self.observed.coverage.count(Category::CutOff, bound) > 0;
+        let bound = self.live.liveness.never_exceeded.iter().find(cuts)?;
+        let bound = crate::coverage::described(&self.live.system.bounds, bound);
+        Some(format!(
+            "the bound {bound} cuts off runs that may never reach the goal"
+        ))
+    }
+
+    /// A pattern that is meant to weaken the assumptions, and names a kind of message or timer that does not occur.
+    fn misspelt(&self) -> Option<String> {
+        let liveness = &self.live.liveness;
+        let unfair = liveness
+            .assumed
+            .iter()
+            .filter(|(_, fairness)| *fairness == Fairness::None);
+        let mut weakening = unfair.map(|(pattern, _)| pattern).chain(&liveness.lossy);
+        let classes = self.explored.classes();
+        let pattern = weakening.find(|pattern| {
+            pattern.has_name() && !classes.iter().any(|class| pattern.matches(class))
+        })?;
+        Some(format!(
+            "the assumptions name {pattern}, which no run has; is the name misspelt?"
+        ))
+    }
+
+    /// Checks a lasso by the definitions alone, without the search.
+    fn verify(
+        &self,
+        promise: &Promise<P>,
+        lasso: &LiveLasso<P>,
+        fairness: &dyn Fn(&Class) -> Fairness,
+    ) -> Result<(), LivenessError> {
+        let property = promise.property(&self.live.system.protocol, self.panics);
+        let class = |state: &LiveState<P>, action: &_| self.live.class(state, action);
+        let verified = lasso.check(self.live, class, fairness, &property);
+        verified.map_err(|flaw| LivenessError::NotALasso {
+            property: promise.name.clone(),
+            flaw,
+        })
+    }
+
+    fn trace(&self, lasso: &LiveLasso<P>) -> Trace {
+        let whole = lasso.clone().into_path().into_iter();
+        let path: Vec<_> = whole.map(|(state, action)| (state.whole, action)).collect();
+        let same = self.live.liveness.same.as_ref();
+        Trace {
+            cycle: Some(Cycle {
+                after: lasso.stem,
+                but_for: same.map(|same| same.but_for.to_owned()),
+                fairness: arguments(&lasso.fairness),
+            }),
+            ..Trace::new(self.live.protocol(), &path)
+        }
+    }
+}
+
+/// Why a cycle is fair, a line for each class; what is enabled nowhere in it is only counted.
+fn arguments(fairness: &[Argument<Class>]) -> Vec<String> {
+    let idle = |argument: &&Argument<Class>| argument.reason == Reason::NeverEnabled;
+    let busy = fairness.iter().filter(|argument| !idle(argument));
+    let mut lines: Vec<String> = busy
+        .map(|one| format!("{} ({}): {}", one.class, one.fairness, one.reason))
+        .collect();
+    match fairness.iter().filter(idle).count() {
+        0 => {}
+        1 => lines.push("one more class: enabled nowhere in the cycle".to_owned()),
+        more => lines.push(format!("{more} more classes: enabled nowhere in the cycle")),
+    }
+    lines
+}

@@ -1,0 +1,120 @@
+//! Replay of a liveness counterexample: the ordinary check, restricted to the states on its path and around it.
+//!
+//! Steps that leave these states count as enabled, so a lasso that the restricted check finds is a real one.
+
+use super::check::decide;
+use super::model::{Live, LiveState};
+use crate::any::AnyProtocol;
+use crate::counterexample::line;
+use crate::replay::{STATES_MAX, closest, kind};
+use crate::{
+    Counterexample, NO_FAILURE, Options, Protocol, Replay, ReplayMismatch, Trace, Tuning, Verdict,
+};
+use stateright::Model;
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+
+pub(crate) fn replay(
+    protocol: Arc<AnyProtocol>,
+    counterexample: &Counterexample,
+    tuning: &Tuning,
+) -> Result<Replay, ReplayMismatch> {
+    let Counterexample {
+        configuration,
+        violates,
+        steps,
+    } = counterexample;
+    let name = line(protocol.name());
+    if name != *configuration {
+        return Err(ReplayMismatch::Configuration(configuration.clone(), name));
+    }
+    let live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
+    let names = live.liveness.names();
+    if violates != NO_FAILURE && !names.iter().any(|name| line(name) == *violates) {
+        return Err(ReplayMismatch::Property(violates.clone()));
+    }
+    let path = follow(&live, steps)?;
+    let taken = path.len() - 1;
+    let (keys, kinds) = around(&live, path);
+    let states = keys.len();
+    let restrict = Box::new(|live: &mut Live<AnyProtocol>| live.only = Some(keys));
+    let decided = decide(Arc::clone(&protocol), restrict, Options::default(), tuning);
+    let findings = match decided {
+        Ok(covered) => covered.report.properties,
+        Err(error) => return Ok(Replay::Violated(Trace::undecided(error.to_string()))),
+    };
+    let mut findings = findings.into_iter();
+    let violation =
+        findings.find(|one| one.verdict == Verdict::Violated && line(&one.name) == *violates);
+    match (
+        violation.and_then(|one| one.trace),
+        steps.get(taken).cloned(),
+    ) {
+        (Some(trace), _) => Ok(Replay::Violated(trace)),
+        (None, Some(step)) if !kinds.contains(&kind(&step, &node_names(&live))) => {
+            let number = taken + 1;
+            Err(ReplayMismatch::Step {
+                number,
+                step,
+                states,
+            })
+        }
+        (None, prevented) => Ok(Replay::Passed {
+            taken,
+            prevented,
+            states,
+        }),
+    }
+}
+
+fn node_names(live: &Live<AnyProtocol>) -> Vec<String> {
+    Vec::from_iter(live.protocol().nodes().iter().map(ToString::to_string))
+}
+
+/// The states that follow `state`, each with the text of its step.
+fn successors(
+    live: &Live<AnyProtocol>,
+    state: &LiveState<AnyProtocol>,
+) -> Vec<(LiveState<AnyProtocol>, String)> {
+    let steps = live.next_steps(state).into_iter();
+    Vec::from_iter(steps.map(|(action, next)| (next, line(&live.format_action(&action)))))
+}
+
+/// The initial state and the state after each step, as long as the steps are possible.
+fn follow(
+    live: &Live<AnyProtocol>,
+    steps: &[String],
+) -> Result<Vec<LiveState<AnyProtocol>>, ReplayMismatch> {
+    let mut path = live.init_states();
+    for (number, step) in (1..).zip(steps) {
+        let Some(next) = closest(step, successors(live, &path[number - 1])) else {
+            break;
+        };
+        if !live.within_boundary(&next) {
+            let step = step.clone();
+            return Err(ReplayMismatch::Bounds { number, step });
+        }
+        path.push(next);
+    }
+    Ok(path)
+}
+
+/// The keys of the states on `path` and nearest to it, and the kinds of step that they offer.
+fn around(
+    live: &Live<AnyProtocol>,
+    path: Vec<LiveState<AnyProtocol>>,
+) -> (HashSet<u128>, HashSet<String>) {
+    let nodes = node_names(live);
+    let mut keys: HashSet<u128> = path.iter().map(|state| state.key).collect();
+    let mut kinds = HashSet::new();
+    let mut open: VecDeque<_> = path.into_iter().rev().collect();
+    while let Some(state) = open.pop_front().filter(|_| keys.len() < STATES_MAX) {
+        for (next, text) in successors(live, &state) {
+            kinds.insert(kind(&text, &nodes));
+            if live.within_boundary(&next) && keys.insert(next.key) {
+                open.push_back(next);
+            }
+        }
+    }
+    (keys, kinds)
+}
