@@ -25,10 +25,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Instant, SystemTime};
 
-/// Where there are folders of protocols, each of which may have its bugs in `mutants`.
+/// The directories that contain protocols. Each protocol may have a directory `mutants`.
 const FOLDERS: [&str; 2] = ["verification/protocols", "crates/protocols"];
 
-/// Bugs that take two threads.
+/// The mutants that only the loom tests detect.
 const CONCURRENT: &str = "verification/concurrency/mutants";
 
 /// The prefixes of the header lines that have a value.
@@ -76,7 +76,7 @@ pub(crate) struct Test {
     /// `lib`, or a file in the package's `tests`.
     target: String,
     pub(crate) name: String,
-    /// Built for loom.
+    /// Whether the test is built with `--cfg loom`.
     pub(crate) is_loom: bool,
 }
 
@@ -90,13 +90,13 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Which of them to try.
+/// The mutants to try, and the output format.
 #[derive(Default)]
 pub(crate) struct Selection {
     protocol: Option<String>,
     only: Option<String>,
     quick: bool,
-    /// One of each protocol.
+    /// Whether to try only one mutant of each protocol.
     sample: bool,
     /// Whether the actor model must find each mutant too.
     actors: bool,
@@ -104,7 +104,7 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// From the command line; `None` if that makes no sense.
+    /// Parses the arguments of the task; `None` if they are invalid.
     pub(crate) fn parse(arguments: &[String]) -> Option<Selection> {
         let mut selection = Selection::default();
         let mut arguments = arguments.iter();
@@ -173,13 +173,11 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<Mutant, String> {
         let name = path
             .and_then(Path::file_stem)
             .and_then(|name| name.to_str());
-        name.map(str::to_owned).ok_or("it has no name")
+        name.map(str::to_owned).ok_or("the file has no name")
     };
     let folder = file.parent();
     let is_concurrent = folder.is_some_and(|folder| folder.ends_with(CONCURRENT));
-    let (head, _) = text
-        .split_once("\n--- ")
-        .ok_or("there is no change in it")?;
+    let (head, _) = text.split_once("\n--- ").ok_or("the patch is empty")?;
     let field = |key: &str| {
         let values = head.lines().filter_map(|line| line.strip_prefix(key));
         values.map(|value| value.trim().to_owned()).next()
@@ -194,7 +192,7 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<Mutant, String> {
         (None, None, Some(test)) => Finding::Fails(test),
         _ => {
             let fields = "`violates:`, `unreached:`, `test:`, `loom:`";
-            return Err(format!("one of {fields} must say what finds it"));
+            return Err(format!("one of {fields} is required"));
         }
     };
     let configuration = match &finding {
@@ -248,11 +246,11 @@ fn test(field: &impl Fn(&str) -> Option<String>) -> Result<Option<Test>, String>
     }))
 }
 
-/// Complains about mutants whose patches do not apply any more.
+/// Reports the mutants whose patches no longer apply.
 pub(crate) fn apply_to(root: &Path, complaints: &mut Vec<String>) {
     let (mutants, wrong) = all(root);
     complaints.extend(wrong);
-    // `quorate check` tries the quick ones of every protocol that is modelled.
+    // Every modelled protocol needs a mutant in the selection of `--quick`.
     let protocols: BTreeSet<&str> = mutants
         .iter()
         .filter(|mutant| mutant.is_modelled())
@@ -271,7 +269,7 @@ pub(crate) fn apply_to(root: &Path, complaints: &mut Vec<String>) {
     }
 }
 
-/// Tries the selected mutants and prints who finds them; whether all were found as they say.
+/// Tries the selected mutants and prints the results. Returns whether each was detected as its header states.
 pub(crate) fn run(root: &Path, selection: &Selection) -> Result<bool, String> {
     let (mutants, complaints) = all(root);
     if let Some(complaint) = complaints.first() {
@@ -293,7 +291,7 @@ pub(crate) fn run(root: &Path, selection: &Selection) -> Result<bool, String> {
         println!("| bug | found by | configuration | steps | seconds |");
         println!("|---|---|---|---|---|");
     }
-    // Those of a sample are each in another protocol: one build has them all.
+    // The mutants of a sample are in different protocols, so one build can contain them all.
     let together = if selection.sample { mutants.len() } else { 1 };
     let mut failed = 0;
     for mutants in mutants.chunks(together) {
@@ -316,12 +314,12 @@ pub(crate) fn run(root: &Path, selection: &Selection) -> Result<bool, String> {
 }
 
 impl Mutant {
-    /// Whether the model looks for it, and not a test.
+    /// Whether the model checker must detect the mutant, rather than a test.
     fn is_modelled(&self) -> bool {
         !matches!(self.finding, Finding::Fails(_))
     }
 
-    /// What came of it, as the beginning of a row in Markdown.
+    /// Formats the result as the first cells of a Markdown table row.
     fn row(&self, outcome: &Result<String, String>) -> String {
         let Mutant {
             title,
@@ -338,8 +336,8 @@ impl Mutant {
         }
     }
 
-    /// What came of it, for a program: whether it was found, its title, what must find it and where, the
-    /// steps, and why it was not.
+    /// Formats the result as tab-separated fields: whether the mutant was detected, its title, the expected finding, the
+    /// configuration, the number of steps, and the reason for a miss.
     fn line(&self, outcome: &Result<String, String>) -> String {
         let (verdict, steps, why) = match outcome {
             Ok(steps) => ("found", steps.as_str(), ""),
@@ -360,17 +358,17 @@ impl Mutant {
     }
 }
 
-/// A copy of the tree, and where it is built.
+/// A copy of the source tree, with its target directory.
 struct Scratch {
     tree: PathBuf,
-    /// Apart from the tree's own builds: Cargo gives a package the same file names in both.
+    /// Separate from the workspace's, because Cargo gives a package the same file names in both trees.
     build: PathBuf,
     /// Whether the actor model must find each mutant too.
     actors: bool,
 }
 
 impl Scratch {
-    /// Brings the copy up to date; what has not changed is not touched, so that it is not built again.
+    /// Updates the copy. Unchanged files are not touched, so that Cargo does not rebuild them.
     fn new(root: &Path, actors: bool) -> Result<Scratch, String> {
         let target = root.join("target");
         let scratch = Scratch {
@@ -397,8 +395,8 @@ impl Scratch {
         Ok(scratch)
     }
 
-    /// Applies the patches of mutants, looks for each, and takes them out again. The steps of each counterexample, if the
-    /// mutant was found as it says.
+    /// Applies the patches, searches for each mutant, and reverts the patches. For each mutant that was detected as
+    /// expected, returns the length of its counterexample.
     fn try_together(&self, mutants: &[Mutant]) -> Result<Vec<Result<String, String>>, String> {
         let touch = || mutants.iter().try_for_each(|mutant| self.touch(mutant));
         for mutant in mutants {
@@ -407,8 +405,8 @@ impl Scratch {
         touch()?;
         let mut outcomes = self.find(mutants);
         if outcomes.iter().any(Result::is_err) {
-            // What is not as expected must be so again, built anew: a build that took a file of the bug before
-            // for this one's has nothing to say.
+            // Confirm an unexpected result with a fresh build, because Cargo may have reused the code of the previous
+            // mutant.
             touch()?;
             outcomes = self.find(mutants);
         }
@@ -429,8 +427,8 @@ impl Scratch {
         found.collect()
     }
 
-    /// Gives what the bug changes the time of now: cargo knows changes by nothing else, and the clock of file
-    /// systems is coarse.
+    /// Sets the modification time of the patched files to now. Cargo detects changes only by that time, and the clock of
+    /// a file system is coarse.
     fn touch(&self, mutant: &Mutant) -> Result<(), String> {
         let patch = fs::read_to_string(&mutant.patch).map_err(|error| error.to_string())?;
         for name in patch.lines().filter_map(|line| line.strip_prefix("+++ b/")) {
@@ -461,7 +459,7 @@ impl Scratch {
             .args(["--", "--exact", &test.name])
             .env("CARGO_TARGET_DIR", self.build.join(build))
             .env("CARGO_INCREMENTAL", "1")
-            // What a bug of before has failed with says nothing of this one.
+            // Do not replay a failing input that was saved for an earlier mutant.
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true")
             .current_dir(&self.tree)
             .output()
@@ -472,13 +470,13 @@ impl Scratch {
         match outcome {
             Some("FAILED") => Ok("–".to_owned()),
             Some(_) => Err("it survived".to_owned()),
-            // A panic while loom takes apart what panicked ends the process before the test is told to have failed.
+            // A second panic during loom's cleanup aborts the process before the test harness prints FAILED.
             None if panicked(&test.name, &tested.stderr) => Ok("–".to_owned()),
             None => Err("the test did not run".to_owned()),
         }
     }
 
-    /// Builds the programs that look for these mutants.
+    /// Builds the search programs for these mutants.
     fn build<'a>(&self, mutants: impl Iterator<Item = &'a Mutant>) -> Result<(), String> {
         let protocols: BTreeSet<&str> = mutants.map(|mutant| mutant.protocol.as_str()).collect();
         if protocols.is_empty() {
@@ -534,7 +532,7 @@ impl Scratch {
     }
 }
 
-/// The program that looks for mutants of a protocol.
+/// The name of a protocol's search program.
 fn hunt(protocol: &str) -> String {
     format!("hunt-{protocol}")
 }
@@ -548,7 +546,7 @@ fn panicked(test: &str, stderr: &[u8]) -> bool {
 }
 
 impl Finding {
-    /// The steps of the counterexample; or what was found in its place.
+    /// Returns the length of the expected counterexample, or describes the unexpected result.
     fn judge(&self, found: &str, compares_steps: bool) -> Result<String, String> {
         let lines: Vec<Vec<&str>> = found
             .lines()
@@ -556,7 +554,7 @@ impl Finding {
             .collect();
         let survived = || match found.trim() {
             "" => "it survived".to_owned(),
-            found => format!("found was: {}", found.replace(['\t', '\n'], " ")),
+            found => format!("found instead: {}", found.replace(['\t', '\n'], " ")),
         };
         match self {
             Finding::Violates { reason, steps } => {
@@ -583,7 +581,7 @@ impl Finding {
     }
 }
 
-/// `patch`, outside of any repository: git would look for the files at the top of the one around.
+/// Runs `git apply` as if outside any repository. Otherwise git resolves paths against the enclosing repository.
 fn git_apply(tree: &Path, patch: &Path, options: &[&str]) -> Result<(), String> {
     let above = tree.parent().unwrap_or(tree);
     let applied = Command::new("git")
