@@ -4,12 +4,11 @@ use crate::binary;
 use crate::namespaces::Namespaces;
 pub use crate::process::Ended;
 use crate::process::{Process, free_addresses};
-use crate::wait::{eventually, until};
+use crate::wait::eventually;
 use quorate_kv::proto::StatusResponse;
 use quorate_kv::{Client, ClientOptions};
 use rustix::process::Signal;
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::LazyLock;
@@ -152,10 +151,6 @@ impl Cluster {
 
     /// Pairs of addresses on which nobody listens, and no member will.
     pub fn more_addresses<const N: usize>(&self) -> [[String; 2]; N] {
-        let taken = self.members.iter();
-        let taken = taken.flat_map(|member| [&member.peer, &member.client]);
-        // An error means that a member listens there already.
-        let _held: Vec<_> = taken.map(TcpListener::bind).collect();
         free_addresses()
     }
 
@@ -334,7 +329,26 @@ impl Cluster {
     /// Waits until member `id` has said `words`.
     pub async fn says(&self, id: u32, words: &str) {
         let what = format!("member {id} says {words:?}");
-        until(&what, || self.log(id).contains(words)).await;
+        let attempt = || async { self.log(id).contains(words).then_some(()) };
+        self.eventually_at(id, &what, attempt).await;
+    }
+
+    /// Makes `attempt` until it gives a result, and fails as soon as the process of member `id` has ended.
+    pub async fn eventually_at<T, F>(
+        &self,
+        id: u32,
+        what: &str,
+        mut attempt: impl FnMut() -> F,
+    ) -> T
+    where
+        F: Future<Output = Option<T>>,
+    {
+        match &self.member(id).process {
+            Some(process) => process.eventually(what, attempt).await,
+            None => attempt()
+                .await
+                .unwrap_or_else(|| panic!("member {id} does not run: {what}")),
+        }
     }
 
     /// The command `quorate` with its log as verbose as that of members.
@@ -390,19 +404,38 @@ impl Cluster {
     pub async fn leader_after(&self, term: u64) -> Leader {
         eventually("a leader is elected", || async {
             let mut leader: Option<Leader> = None;
+            let mut is_founded = true;
             for id in self.ids() {
                 let Some(status) = self.status(id).await else {
                     continue;
                 };
+                is_founded &= status.not_founded.is_empty();
                 let newer = leader.is_none_or(|leader| status.term > leader.term);
                 if status.role == "leader" && status.term > term && newer {
                     let term = status.term;
                     leader = Some(Leader { id, term });
                 }
             }
+            if leader.is_none() {
+                self.assert_can_elect(is_founded);
+            }
             leader
         })
         .await
+    }
+
+    /// Fails if too many members have exited with an error: any before the cluster is founded, otherwise half of them.
+    fn assert_can_elect(&self, is_founded: bool) {
+        let started = || {
+            self.members
+                .iter()
+                .filter_map(|member| member.process.as_ref())
+        };
+        let failed = started().filter(|process| process.has_failed()).count();
+        assert!(
+            failed == 0 || is_founded && 2 * failed < started().count(),
+            "no leader can be elected, because {failed} of the members have failed"
+        );
     }
 
     /// The last entry that the leader has applied.
@@ -417,7 +450,7 @@ impl Cluster {
     /// Waits until member `id` has applied entry `index`.
     pub async fn caught_up(&self, id: u32, index: u64) {
         let what = format!("member {id} catches up to entry {index}");
-        eventually(&what, || async {
+        self.eventually_at(id, &what, || async {
             let status = self.status(id).await?;
             (status.applied >= index).then_some(())
         })

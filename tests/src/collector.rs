@@ -2,7 +2,7 @@
 
 use crate::binary;
 use crate::process::{Ended, Process, free_addresses};
-use crate::wait::{DEADLINE, eventually};
+use crate::wait::DEADLINE;
 use rustix::process::Signal;
 use std::fs;
 use std::io;
@@ -108,10 +108,28 @@ impl Collector {
     ///
     /// If it is not within the deadline.
     pub async fn ready(&self) {
-        eventually("the collector is ready", || async {
+        self.eventually("the collector is ready", || async {
             matches!(self.get("/readyz"), Ok((200, _))).then_some(())
         })
         .await;
+    }
+
+    /// Makes `attempt` until it gives a result, and fails as soon as the collector has ended.
+    ///
+    /// # Panics
+    ///
+    /// If it was not started, has ended, or there is no result within the deadline.
+    pub async fn eventually<T, F>(&self, what: &str, attempt: impl FnMut() -> F) -> T
+    where
+        F: Future<Output = Option<T>>,
+    {
+        let process = self.process.as_ref().expect("the collector was started");
+        process.eventually(what, attempt).await
+    }
+
+    /// Whether its process has exited with an error that the test has not awaited with [`Collector::ended`].
+    pub(crate) fn has_failed(&self) -> bool {
+        self.process.as_ref().is_some_and(Process::has_failed)
     }
 
     fn log(&self) -> PathBuf {
@@ -238,7 +256,7 @@ impl Collector {
     pub async fn sealed(&self, trace: &str) -> serde_json::Value {
         let path = format!("/api/quorate/traces/{trace}");
         let what = format!("trace {trace} is sealed within {DEADLINE:?}");
-        eventually(&what, || async {
+        self.eventually(&what, || async {
             self.json(&path).filter(|found| found["phase"] == "sealed")
         })
         .await

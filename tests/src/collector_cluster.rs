@@ -138,6 +138,8 @@ impl CollectorCluster {
     /// Waits until `condition` holds for the status of every running node.
     pub async fn until(&self, what: &str, condition: impl Fn(&Value) -> bool) {
         eventually(what, || async {
+            let failed = self.nodes.iter().position(Collector::has_failed);
+            assert_eq!(failed, None, "a node has failed before: {what}");
             let holds = |node| self.status(node).is_some_and(|status| condition(&status));
             let all = self.running().into_iter().all(holds);
             if !all {
@@ -176,10 +178,11 @@ impl CollectorCluster {
 
     /// Sends a request to a node until it is acknowledged, as an SDK does.
     pub async fn send(&self, node: usize, request: &[u8]) {
-        eventually("the spans are acknowledged", || async {
-            matches!(self.nodes[node].send(request), Ok(200)).then_some(())
-        })
-        .await;
+        self.nodes[node]
+            .eventually("the spans are acknowledged", || async {
+                matches!(self.nodes[node].send(request), Ok(200)).then_some(())
+            })
+            .await;
     }
 
     /// Runs `quorate collector ARGUMENTS` against a node.

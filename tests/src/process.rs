@@ -1,17 +1,15 @@
 //! One process, and the addresses that it needs.
 
 use crate::wait::eventually;
-use rand::Rng;
+use quorate_process::ports;
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::RefCell;
 use std::fs::File;
-use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Below the range that systems take the ports of outgoing connections from (32768 on Linux): the port of
-/// a member that is down is then not taken by a connection before it returns.
-const PORTS: std::ops::Range<u16> = 10_000..32_000;
+/// The number of lines of a log that are shown when a wait fails.
+const LINES_SHOWN: usize = 20;
 
 /// How a process has ended by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,23 +19,29 @@ pub struct Ended {
 }
 
 /// A process that is killed when it is dropped.
-pub struct Process(RefCell<Child>);
+pub struct Process {
+    child: RefCell<Child>,
+    log: PathBuf,
+}
 
 impl Process {
     /// Starts a command whose log is appended to the file at `log`.
     pub fn start(command: &mut Command, log: &Path) -> Self {
-        let log = File::options().create(true).append(true).open(log);
+        let file = File::options().create(true).append(true).open(log);
         let child = command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(log.expect("a log can be opened"))
+            .stderr(file.expect("a log can be opened"))
             .spawn();
-        Process(RefCell::new(child.expect("the binary can be run")))
+        Process {
+            child: RefCell::new(child.expect("the binary can be run")),
+            log: log.to_owned(),
+        }
     }
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.0.borrow().id()).ok();
+        let pid = i32::try_from(self.child.borrow().id()).ok();
         let pid = pid.and_then(Pid::from_raw).expect("a process has an id");
         kill_process(pid, signal).expect("a child that was not waited for can be signalled");
     }
@@ -57,14 +61,59 @@ impl Process {
     }
 
     pub(crate) fn id(&self) -> u32 {
-        self.0.borrow().id()
+        self.child.borrow().id()
     }
 
     fn exit(&self) -> Option<Ended> {
-        let status = self.0.borrow_mut().try_wait();
+        let status = self.child.borrow_mut().try_wait();
         let status = status.expect("a child can be waited for")?;
         let code = status.code();
         Some(Ended { code })
+    }
+
+    /// Whether the process has exited with a status other than 0.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.exit()
+            .and_then(|ended| ended.code)
+            .is_some_and(|code| code != 0)
+    }
+
+    fn log(&self) -> String {
+        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// Like [`eventually`], for a result that needs this process.
+    ///
+    /// # Panics
+    ///
+    /// With the end of the log, as soon as the process has ended without the result.
+    pub async fn eventually<T, F>(&self, what: &str, mut attempt: impl FnMut() -> F) -> T
+    where
+        F: Future<Output = Option<T>>,
+    {
+        eventually(what, || {
+            // The status is read first, so that the last attempt sees everything that the process has done.
+            let status = self.child.borrow_mut().try_wait();
+            let status = status.expect("a child can be waited for");
+            let attempt = attempt();
+            async move {
+                let found = attempt.await;
+                if let (None, Some(status)) = (&found, status) {
+                    let log = self.log();
+                    let lines: Vec<&str> = log.lines().collect();
+                    let end = lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n");
+                    panic!("the process has ended ({status}) before: {what}\n{end}");
+                }
+                found
+            }
+        })
+        .await
+    }
+
+    /// Like [`Process::eventually`], for a condition.
+    pub async fn until(&self, what: &str, condition: impl Fn() -> bool) {
+        self.eventually(what, || async { condition().then_some(()) })
+            .await;
     }
 
     /// Waits until the process exits.
@@ -75,26 +124,44 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let child = self.0.get_mut();
+        let child = self.child.get_mut();
         // Fails only if it has ended already. SIGKILL ends a stopped process, too.
         let _ = child.kill();
         let _ = child.wait();
     }
 }
 
-/// Pairs of addresses on which nobody listens now.
+/// Pairs of free addresses that no other test gets, in this process or another.
 pub fn free_addresses<const N: usize>() -> [[String; 2]; N] {
-    // Held until all are found, so that none is found twice.
-    let mut held = Vec::new();
-    let mut address = || {
-        for _ in 0..1_000 {
-            let address = format!("127.0.0.1:{}", rand::rng().random_range(PORTS));
-            if let Ok(listener) = TcpListener::bind(&address) {
-                held.push(listener);
-                return address;
-            }
-        }
-        panic!("no port of {PORTS:?} is free");
-    };
+    let address = || ports::reserve().expect("a free port").to_string();
     std::array::from_fn(|_| [address(), address()])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wait::until;
+
+    fn shell(script: &str, dir: &Path) -> Process {
+        let mut command = Command::new("sh");
+        Process::start(command.args(["-c", script]), &dir.join("log"))
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "exit status: 4) before: it is ready\nport in use")]
+    async fn a_wait_fails_with_the_log_when_its_process_has_ended() {
+        let dir = tempfile::tempdir().unwrap();
+        let process = shell("echo port in use >&2; exit 4", dir.path());
+        process.until("it is ready", || false).await;
+    }
+
+    #[tokio::test]
+    async fn a_wait_sees_the_last_output_of_a_process() {
+        let dir = tempfile::tempdir().unwrap();
+        let process = shell("echo done >&2", dir.path());
+        until("it ends", || !process.runs()).await;
+        process
+            .until("it is done", || process.log() == "done\n")
+            .await;
+    }
 }

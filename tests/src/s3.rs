@@ -1,7 +1,6 @@
 //! A real S3 server on loopback: SeaweedFS, which must be on the `PATH` as `weed`.
 
 use crate::process::{Process, free_addresses};
-use crate::wait::until;
 use serde_json::json;
 use std::fs;
 use std::process::Command;
@@ -75,13 +74,15 @@ impl S3 {
         );
         let process = Process::start(&mut command, &dir.path().join("log"));
         let bucket = format!("http://127.0.0.1:{}/buckets/{BUCKET}/", ports[1]);
-        until("the bucket is created", || {
-            assert!(process.runs(), "SeaweedFS has ended");
-            ureq::post(&bucket).send_empty().is_ok()
-        })
-        .await;
+        process
+            .until("the bucket is created", || {
+                ureq::post(&bucket).send_empty().is_ok()
+            })
+            .await;
         let s3 = format!("127.0.0.1:{}", ports[0]);
-        until("S3 listens", || std::net::TcpStream::connect(&s3).is_ok()).await;
+        process
+            .until("S3 listens", || std::net::TcpStream::connect(&s3).is_ok())
+            .await;
         Some(S3 {
             _process: process,
             ports,

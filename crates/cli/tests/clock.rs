@@ -85,9 +85,7 @@ fn the_status_tells_contradictions_from_silence_and_from_misuse() {
         "{text}"
     );
 
-    let unused = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    let nobody = unused.local_addr().expect("bound").to_string();
-    drop(unused);
+    let nobody = quorate_process::ports::reserve().unwrap().to_string();
     let silence = offset(&[&nobody], &[]);
     assert_eq!(silence.status.code(), Some(3), "{silence:?}");
 

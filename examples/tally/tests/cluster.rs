@@ -77,8 +77,10 @@ impl Members {
         text(HttpClient::new(DEADLINE), request).await
     }
 
-    async fn wait_until_ready(&self, id: usize) {
-        eventually("the member is ready", || self.monitor(id, "/readyz")).await;
+    async fn wait_until_ready(&self, id: usize, process: &Process) {
+        process
+            .eventually("the member is ready", || self.monitor(id, "/readyz"))
+            .await;
     }
 
     async fn add(&self, id: usize, amount: u64) -> Option<u64> {
@@ -103,8 +105,8 @@ async fn text(client: HttpClient, request: http::request::Builder) -> Option<Str
 async fn the_sum_survives_a_crash_a_lost_disk_and_a_replaced_member() {
     let members = Members::new();
     let [first, second, third] = [1, 2, 3].map(|id| members.start(id, None));
-    for id in 1..=3 {
-        members.wait_until_ready(id).await;
+    for (id, process) in (1..).zip([&first, &second, &third]) {
+        members.wait_until_ready(id, process).await;
     }
     assert_eq!(members.add(1, 5).await, Some(5));
     assert_eq!(members.add(2, 7).await, Some(12));

@@ -56,8 +56,8 @@ def end(process):
         raise SystemExit(f"failed: a program ended with status {process.returncode}")
 
 
-def http(method, path, answer):
-    """A request that is repeated until the service is there."""
+def http(process, method, path, answer):
+    """A request that is repeated until the service answers, or its process has ended."""
     limit = time.monotonic() + PATIENCE_SECONDS
     while True:
         try:
@@ -66,6 +66,8 @@ def http(method, path, answer):
                 answered = response.read().decode()
             break
         except (urllib.error.URLError, OSError) as error:
+            if process.poll() is not None:
+                raise SystemExit(f"failed: {method} {path}: the program ended with status {process.returncode}") from error
             if time.monotonic() > limit:
                 raise SystemExit(f"failed: {method} {path}: {error}") from error
             time.sleep(0.1)
@@ -76,9 +78,9 @@ def http(method, path, answer):
 def inventory(program, directory):
     with Programs(program, directory) as shop:
         members = [shop.start(number) for number in "123"]
-        http("POST", "8001/stock/apples/5", '{"InStock":5}')
-        http("PUT", "8002/orders/17/apples/2", '"Fulfilled"')
-        http("GET", "8003/stock/apples", '{"InStock":3}')
+        http(members[0], "POST", "8001/stock/apples/5", '{"InStock":5}')
+        http(members[1], "PUT", "8002/orders/17/apples/2", '"Fulfilled"')
+        http(members[2], "GET", "8003/stock/apples", '{"InStock":3}')
         for member in members:
             member.send_signal(signal.SIGINT)
         for member in members:

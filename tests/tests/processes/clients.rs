@@ -6,7 +6,6 @@ use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::wait::{DEADLINE, until};
 use serde_json::Value;
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -287,9 +286,7 @@ async fn options_are_not_published_and_unknown_transactions_are_not_committed() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_serves_health_and_metrics() {
     let mut cluster = Cluster::create(Setup::default());
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
+    let address = quorate_process::ports::reserve().unwrap();
     cluster.write_config(1, |config| format!("metrics = \"{address}\"\n{config}"));
     for id in cluster.ids() {
         cluster.start_member(id);

@@ -2,7 +2,7 @@
 
 use quorate_tests::collector::Collector;
 use quorate_tests::spans::{self, TraceNumber};
-use quorate_tests::wait::{eventually, until};
+use quorate_tests::wait::eventually;
 use rustix::process::Signal;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -161,7 +161,9 @@ async fn spans_are_refused_before_the_disk_is_full_and_queries_are_not() {
     )
     .unwrap();
     collector.launch();
-    until("it answers", || collector.get("/healthz").is_ok()).await;
+    collector
+        .eventually("it answers", || async { collector.get("/healthz").ok() })
+        .await;
     assert_eq!(
         collector.sealed(&spans::hex(1)).await["spans"]
             .as_array()

@@ -2,24 +2,14 @@
 
 use crate::process::run;
 use quorate_tests::cluster::Cluster;
-use quorate_tests::process::free_addresses;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{BufRead, BufReader, Lines};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Stdio};
 
-/// A base port at which the ports of three members are free now.
+/// Reserves the ports of three members: up to 203 above the base.
 fn free_base_port() -> u16 {
-    let is_free = |base: &u16| {
-        let mut offsets = [1, 2, 3, 101, 102, 103, 201, 202, 203].into_iter();
-        offsets.all(|offset| TcpListener::bind(("127.0.0.1", base + offset)).is_ok())
-    };
-    let candidates = std::iter::repeat_with(|| {
-        let [[address, _]] = free_addresses();
-        address.rsplit_once(':').unwrap().1.parse().unwrap()
-    });
-    candidates.take(100).find(is_free).unwrap()
+    quorate_process::ports::reserve_range(204).unwrap().start
 }
 
 /// The running command. It is interrupted when dropped, so that its members end too.

@@ -6,7 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -44,11 +44,7 @@ impl Drop for Chrony {
 /// One that is not `synchronised` has no clock to go by.
 async fn chrony(wrong_seconds: i64, synchronised: bool) -> Chrony {
     let folder = TempDir::new().unwrap();
-    let port = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    let port = quorate_process::ports::reserve().unwrap().port();
     let local = if synchronised {
         "local stratum 8\n"
     } else {

@@ -253,9 +253,7 @@ async fn no_timeout_is_too_long_to_be_reckoned_with() {
 
 #[tokio::test]
 async fn nobody_listens() {
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let address = socket.local_addr().unwrap();
-    drop(socket);
+    let address = quorate_process::ports::reserve().unwrap();
     let error = failure(address.into(), LONG_TIMEOUT).await;
     assert!(matches!(error, QueryError::Unreachable(_)), "{error}");
 }

@@ -119,7 +119,9 @@ async fn soon<T>(future: impl Future<Output = T>) -> T {
 }
 
 async fn listener() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(quorate_process::ports::reserve().unwrap())
+        .await
+        .unwrap();
     let address = listener.local_addr().unwrap().to_string();
     (listener, address)
 }

@@ -38,7 +38,11 @@ impl Group {
     async fn start(size: usize, options: Options) -> Self {
         let mut listeners = Vec::new();
         for _ in 0..size {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+            listeners.push(
+                TcpListener::bind(quorate_process::ports::reserve().unwrap())
+                    .await
+                    .unwrap(),
+            );
         }
         let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
         let mut group = Group {
@@ -65,7 +69,9 @@ impl Group {
     async fn member(&self, node: Node) -> Member {
         let feed = Feed::start(&node, GROUP, &self.options).unwrap();
         node.connect();
-        let clients = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let clients = TcpListener::bind(quorate_process::ports::reserve().unwrap())
+            .await
+            .unwrap();
         let address = clients.local_addr().unwrap().to_string();
         let routes = Routes::new(FeedService::new(feed.clone()).into_server());
         let server = tokio::spawn(async {

@@ -40,8 +40,12 @@ async fn cluster(run: usize) -> Vec<Running> {
     let mut listeners = Vec::new();
     let mut members = BTreeMap::new();
     for id in [1, 2, 3].map(NodeId) {
-        let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let peer = TcpListener::bind(quorate_process::ports::reserve().unwrap())
+            .await
+            .unwrap();
+        let client = TcpListener::bind(quorate_process::ports::reserve().unwrap())
+            .await
+            .unwrap();
         let member = Member {
             peer: peer.local_addr().unwrap().to_string(),
             client: client.local_addr().unwrap().to_string(),

@@ -121,7 +121,11 @@ impl Cluster {
     async fn start() -> Self {
         let mut listeners = Vec::new();
         for _ in 0..3 {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+            listeners.push(
+                TcpListener::bind(quorate_process::ports::reserve().unwrap())
+                    .await
+                    .unwrap(),
+            );
         }
         let addresses = listeners
             .iter()

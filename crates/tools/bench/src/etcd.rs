@@ -218,9 +218,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_closed_port_is_named_with_its_cause() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        drop(listener);
+        let address = quorate_process::ports::reserve().unwrap();
         let endpoints = [Endpoint {
             address: address.to_string(),
             credentials: Default::default(),

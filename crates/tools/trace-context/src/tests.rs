@@ -317,9 +317,7 @@ async fn each_call_is_a_span_of_its_own_in_one_trace() {
 #[tokio::test]
 async fn what_cannot_be_done_is_answered() {
     let harness = Harness::start().await;
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let nobody = closed.local_addr().unwrap();
-    drop(closed);
+    let nobody = quorate_process::ports::reserve().unwrap();
     let unreachable = format!(r#"[{{"url": "http://{nobody}/", "arguments": []}}]"#);
     let many = format!(
         "[{}]",

@@ -10,27 +10,10 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Ports that are free on both addresses of this host, and whether it has the second.
-async fn free_ports() -> ([u16; 3], bool) {
-    let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok();
-    // Held until all are found, so that none is found twice.
-    let mut held = Vec::new();
-    let mut ports = Vec::new();
-    while ports.len() < 3 {
-        let first = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let port = first.local_addr().unwrap().port();
-        let second = TcpListener::bind((Ipv6Addr::LOCALHOST, port)).await;
-        if second.is_ok() || !has_ipv6 {
-            ports.push(port);
-        }
-        held.push((first, second));
-    }
-    (ports.try_into().unwrap(), has_ipv6)
-}
-
 async fn start() -> (Collector, TempDir, bool) {
     let dir = TempDir::new().unwrap();
-    let ([grpc, http, query], has_ipv6) = free_ports().await;
+    let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok();
+    let [grpc, http, query] = [(); 3].map(|()| quorate_process::ports::reserve().unwrap().port());
     let mut config = Config::default();
     config.data.dir = dir.path().join("data");
     config.listen.grpc.set_port(grpc);

@@ -39,7 +39,11 @@ async fn a_single_collector_becomes_the_first_node_with_its_sealed_and_open_trac
         let answer = cluster.nodes[0].get("/readyz");
         answer.is_ok_and(|(status, text)| status == 503 && text.contains("2 copies need 2 nodes"))
     };
-    until("the node says that it needs another", explains).await;
+    cluster.nodes[0]
+        .eventually("the node asks for another", || async {
+            explains().then_some(())
+        })
+        .await;
     assert_eq!(cluster.nodes[0].send(&spans(200..201, 1)).unwrap(), 503);
     (1..3).for_each(|node| cluster.launch(node));
     cluster.settled().await;

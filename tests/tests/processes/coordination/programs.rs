@@ -58,7 +58,8 @@ impl Scene {
         let mut command = self.quorate(words);
         command.args(["--", "sh", "-c", &locking(script), name]);
         let wrapper = self.spawn(&mut command, name);
-        self.appears(&format!("{name}.ready")).await;
+        let ready = self.0.dir().join(format!("{name}.ready"));
+        wrapper.until("the program works", || ready.exists()).await;
         wrapper
     }
 

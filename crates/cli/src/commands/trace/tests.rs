@@ -457,9 +457,7 @@ async fn who_is_no_collector_is_told_apart() {
             .contains("does not answer as a collector does"),
         "{failure}"
     );
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let nobody = listener.local_addr().unwrap();
-    drop(listener);
+    let nobody = quorate_process::ports::reserve().unwrap();
     let failure = fail(format!("http://{nobody}")).await.unwrap_err();
     assert_eq!(failure.outcome(), Outcome::Cluster);
     for address in ["https://example.org", "/path", "http://127.0.0.1/?query"] {

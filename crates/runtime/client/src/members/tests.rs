@@ -224,9 +224,7 @@ async fn nothing(mut stub: Grpc<Channel>) -> Result<Response<()>, Status> {
 
 #[tokio::test]
 async fn what_could_not_even_connect_had_no_effect() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    let address = quorate_process::ports::reserve().unwrap().to_string();
     let members = members(&[&address]);
     // The refusal is fetched without a deadline: an attempt that times out may have had an effect.
     let refusal = nothing(members.next().1).await.unwrap_err();

@@ -6,7 +6,6 @@ use quorate::{
 };
 use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -67,8 +66,7 @@ impl Cluster {
     }
 
     fn choose_address(&mut self, id: u32) {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = free.local_addr().unwrap().to_string();
+        let address = quorate_process::ports::reserve().unwrap().to_string();
         self.peers.insert(NodeId(id), address);
     }
 

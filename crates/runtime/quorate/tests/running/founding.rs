@@ -7,7 +7,6 @@ use quorate::{
 use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::TcpListener;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -40,15 +39,9 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let listeners: Vec<_> = (0..3)
-            .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
-            .collect();
-        let addresses = listeners
-            .iter()
-            .map(|one| one.local_addr().unwrap().to_string());
         Cluster {
             temp: DataDir::new().unwrap(),
-            peers: (1..).map(NodeId).zip(addresses).collect(),
+            peers: crate::peers(),
             members: BTreeMap::new(),
         }
     }

@@ -5,8 +5,6 @@ use quorate::{
     StateMachine, Tuning, WriteError,
 };
 use quorate_test_dir::DataDir;
-use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::time::Duration;
 
 /// Longer than anything here takes on a busy machine.
@@ -42,10 +40,7 @@ async fn start(options: NodeOptions) -> Replica<Sum> {
 #[tokio::test]
 async fn a_member_that_was_away_gets_more_than_fits_a_message() {
     let temp = DataDir::new().unwrap();
-    // Addresses that were free a moment ago.
-    let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
-    let peers = listeners.map(|(id, one)| (NodeId(id), one.local_addr().unwrap().to_string()));
-    let peers = BTreeMap::from(peers);
+    let peers = crate::peers();
     let options = |id: u32| {
         let data = temp.path().join(id.to_string());
         NodeOptions::new("test", NodeId(id), peers.clone(), data)

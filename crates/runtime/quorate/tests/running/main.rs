@@ -35,13 +35,14 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 type Peers = BTreeMap<NodeId, String>;
 
-/// Addresses that were free a moment ago.
+/// Reserves an address for each of the nodes 1 to `count`.
+fn reserve_peers(count: u32) -> Peers {
+    let address = || quorate_process::ports::reserve().unwrap().to_string();
+    (1..=count).map(|id| (NodeId(id), address())).collect()
+}
+
 fn peers() -> Peers {
-    let listeners = NODES.map(|id| (id, TcpListener::bind("127.0.0.1:0").expect("a free port")));
-    let address = |(id, listener): &(NodeId, TcpListener)| {
-        (*id, listener.local_addr().expect("an address").to_string())
-    };
-    listeners.iter().map(address).collect()
+    reserve_peers(3)
 }
 
 const GROUP: GroupId = GroupId(1);

@@ -12,7 +12,6 @@ use quorate_multi_paxos::MultiPaxos;
 use quorate_test_dir::DataDir;
 use quorate_zab::Zab;
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -42,14 +41,9 @@ struct Cluster {
 
 impl Cluster {
     fn new(members: u32) -> Self {
-        let bind = |id| (NodeId(id), TcpListener::bind("127.0.0.1:0").unwrap());
-        let listeners: Vec<_> = (1..=members).map(bind).collect();
-        let peers = listeners
-            .iter()
-            .map(|(id, listener)| (*id, listener.local_addr().unwrap().to_string()));
         Cluster {
             dir: DataDir::new().unwrap(),
-            peers: peers.collect(),
+            peers: crate::reserve_peers(members),
         }
     }
 

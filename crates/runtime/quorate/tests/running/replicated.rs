@@ -7,7 +7,6 @@ use quorate::{
 };
 use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::ops::RangeFrom;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -42,12 +41,9 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        // Addresses that were free a moment ago.
-        let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
-        let peers = listeners.map(|(id, one)| (NodeId(id), one.local_addr().unwrap().to_string()));
         Cluster {
             temp: DataDir::new().unwrap(),
-            peers: peers.into(),
+            peers: crate::peers(),
             tuning: Tuning::default(),
         }
     }

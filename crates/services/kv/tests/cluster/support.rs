@@ -69,8 +69,12 @@ impl Cluster {
         let mut listeners = Vec::new();
         let mut members = BTreeMap::new();
         for id in (1..).map(NodeId).take(data.len()) {
-            let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let client = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let peer = TcpListener::bind(quorate_process::ports::reserve().unwrap())
+                .await
+                .unwrap();
+            let client = TcpListener::bind(quorate_process::ports::reserve().unwrap())
+                .await
+                .unwrap();
             let member = Member {
                 peer: peer.local_addr().unwrap().to_string(),
                 client: client.local_addr().unwrap().to_string(),

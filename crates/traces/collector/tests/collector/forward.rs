@@ -29,7 +29,9 @@ fn ids(body: &[u8]) -> Vec<u128> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_store_carries_on_while_a_backend_takes_nothing_and_the_backend_gets_all_later() {
     // Connections are made, and nobody answers.
-    let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let backend = TcpListener::bind(quorate_process::ports::reserve().unwrap())
+        .await
+        .unwrap();
     let address = backend.local_addr().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let sections = format!(

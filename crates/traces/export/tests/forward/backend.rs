@@ -148,8 +148,8 @@ pub(crate) struct Backend {
 
 impl Backend {
     pub(crate) fn start(protocol: Protocol) -> Self {
-        let any = "127.0.0.1:0".parse().expect("an address");
-        Backend::at(any, protocol, Arc::default())
+        let address = quorate_process::ports::reserve().expect("a free port");
+        Backend::at(address, protocol, Arc::default())
     }
 
     /// One that answers these first, and then takes everything.

@@ -7,7 +7,6 @@ use crate::{
 };
 use quorate_storage::OpenError;
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -77,9 +76,7 @@ async fn positions(replica: &Replica<Book>) -> [u64; 2] {
 #[tokio::test]
 async fn a_start_is_no_reason_for_a_snapshot() {
     let data = tempfile::tempdir().unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    let address = quorate_process::ports::reserve().unwrap().to_string();
     let replica = start(data.path(), &address).await;
     // Nearly every entry is a page.
     let saved = loop {
