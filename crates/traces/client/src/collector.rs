@@ -146,6 +146,7 @@ impl Collector {
         match answer.status {
             StatusCode::NOT_FOUND => Ok(Err(message)),
             StatusCode::CONFLICT => Err(Error::Unavailable(message)),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(Error::Denied(message)),
             status if status.is_client_error() => Err(Error::Invalid(message)),
             _ => Err(Error::Unavailable(format!("{}: {message}", self.base))),
         }

@@ -27,6 +27,9 @@ pub enum Error {
     /// The collector refused the request as invalid. The message is the collector's, and is not sanitised.
     #[error("{0}")]
     Invalid(String),
+    /// The collector's access rules refused the request. The message is the collector's, and is not sanitised.
+    #[error("{0}")]
+    Denied(String),
     /// The collector cannot be reached, has failed, or is another program. The reason is not sanitised.
     #[error("{0}")]
     Unavailable(String),

@@ -435,6 +435,44 @@ async fn changed_rules_end_streams_and_leases_and_invalid_ones_are_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_denied_command_for_a_collector_exits_with_3() {
+    let dir = TempDir::new().unwrap();
+    let rules = write_rules(dir.path(), &listed("guest", ""));
+    let [[peer, _]] = quorate_tests::process::free_addresses();
+    let sections =
+        format!("{rules}\n[cluster]\npeer = '{peer}'\ncopies = 1\n[region]\nname = 'eu'\n");
+    let collector = Collector::with(&sections).await;
+    let file = dir.path().join("spans.pb");
+    fs::write(&file, spans::request("shop", vec![spans::span(0x71, 1, 0)])).unwrap();
+    for line in [
+        "collector status",
+        "collector copies 2",
+        "collector remove 1",
+        "collector regions",
+        "collector regions --compare",
+        "trace get 71",
+        "trace check 71",
+        "trace root-cause 71",
+        "trace export 71",
+        "trace search",
+        "trace incident --last 10m",
+        &format!("trace import --to http://{} {file:?}", collector.http),
+    ] {
+        // Without a token the answer is 401, and with one that lacks the role 403.
+        for token in ["", "guest-secret"] {
+            let mut command = Cluster::quorate();
+            command.args(shlex::split(line).unwrap());
+            command.env("QUORATE_COLLECTOR", format!("http://{}", collector.query));
+            let output = command.env("QUORATE_AUTH_TOKEN", token).output().unwrap();
+            let said = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(3), "{line}: {said}");
+            assert!(said.contains("access denied"), "{line}: {said}");
+            assert!(!said.contains("has begun"), "{line}: {said}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_collector_separates_sending_from_querying() {
     let dir = TempDir::new().unwrap();
     let rules = [

@@ -124,10 +124,10 @@ async fn regions(collector: &Collector, compare: bool, json: bool) -> Result<Out
         true => collector.compare_regions().await,
         false => collector.regions().await,
     };
+    let regions = regions.map_err(failure)?;
     if compare {
         eprintln!("quorate: the comparison has begun, and continues in the background");
     }
-    let regions = regions.map_err(failure)?;
     print(&match json {
         true => serde_json::json!(regions).to_string(),
         false => regions.describe(),

@@ -229,7 +229,7 @@ pub(crate) fn failure(error: Error) -> Failure {
     let message = plain(&error.to_string()).into_owned();
     match error {
         Error::MissingCa => Failure::usage(format!("--tls-ca is missing: {message}")),
-        Error::Unavailable(_) => Failure::Cluster(message),
+        Error::Denied(_) | Error::Unavailable(_) => Failure::Cluster(message),
         _ => Failure::usage(message),
     }
 }
