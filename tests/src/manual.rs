@@ -6,9 +6,6 @@ use std::path::{Path, PathBuf};
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
-/// Links with this prefix lead to files of this repository.
-const PUBLISHED: &str = "https://github.com/quorate/quorate/blob/HEAD/";
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -87,11 +84,10 @@ fn links(path: &Path, page: &str) -> Vec<(PathBuf, String)> {
     });
     let resolve = |target: pulldown_cmark::CowStr<'_>| {
         let (file, anchor) = target.split_once('#').unwrap_or((&target, ""));
-        let file = match file.strip_prefix(PUBLISHED) {
-            Some(file) => root().join(file),
-            None if file.contains("://") => return None,
-            None if file.is_empty() => path.to_owned(),
-            None => path.parent()?.join(file),
+        let file = match file {
+            _ if file.contains("://") => return None,
+            "" => path.to_owned(),
+            _ => path.parent()?.join(file),
         };
         Some((file, anchor.to_owned()))
     };

@@ -35,8 +35,8 @@ const COMPLETIONS: [(&str, &str, Option<&str>); 5] = [
 const MAINTAINER_NAME: &str = "The Quorate authors";
 const MAINTAINER_ADDRESS: &str = "maintainers@quorate.example";
 
-/// The manual on the web. The packages contain only its installation guide.
-const MANUAL_URL: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs");
+/// The project's public URL; empty as long as it has none.
+const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 
 const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
 
@@ -242,12 +242,12 @@ impl Dist<'_> {
         self.staged_file("copyright", &documents.join("copyright"))
     }
 
-    /// Debian Policy 12.7 requires a changelog. Its only entry refers to the repository.
+    /// Debian Policy 12.7 requires a changelog. Its only entry refers to the project's own.
     fn changelog(&self, documents: &Path, version: &str) -> Result<(), String> {
         let date = output(Command::new("date").args(["--utc", "-R"]))?;
-        let (repository, maintainer) = (env!("CARGO_PKG_REPOSITORY"), &self.maintainer);
+        let maintainer = &self.maintainer;
         let entry = format!(
-            "quorate ({version}) unstable; urgency=medium\n\n  * See {repository} for the changes.\n\n -- {maintainer}  {date}"
+            "quorate ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the source for the changes.\n\n -- {maintainer}  {date}"
         );
         write(&self.stage.join("changelog"), &entry)?;
         let changelog = documents.join("changelog");
@@ -268,6 +268,8 @@ impl Dist<'_> {
         }
         let control = fs::read_to_string(templates.join("control"))
             .map_err(|error| format!("packaging/debian/control: {error}"))?
+            .replace("@REPOSITORY@", REPOSITORY)
+            .replace("Homepage: \n", "")
             .replace("@VERSION@", version)
             .replace("@ARCHITECTURE@", architecture)
             .replace("@MAINTAINER@", &self.maintainer)
@@ -304,7 +306,10 @@ impl Dist<'_> {
         }
         let guide = fs::read_to_string(self.root.join("docs/install.md"))
             .map_err(|error| format!("docs/install.md: {error}"))?;
-        write(&self.stage.join("README.md"), &with_absolute_links(&guide))?;
+        write(
+            &self.stage.join("README.md"),
+            &without_relative_links(&guide, REPOSITORY),
+        )?;
         self.staged_file("README.md", &folder.join("README.md"))
     }
 
@@ -362,20 +367,23 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Points the relative links of a page in `docs` at the repository, because their targets are not in the packages.
-fn with_absolute_links(page: &str) -> String {
+/// Rewrites the relative links of a page in `docs`, because their targets are not in the packages. They point at
+/// `repository`, or become the names of source files if that is empty.
+fn without_relative_links(page: &str, repository: &str) -> String {
     let mut parts = page.split("](");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        text.push_str("](");
         let is_relative = !["#", "http://", "https://"]
             .iter()
             .any(|start| part.starts_with(start));
-        if is_relative {
-            text.push_str(MANUAL_URL);
-            text.push('/');
+        match (text.rfind('['), part.split_once(')')) {
+            (Some(bracket), Some((target, rest))) if is_relative && repository.is_empty() => {
+                text.remove(bracket);
+                text += &format!(" (`docs/{target}` in the source){rest}");
+            }
+            _ if is_relative => text += &format!("]({repository}/blob/HEAD/docs/{part}"),
+            _ => text += &format!("]({part}"),
         }
-        text.push_str(part);
     }
     text
 }
@@ -457,9 +465,14 @@ mod tests {
 
     #[test]
     fn only_relative_links_are_rewritten() {
+        let page = "[a](#a), [b](b.md#c), [d](https://example.org)";
         assert_eq!(
-            with_absolute_links("[a](#a), [b](b.md#c), [d](https://example.org)"),
-            format!("[a](#a), [b]({MANUAL_URL}/b.md#c), [d](https://example.org)")
+            without_relative_links(page, "https://example.org/q"),
+            "[a](#a), [b](https://example.org/q/blob/HEAD/docs/b.md#c), [d](https://example.org)"
+        );
+        assert_eq!(
+            without_relative_links(page, ""),
+            "[a](#a), b (`docs/b.md#c` in the source), [d](https://example.org)"
         );
     }
 }

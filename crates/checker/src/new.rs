@@ -3,6 +3,8 @@
 //! Its files are in `template`, as a protocol called `my-protocol`. They are a package of this workspace as well
 //! (`tests/template`), so that they are built and tested with it.
 
+mod source;
+
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -10,6 +12,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_commands::quoted;
 
+use self::source::{FULL, LITE, Source};
 use crate::{Failure, Outcome};
 
 const FILES: [(&str, &str); 6] = [
@@ -96,11 +99,11 @@ const RESERVED: &[&str] = &[
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub struct NewArgs {
-    /// The directory to make; its name is the crate's.
+    /// The directory to create. Its name becomes the name of the crate.
     directory: PathBuf,
 
-    /// The source of the Quorate dependency: a git URL, or the directory of a checkout, which works only on this
-    /// machine. Default: the checkout that this command runs in, otherwise the URL below.
+    /// The source of the Quorate dependency: a git URL, or the directory of a clone. By default the clone that this
+    /// command runs in, or else the one from which this program was built.
     #[arg(long, value_name = "URL|DIR")]
     quorate: Option<String>,
 
@@ -109,43 +112,23 @@ pub struct NewArgs {
     nodes: bool,
 }
 
-const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
-
-/// A package that the crate can depend on, under the name `quorate`.
-#[derive(Clone, Copy)]
-struct Package {
-    /// The keys of the dependency that come before its source.
-    keys: &'static str,
-    /// The package's directory in a checkout.
-    directory: &'static str,
-}
-
-/// The checker alone.
-const LITE: Package = Package {
-    keys: "package = \"quorate-lite\", ",
-    directory: "verification/lite",
-};
-
-/// The checker and real nodes.
-const FULL: Package = Package {
-    keys: "",
-    directory: "crates/runtime/quorate",
-};
-
-const HELP: &str = concat!(
-    "\
+const HELP: &str = "\
 The crate is a protocol of two nodes with its properties, a test, and a workflow for GitHub Actions. It passes as it is.
-Quorate's repository: ",
-    env!("CARGO_PKG_REPOSITORY")
-);
+
+Examples:
+  quorate new my-protocol
+  quorate new my-protocol --quorate ../quorate
+  quorate new my-protocol --quorate file:///srv/git/quorate.git";
 
 impl NewArgs {
     /// Writes the crate, and says what can be done with it.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let name = package_name(&self.directory)?;
-        let source = self.quorate.clone().or_else(checkout);
-        let source = source.as_deref().unwrap_or(REPOSITORY);
-        let manifest = manifest(name, &self.dependencies(source)?);
+        let source = match &self.quorate {
+            Some(text) => Source::parse(text)?,
+            None => Source::find(),
+        };
+        let manifest = manifest(name, &self.dependencies(&source)?);
         let shown = self.directory.display();
         if let Some(parent) = self.directory.parent() {
             fs::create_dir_all(parent)
@@ -171,10 +154,10 @@ impl NewArgs {
   cargo run --release                check it; the first build takes a few minutes
   cargo run --release -- explore     choose each step yourself, in a browser
 
-Its protocol and what must hold are in src/lib.rs.
+The protocol and its properties are in src/lib.rs.
 {place}",
             directory = quoted(&self.directory.to_string_lossy()),
-            place = place(source, if self.nodes { FULL } else { LITE })
+            place = source.advice(if self.nodes { FULL } else { LITE })
         );
         let told = io::stdout().lock().write_all(next.as_bytes());
         told.map_err(Failure::local("printing what is next"))?;
@@ -182,8 +165,8 @@ Its protocol and what must hold are in src/lib.rs.
     }
 
     /// The lines of the manifest that name Quorate.
-    fn dependencies(&self, source: &str) -> Result<String, Failure> {
-        let full = FULL.dependency(source)?;
+    fn dependencies(&self, source: &Source) -> Result<String, Failure> {
+        let full = source.dependency(FULL)?;
         if self.nodes {
             return Ok(full);
         }
@@ -193,7 +176,7 @@ Its protocol and what must hold are in src/lib.rs.
 {}
 # To run the protocol on real nodes, use this line instead. The code stays as it is.
 # {full}",
-            LITE.dependency(source)?
+            source.dependency(LITE)?
         ))
     }
 
@@ -228,61 +211,6 @@ fn package_name(directory: &Path) -> Result<&str, Failure> {
     Ok(name)
 }
 
-/// The checkout of Quorate that the command is run in.
-fn checkout() -> Option<String> {
-    let current = std::env::current_dir().ok()?;
-    let mut parents = current.ancestors();
-    let checkout = parents.find(|parent| FULL.is_in(parent))?;
-    checkout.to_str().map(str::to_owned)
-}
-
-/// Advice on building on other machines, if `source` is a local directory; empty for a URL.
-fn place(source: &str, Package { keys, .. }: Package) -> String {
-    if is_url(source) {
-        return String::new();
-    }
-    format!(
-        "
-It builds with the checkout of Quorate in {source}. Other machines, such as those of GitHub Actions, need this line in its
-Cargo.toml, which `new --quorate {REPOSITORY}` writes:
-
-  quorate = {{ {keys}git = {REPOSITORY:?} }}
-"
-    )
-}
-
-fn is_url(source: &str) -> bool {
-    source.contains("://")
-}
-
-impl Package {
-    fn is_in(self, checkout: &Path) -> bool {
-        checkout.join(self.directory).join("Cargo.toml").is_file()
-    }
-
-    /// The line of a manifest that takes the package from a URL or a checkout.
-    fn dependency(self, from: &str) -> Result<String, Failure> {
-        let Package { keys, directory } = self;
-        if is_url(from) {
-            return Ok(format!("quorate = {{ {keys}git = {from:?} }}"));
-        }
-        if !FULL.is_in(Path::new(from)) {
-            return Err(Failure::Usage(format!(
-                "{from} is neither a URL nor the directory of a checkout of Quorate"
-            )));
-        }
-        if !self.is_in(Path::new(from)) {
-            return Err(Failure::Usage(format!(
-                "the checkout in {from} has no {directory}: update it, or add --nodes"
-            )));
-        }
-        let path = Path::new(from).join(directory);
-        let path = fs::canonicalize(&path)
-            .map_err(Failure::local(format!("finding {}", path.display())))?;
-        Ok(format!("quorate = {{ {keys}path = {path:?} }}"))
-    }
-}
-
 fn manifest(name: &str, dependencies: &str) -> String {
     format!(
         "\
@@ -296,6 +224,8 @@ publish = false
 [workspace]
 
 [dependencies]
+# For `wire_by_serde!`, which gives messages and records an encoding.
+serde = {{ version = \"1\", features = [\"derive\"] }}
 {dependencies}
 "
     )

@@ -1,6 +1,7 @@
 """Builds and runs the crates that `new` and the documents describe."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -12,8 +13,6 @@ import workspace
 
 ROOT = Path(__file__).resolve().parents[3]
 GUIDES = ROOT / "docs/library"
-# Where the documents say that Quorate is.
-PUBLISHED = "https://github.com/quorate/quorate"
 
 
 class Crates:
@@ -26,13 +25,12 @@ class Crates:
         self.target = Path(os.environ.get("CARGO_TARGET_DIR", default)).resolve()
         self.environment = os.environ | {
             "CARGO_TARGET_DIR": str(self.target),
-            # The published repository is the one that is checked out here.
+            # The git program can also fetch from a shallow clone.
             "CARGO_NET_GIT_FETCH_WITH_CLI": "true",
             "GIT_ALLOW_PROTOCOL": "file",
-            "GIT_CONFIG_COUNT": "1",
-            "GIT_CONFIG_KEY_0": f"url.file://{ROOT}.insteadOf",
-            "GIT_CONFIG_VALUE_0": PUBLISHED,
         }
+        # The documents depend on a clone in `../quorate`.
+        (directory / "quorate").symlink_to(ROOT)
         self.profile = directory / "profile.toml"
         self.profile.write_text(workspace.profile(ROOT))
         if reuse:
@@ -45,6 +43,10 @@ class Crates:
         """Finds the packages of a crate as it was written, in the versions of the workspace where it has them."""
         crate = self.directory / name
         shutil.copy(ROOT / "rust-toolchain.toml", crate)
+        self.resolve(crate)
+        # The documents say that a git URL works in place of the path. With it, all crates share one build of Quorate.
+        file = crate / "Cargo.toml"
+        file.write_text(re.sub(r'path = "\.\./quorate/[^"]*"', f'git = "{ROOT.as_uri()}"', file.read_text()))
         self.resolve(crate)
         if self.reuse:
             with (crate / "Cargo.toml").open("a") as manifest:
@@ -73,7 +75,7 @@ def main(binary, reuse):
         directory = Path(directory)
         crates = Crates(directory, reuse)
 
-        crates.run(directory, [binary, "new", "my-protocol"], stdout=subprocess.DEVNULL)
+        crates.run(directory, [binary, "new", "my-protocol", "--quorate", ROOT.as_uri()], stdout=subprocess.DEVNULL)
         crates.add("my-protocol")
         crates.cargo("my-protocol", "test")
         # That test had all engines.

@@ -4,10 +4,11 @@
 //! Every item has the same name as in `quorate`. Depend on this crate under that name:
 //!
 //! ```toml
-//! quorate = { package = "quorate-lite", git = "https://github.com/quorate/quorate" }
+//! quorate = { package = "quorate-lite", path = "../quorate/verification/lite" }
 //! ```
 //!
-//! To run the protocol on real nodes, remove `package` from that line. The protocol's code stays as it is.
+//! To run the protocol on real nodes, depend on `quorate` itself, in `crates/runtime/quorate`. The protocol's code stays as
+//! it is. With `git = "URL"` in place of `path`, it is enough to remove `package` from that line.
 
 #![warn(missing_docs)]
 
@@ -28,3 +29,4 @@ pub use quorate_model::{
     Report, Request, Scenario, Scope, Search, Seen, State, Symmetry, Verdict, check, explore,
 };
 pub use quorate_simulator as simulator;
+pub use quorate_wire::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};

@@ -21,14 +21,17 @@ fn dependency(manifest: &str) -> &str {
 fn real_nodes_are_a_dependency_only_on_request() {
     let folder = tempfile::tempdir().unwrap();
     let manifest = |name: &str, options: &[&str]| {
-        new(folder.path(), &[&[name], options].concat());
+        new(
+            folder.path(),
+            &[&[name, "--quorate", "file:///srv/quorate"], options].concat(),
+        );
         fs::read_to_string(folder.path().join(name).join("Cargo.toml")).unwrap()
     };
     let (lite, full) = (manifest("lite", &[]), manifest("full", &["--nodes"]));
     assert!(dependency(&lite).contains("package = \"quorate-lite\""));
-    assert!(
-        dependency(&full).starts_with("quorate = { git = "),
-        "{full}"
+    assert_eq!(
+        dependency(&full),
+        r#"quorate = { git = "file:///srv/quorate" }"#
     );
     assert!(lite.contains(&format!("# {}", dependency(&full))), "{lite}");
 }
@@ -44,7 +47,7 @@ fn the_starter_crate_builds_no_networking_or_storage() {
     let (tree, error) = (String::from_utf8(tree.stdout).unwrap(), tree.stderr);
     let has = |name: &str| tree.lines().any(|line| line.starts_with(name));
     assert!(has("stateright "), "{}", String::from_utf8_lossy(&error));
-    for heavy in ["aws-lc", "prost", "raft-engine", "tokio", "tonic"] {
+    for heavy in ["aws-lc", "protox", "raft-engine", "tokio", "tonic"] {
         assert!(!has(heavy), "{heavy} is among\n{tree}");
     }
 }
@@ -86,7 +89,7 @@ fn a_crate_is_written_under_its_own_name() {
 }
 
 #[test]
-fn a_checkout_is_used_where_the_command_is_run_in_one() {
+fn the_default_source_is_this_clone_or_the_public_repository() {
     let folder = tempfile::tempdir().unwrap();
     let made = |place: &Path, name: &str| {
         let directory = folder.path().join(name);
@@ -96,10 +99,12 @@ fn a_checkout_is_used_where_the_command_is_run_in_one() {
     };
     let (told, manifest) = made(Path::new(env!("CARGO_MANIFEST_DIR")), "inside");
     assert!(dependency(&manifest).contains("path = "), "{manifest}");
-    assert!(told.contains("new --quorate https://"), "{told}");
-    let (told, manifest) = made(folder.path(), "outside");
-    assert!(dependency(&manifest).contains("git = "), "{manifest}");
-    assert!(!told.contains("--quorate"), "{told}");
+    assert!(told.contains("new --quorate URL"), "{told}");
+    let (_, outside) = made(folder.path(), "outside");
+    match env!("CARGO_PKG_REPOSITORY") {
+        "" => assert_eq!(dependency(&outside), dependency(&manifest)),
+        url => assert!(dependency(&outside).contains(url), "{outside}"),
+    }
 }
 
 #[test]
