@@ -29,8 +29,8 @@ pub(crate) struct BackupArgs {
 }
 
 const HELP: &str = "\
-A file has the key-value store with its key spaces, the registers and the messages that the feed retains. It lacks the stores for transactions,
-locks, keys with a time to live or a lease, and state machines that a program has added.
+A backup contains the key-value store with its key spaces, the registers, and the messages that the feed retains. It does not
+contain the transaction stores, locks, keys with a time to live or a lease, or state machines that a program has added.
 
 `restore` writes into a running cluster, usually a new one; stop its clients first. An interrupted restore continues when it is
 run again. If the cluster has other data than the file, nothing is written and the exit status is 1. Files of
@@ -56,7 +56,7 @@ enum Request {
     Restore {
         /// The file.
         file: PathBuf,
-        /// Delete or overwrite keys that differ from the file. Registers and a feed that differ stay, and are named.
+        /// Delete or overwrite keys that differ from the file. Registers and a feed that differ are kept and reported.
         #[arg(long)]
         replace: bool,
     },

@@ -33,10 +33,10 @@ pub(crate) struct BarrierArgs {
 }
 
 const HELP: &str = "\
-All parties get the same result: the barrier opens once all have arrived, and breaks if one of them is lost or gives up. Broken is exit
-status 1; later parties start a new round.
+All parties get the same result: the barrier opens once all have arrived, and breaks if one of them is lost or gives up. The exit status
+is then 1, and later parties start a new round.
 
-With a program, all programs begin together, and this command ends when all of them have ended. One that fails breaks the barrier for
+With a program, all programs begin together, and this command ends when all of them have ended. A program that fails breaks the barrier for
 the others.
 
 Examples:

@@ -32,17 +32,16 @@ pub(crate) struct BroadcastArgs {
 }
 
 const HELP: &str = "\
-Every member delivers every message, and whatever its sender had seen before comes first: no member shows an
-answer before its question. Messages that have nothing to do with each other may come in another order at
-another member. No majority is needed: a member that is cut off goes on, and catches up later.
+Every member delivers every message, after all messages that its sender had seen. So no member shows an answer
+before its question. Concurrent messages may be delivered in different orders at different members. No majority
+is needed: a partitioned member keeps working, and catches up later.
 
-The group follows `quorate member add` and `quorate member remove`. A member that stays down stops the others
-from publishing once 65536 of their messages wait for it; they say so. The latest 16384 messages (4 MiB) are
-kept for late readers.
+The feed follows `quorate member add` and `quorate member remove`. While a member is down, each other member can
+publish 65536 messages, and then refuses further ones. The latest 16384 messages (4 MiB) are kept for late readers.
 
-Messages are published at the first endpoint that answers, and read at whichever does.
+Messages are published at the first endpoint that answers, and read from any endpoint that answers.
 
-Examples, the first three in a terminal each:
+Examples (run each of the first three in its own terminal):
   quorate broadcast --endpoints 127.0.0.1:7201 join --as anna
   quorate broadcast --endpoints 127.0.0.1:7202 join --as berta --clocks
   quorate broadcast --endpoints 127.0.0.1:7203 join --as carla

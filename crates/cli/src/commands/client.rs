@@ -25,7 +25,7 @@ pub(super) struct ClientArgs {
     #[command(flatten)]
     tls: TlsArgs,
 
-    /// Seconds after which a request is given up, all attempts together; also with a unit, such as 500ms or 2m.
+    /// The timeout of a request, including all retries, in seconds or with a unit, such as 500ms or 2m.
     #[arg(long, global = true, default_value = "10", value_parser = parse_seconds)]
     pub(super) timeout: Duration,
 

@@ -39,7 +39,7 @@ impl Clock {
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct OffsetArgs {
-    /// Servers of NTP, separated by commas: names or addresses, with a port if it is not 123.
+    /// NTP servers, separated by commas: names or addresses, with a port if it is not 123.
     #[arg(
         long,
         value_name = "SERVER,...",
@@ -66,12 +66,12 @@ pub(crate) struct OffsetArgs {
 }
 
 const HELP: &str = "\
-Asks all servers once, over SNTP, and sets nothing. Each answer puts the true offset between two bounds: the
+Queries all servers once, over SNTP, and does not set the clock. Each answer puts the true offset between two bounds: the
 measured offset, plus or minus half the round-trip delay and the server's own error estimate. A server whose
 bounds agree with no majority of the others is outvoted. The offset is the median of those that are left,
 and as long as most servers are right the true offset is within the bounds that are printed.
 
-Three servers are needed to find one that is wrong, five for two.
+Three servers are needed to detect one wrong server, and five to detect two.
 
 Exit status 0 means that there is an offset, and that it is certainly within --within; 1 that the
 answers are inconclusive, or that the offset may be larger; 3 that no server returned a time.

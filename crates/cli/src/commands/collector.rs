@@ -22,7 +22,7 @@ pub(crate) struct CollectorArgs {
     #[command(subcommand)]
     action: Option<Action>,
 
-    /// The configuration, in TOML. Without it everything has its default.
+    /// The configuration, in TOML. Without it, all settings have their defaults.
     #[arg(long, value_name = "FILE", env = "QUORATE_COLLECTOR_CONFIG")]
     config: Option<PathBuf>,
 
@@ -113,9 +113,9 @@ enum Action {
 
 #[derive(Debug, Subcommand)]
 enum ConfigAction {
-    /// Print a configuration with every key, its default and what it means.
+    /// Print a configuration with every key, its default and an explanation.
     Print,
-    /// Check a file; says what is wrong and where.
+    /// Check a file, and report the place of an error.
     Check {
         /// The file.
         file: PathBuf,
@@ -127,8 +127,8 @@ Point any OpenTelemetry SDK at it: OTLP over gRPC on port 4317, over HTTP on por
 http://127.0.0.1:16686, with Grafana's Jaeger data source at the same address, or its Tempo data source at
 http://127.0.0.1:16686/tempo.
 
-A client is answered when its spans are on disk. SIGTERM or SIGINT stop the collector in good order; traces
-that are open stay in its log and their assembly continues after the next start. SIGHUP reloads its certificates
+Spans are acknowledged once they are on disk. SIGTERM or SIGINT stops the collector gracefully. Open traces
+stay in its log, and their assembly continues after the next start. SIGHUP reloads its certificates
 and access rules. Exit status 74 means that the disk failed.
 
 With --peer it is a node of a cluster. Any node then accepts any span and answers any query, and a client is

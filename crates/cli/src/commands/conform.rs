@@ -23,12 +23,12 @@ use quorate_tool_support::{Failure, Outcome};
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct ConformArgs {
-    /// A member's configuration, as it was when the logs were recorded; once for each member. One is
-    /// enough if logs are named: but for their ids, members are configured alike.
+    /// A member's configuration, as it was when the logs were recorded; repeat it for each member. One is
+    /// enough if the logs are named, because the configurations differ only in their ids.
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
 
-    /// Event logs of all members, those that the configurations name by default. Without --config: a
+    /// The event logs of all members; by default those that the configurations name. Without --config: a
     /// directory with the configurations of all members.
     #[arg(value_name = "LOG|DIR", required_unless_present = "config")]
     logs: Vec<PathBuf>,
@@ -38,8 +38,8 @@ pub(crate) struct ConformArgs {
     #[arg(long, requires = "logs", conflicts_with_all = ["config", "tla_tools", "window", "heap", "timeout"])]
     collectors: bool,
 
-    /// The file tla2tools.jar, to check the specification with; by default what TLC_JAR names, or where
-    /// specs/check of the checkout around the current directory keeps it.
+    /// The file tla2tools.jar, for the specification check. The default is TLC_JAR, or the copy that specs/check
+    /// has downloaded if the current directory is in a checkout.
     #[arg(long, value_name = "PATH")]
     tla_tools: Option<PathBuf>,
 
@@ -47,7 +47,7 @@ pub(crate) struct ConformArgs {
     #[arg(long, conflicts_with_all = ["tla_tools", "window", "heap", "timeout"])]
     no_spec: bool,
 
-    /// Steps that TLC takes from one state before it goes on from the next recorded one.
+    /// The number of steps that TLC checks before it restarts from the next recorded state.
     #[arg(long, value_name = "STEPS", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     window: u32,
 
@@ -65,17 +65,17 @@ pub(crate) struct ConformArgs {
 }
 
 const HELP: &str = "\
-Asks four questions of a run, each of all its steps:
+Runs four checks on every step of a recorded run:
   replay         does each machine, given its recorded events, produce the recorded effects?
-  order          was everything that was received sent before? Vector clocks decide, no host's time.
-  invariants     do the protocol's properties hold of the whole history, in that order?
-  specification  is each step one of specs/raft/Raft.tla? TLC decides; messages may have been lost.
+  order          was every received message sent earlier? This uses vector clocks, not the hosts' clocks.
+  invariants     do the protocol's properties hold for the whole history, in that order?
+  specification  does specs/raft/Raft.tla allow each step? TLC checks this, and allows for lost messages.
 
-The logs must begin with each member's first start. Exit status 0 means that all four were checked for all
-steps, or the first three with --no-spec, and that nothing was found; 1 that something was found, or not checked.
+The logs must begin with each member's first start. The exit status is 0 if all steps pass all four checks, or
+the first three with --no-spec. It is 1 if a check fails or could not be completed.
 
 The specification check needs TLC: a Java runtime, and tla2tools.jar from the releases of
-github.com/tlaplus/tlaplus, or as specs/check of a checkout fetches it.
+github.com/tlaplus/tlaplus, which `specs/check --fetch` downloads in a checkout.
 
 With --collectors, the first three checks run on the Raft group of the ownership table and on the ledgers.
 

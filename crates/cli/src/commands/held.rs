@@ -33,7 +33,7 @@ const WAIT_NOTICE: Duration = Duration::from_secs(2);
 /// A session, and what runs in it.
 #[derive(Debug, Args)]
 pub(super) struct Running {
-    /// Seconds without a keep-alive after which this client's lease expires: it was killed, paused or partitioned.
+    /// Seconds without a keep-alive after which this client's lease expires, as when it is killed, paused or partitioned.
     #[arg(long, default_value = "10", value_name = "SECONDS", value_parser = quorate_tool_support::parse_seconds)]
     pub(super) ttl: Duration,
 

@@ -50,12 +50,12 @@ pub(crate) struct KvArgs {
 }
 
 const HELP: &str = "\
-The exit status is 1 when a key or a key space does not exist or a key does not hold what was expected, and 3
+The exit status is 1 when a key or a key space does not exist or a comparison fails, and 3
 when no leader can be reached.
 
-`range --revision` prints in a last line the revision of what it has printed, and `watch --since REVISION` all changes
-after it. A watch goes on at another member when its own is lost. Members keep the latest changes only: a watch from before
-them ends with an error that begins with `compacted`.
+`range --revision` prints the revision of its result as the last line, and `watch --since REVISION` prints all later
+changes. If its member fails, a watch continues at another one. Members keep only recent changes: a watch from an older
+revision ends with an error that begins with `compacted`.
 
 Reads and writes are linearizable. With a weaker --level, the first endpoint that can answer does so, also without a
 leader; the guarantees hold among the commands that share a --session file. Keys of an AP space (see `space`) need such
@@ -76,16 +76,15 @@ Examples:
   quorate kv snapshot save backup";
 
 const SNAPSHOT_HELP: &str = "\
-A file has all keys and values as they were at one revision, except keys with a time to live or a lease. One that is damaged or cut off is
-refused. It has no registers and no feed: `quorate backup` saves those too.
+A snapshot contains all keys and values at one revision, except keys with a time to live or a lease. A damaged or truncated
+file is refused. A snapshot has no registers and no feed; `quorate backup` saves those too.
 
-`save --config` is for the worst case: a majority of the members has lost its disks, and with them the cluster. It reads what one
-stopped member has. Writes that were answered are missing if they were on the lost disks alone.
+Use `save --config` if a majority of the members has lost its disks, so that the cluster cannot recover. It reads the data
+of one stopped member. Acknowledged writes are missing if they were only on the lost disks.
 
-`restore` writes into a cluster that runs, usually a new one: keys get new revisions. Interrupted,
-it can be run again, and goes on. The exit status is 1, and nothing is written, if the store has
-keys or values that the file does not have; --replace deletes and overwrites them. Stop the store's
-clients first: they would see it half restored.
+`restore` writes into a running cluster, usually a new one, and the keys get new revisions. If it is interrupted, run it
+again to continue. If the store has keys or values that are not in the file, nothing is written and the exit status is 1;
+--replace deletes or overwrites them. Stop the store's clients first, or they will see a partly restored store.
 
 Examples:
   quorate kv snapshot save backup
@@ -99,7 +98,7 @@ enum Request {
     Get {
         /// The key.
         key: String,
-        /// Write the value as it is, without a line end.
+        /// Print the raw value, without a trailing newline.
         #[arg(long, conflicts_with = "json")]
         raw: bool,
         #[command(flatten)]

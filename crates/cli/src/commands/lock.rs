@@ -40,7 +40,7 @@ pub(crate) struct LockArgs {
 
 const HELP: &str = "\
 Without a program the lock is held until Ctrl-C. A program is stopped when the lock is lost: this client was paused or cut off for
-longer than --ttl. The exit status is that of the program; 1 if the lock could not be had in time, 3 if it was lost.
+longer than --ttl. The exit status is that of the program; 1 if the lock was not acquired in time, 3 if it was lost.
 
 A paused program does not know that it has lost the lock, so the protected resource has to refuse its writes. The program finds the
 lock's name in QUORATE_LOCK and its fencing token in QUORATE_TOKEN. `quorate kv` reads them, and its writes are refused once the lock is

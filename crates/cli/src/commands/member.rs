@@ -34,13 +34,13 @@ pub(crate) struct RestoreArgs {
 }
 
 const RESTORE_HELP: &str = "\
-Run it on the member's machine, while the member is stopped and all others run. It fills the member's empty data
-directory; then start the member as ever. Interrupted, it can be run again: until it has ended, the member takes no
-part.
+Run this on the member's machine, while the member is stopped and all others are running. It fills the member's
+empty data directory. Then start the member as usual. If the command is interrupted, run it again; the member
+cannot take part in the cluster until it has finished.
 
-The key-value store, the registers and the feed are restored whole. Transactions are not: what this member had
-stored for them was nowhere else, and it takes no part in them until it is removed and added again. If no
-other member has taken part in a transaction, it continues with an empty store instead.
+The key-value store, the registers and the feed are restored completely. The member's transaction store is not
+replicated, so it is lost, and the member cannot take part in transactions until it is removed and added again.
+If no other member has taken part in a transaction, the member continues with an empty store instead.
 
 Example:
   quorate member restore --config node2.toml && quorate node --config node2.toml";

@@ -18,12 +18,12 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "FILE", required_unless_present = "example_config")]
     config: Option<PathBuf>,
 
-    /// Found the cluster without this member, which has not started yet or has lost its data; repeatable, or with
-    /// commas. What only these members have acknowledged is given up. Changes nothing once the cluster is founded.
+    /// Found the cluster without this member, which has not started yet or has lost its data; repeat the option
+    /// or use commas. Writes that only these members have stored are lost. Has no effect once the cluster is founded.
     #[arg(long, value_name = "ID", value_delimiter = ',', requires = "config")]
     found_without: Vec<u32>,
 
-    /// Join a cluster that exists, once it adds this member: quorate member add. Changes nothing for a member that has its data.
+    /// Join an existing cluster, and wait for `quorate member add`. Has no effect if the member already has data.
     #[arg(long, requires = "config", conflicts_with = "found_without")]
     join: bool,
 
@@ -51,16 +51,16 @@ enum ConfigAction {
 }
 
 const HELP: &str = "\
-Prints one line to standard error when it accepts clients. The first start of a cluster needs all of its members: one
-that waits for others names them. A member whose data directory is lost cannot take its place again with an empty one,
-and ends with status 4.
+The member prints one line to standard error when it accepts clients. The first start of a cluster needs all of its
+members, and a waiting member lists the missing ones. A member that has lost its data cannot restart with an empty
+directory: it exits with status 4. Use `quorate member restore` first.
 
-Members and clients speak plain text unless the configuration has [tls.peers] and [tls.clients]; certificates may be
-replaced while the member runs. Behind NAT or in a container, listen_peer and listen_client say where it listens.
+Connections are not encrypted unless the configuration has [tls.peers] and [tls.clients]. Certificates may be replaced
+while the member runs. Behind NAT or in a container, set the listen addresses with listen_peer and listen_client.
 
-SIGTERM or SIGINT stop it gracefully; a second one stops it at once. SIGHUP reloads its certificates and access
+SIGTERM or SIGINT stops it gracefully; a second signal stops it at once. SIGHUP reloads its certificates and access
 rules.
-Exit status 74 means that the disk failed: what was acknowledged is safe on the other members.
+Exit status 74 means that the disk failed. Acknowledged writes are safe on the other members.
 
 Examples:
   quorate node config print > node1.toml

@@ -24,10 +24,10 @@ pub(crate) struct PaxosArgs {
 }
 
 const HELP: &str = "\
-A register needs no creation. It holds nothing until a value is decided, and that value for ever after: there is
-nothing to change or to delete. Any member answers; a majority of them must be up to decide.
+Registers need not be created. A register is empty until a value is decided, which can then never be changed or
+deleted. Any member accepts requests, and a decision needs a majority of the members.
 
-The exit status is 1 when a register holds another value than the one proposed, or nothing, and 3 when no majority
+The exit status is 1 when a register is empty or holds a value other than the proposed one, and 3 when no majority
 could be reached. The proposed value may then still be decided: propose it again to learn the outcome.
 
 Examples:
@@ -50,7 +50,7 @@ enum Request {
     Read {
         /// The register.
         key: String,
-        /// Write the value as it is, without a line end.
+        /// Print the raw value, without a trailing newline.
         #[arg(long, conflicts_with = "json")]
         raw: bool,
     },

@@ -20,16 +20,16 @@ pub(crate) struct ReplayArgs {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Event logs of the member, those of a group in the order of its starts; by default all that its
+    /// The member's event logs, oldest first for each group; by default all that its
     /// configuration names. Without --config: a directory with the configurations of members, each of which is replayed.
     #[arg(value_name = "LOG|DIR", required_unless_present = "config")]
     logs: Vec<PathBuf>,
 }
 
 const HELP: &str = "\
-A member has a part in several groups, one for each thing that it serves; each has logs and a machine of its own.
+A member takes part in one group for each of its services. Each group has its own logs and state machine.
 The first log must be that of the member's first start. Exit status 1 means that a replay differs from its
-log, or that a log is not what a member writes.
+log, or that a log is malformed.
 
 Examples:
   quorate replay --config node1.toml

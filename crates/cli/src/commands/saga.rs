@@ -116,14 +116,14 @@ struct RetryArgs {
     #[arg(long)]
     detach: bool,
 
-    /// Run the saga's programs on this machine. Any client of the store can have named them.
+    /// Run the saga's programs on this machine. Any client that can write to the store may have chosen these programs.
     #[arg(long, conflicts_with = "detach")]
     run_programs: bool,
 }
 
 #[derive(Debug, Args)]
 struct WorkArgs {
-    /// Sagas that this worker runs at a time, not counting those that wait to retry.
+    /// The number of sagas that this worker runs concurrently, not counting those that wait to retry.
     #[arg(long, default_value_t = Worker::CONCURRENCY, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(Worker::CONCURRENCY_MAX)))]
     concurrency: u16,
 

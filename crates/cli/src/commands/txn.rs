@@ -35,11 +35,11 @@ const HELP: &str = "\
 Each member has a store of its own for these transactions, which is not replicated. It is not the key-value store:
 `quorate kv` does not see these keys. For a transaction in the replicated store, use `quorate kv txn`.
 
-A transaction takes effect at all of its members or at none. Its outcome is printed with its id; whoever runs it
-again with that --id is told of the same transaction, which never takes effect twice.
+A transaction takes effect at all of its members or at none. Its outcome is printed with its id; a retry with
+that --id reports the outcome of the same transaction, which never takes effect twice.
 
 The exit status is 0 when a transaction has committed, 1 when it is aborted or a key does not exist, and 3 when the
-outcome could not be learnt: ask for it with `quorate txn status ID`.
+outcome is unknown. In that case, query it with `quorate txn status ID`.
 
 Examples:
   quorate txn deposit 1/alice 100
@@ -115,7 +115,7 @@ enum Request {
 
 const RUN_HELP: &str = "\
 Operations, in their order; keys are words, a value goes up to the next semicolon:
-  add KEY NUMBER      add to a number; one that is missing is 0, and a sum below 0 is refused
+  add KEY NUMBER      add to a number; a missing key counts as 0, and a sum below 0 is refused
   put KEY VALUE       set a key
   delete KEY          remove a key, if it is there
   expect KEY VALUE    refuse unless the key holds the value
@@ -132,7 +132,7 @@ struct How {
     #[arg(long, value_name = "MEMBER", conflicts_with = "id")]
     coordinator: Option<u32>,
 
-    /// Have a majority of the members decide, so that nobody waits for a coordinator that is down. Takes longer.
+    /// Have a majority of the members decide, so that a failed coordinator does not block the participants. This is slower.
     #[arg(long)]
     non_blocking: bool,
 

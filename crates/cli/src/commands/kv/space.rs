@@ -37,7 +37,7 @@ pub(super) enum SpaceRequest {
         /// CP: the members that must have a write: majority (the default), all, or a number.
         #[arg(long)]
         quorum: Option<Quorum>,
-        /// CP: seconds after which an operation on the space is given up; also with a unit, such as 500ms.
+        /// CP: the timeout of an operation on the space, in seconds or with a unit, such as 500ms.
         #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
         operation_timeout: Option<Duration>,
         /// AP: a member refuses writes while another one lacks this many of its writes; no limit by default.
@@ -53,7 +53,7 @@ pub(super) enum SpaceRequest {
     Remove {
         /// The prefix of the space.
         prefix: String,
-        /// Delete the keys of an AP space, without which it cannot be removed.
+        /// Delete the keys of an AP space. An AP space can be removed only with this option.
         #[arg(long)]
         delete_keys: bool,
     },

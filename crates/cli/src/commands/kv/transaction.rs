@@ -6,8 +6,8 @@ use quorate_kv::{Compare, Expected, Step, Transaction};
 
 pub(super) const HELP: &str = "\
 A step is `put KEY VALUE`, `delete KEY` or `get KEY`, quoted as one word; a value may have spaces. All
-steps after --then are done if every comparison holds, and otherwise all those after --else: nobody sees
-some of the changes without the others. The exit status is 1 if a comparison did not hold.
+steps after --then run if every comparison holds, and otherwise those after --else. Their changes are
+applied atomically. The exit status is 1 if a comparison did not hold.
 
 This is a transaction in the replicated key-value store. `quorate txn` uses other stores, one for each member, and
 does not see these keys.

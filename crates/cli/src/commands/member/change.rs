@@ -21,9 +21,8 @@ pub(crate) struct AddArgs {
 
 const ADD_HELP: &str = "\
 Start the new member first, with --join: it waits until it is added. Its configuration lists at least one other member, and itself.
-It takes over what is stored, and then has a vote. Keys for transactions are with one member each, so its store is empty.
-
-An odd number of members is best: four survive the loss of one, as three do.
+It copies the replicated data, and then becomes a voter. Transaction stores are not replicated, so its own starts empty.
+Prefer an odd number of members: four members tolerate one failure, as three do.
 
 Example:
   quorate node --join --config node4.toml &
@@ -46,8 +45,8 @@ pub(crate) struct RemoveArgs {
 }
 
 const REMOVE_HELP: &str = "\
-A member that is down needs --force, because it may have keys for transactions. If it runs, it hands over what only it has, and
-ends by itself. Keys that it stores for transactions have to be moved first, by transactions. To let it join again,
+A member that is down needs --force, because it may have keys for transactions. A running member hands over the data that
+only it has, and then exits. First use transactions to move the keys out of its transaction store. To let it join again,
 start it with --join.
 
 Example:
@@ -72,10 +71,10 @@ pub(crate) struct ReplaceArgs {
 }
 
 const REPLACE_HELP: &str = "\
-The new member gets its vote in the moment in which the old one loses it. Start the new one first, with --join.
+The new member becomes a voter in the same step in which the old one stops being one. Start the new one first, with --join.
 An old member that is down needs --force, because it may have keys for transactions.
 
-To go on with the same number after a disk was lost, see quorate member restore.
+To keep the same member id after the loss of a disk, see quorate member restore.
 
 Example:
   quorate node --join --config node4.toml &

@@ -25,7 +25,7 @@ pub(crate) struct CheckArgs {
 }
 
 const HELP: &str = "\
-Checked are the structure (one root, no missing parent, no cycle, no id used twice) and the times (a child
+Checks the structure (one root, no missing parent, no cycle, no id used twice) and the times (a child
 begins after its parent; clocks of hosts agree). The exit status is 1 if a trace is not complete or has a
 problem that is not merely informational.
 

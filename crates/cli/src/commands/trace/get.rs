@@ -32,7 +32,7 @@ pub(crate) struct GetArgs {
     #[arg(short, long)]
     details: bool,
 
-    /// Spans to show at most; 0 shows all.
+    /// The maximum number of spans to show; 0 shows all.
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
     spans: usize,
 
@@ -43,7 +43,7 @@ pub(crate) struct GetArgs {
 
 const HELP: &str = "\
 A star marks spans on the critical path, an exclamation mark those that failed. Times are
-corrected for clock skew; `quorate trace check` says where.
+corrected for clock skew; `quorate trace check` lists the corrections.
 
 Examples:
   quorate trace get 4bf92f3577b34da6a3ce929d0e0e4736

@@ -28,7 +28,7 @@ pub(crate) struct RootCauseArgs {
 
 const HELP: &str = "\
 Faults are errors, retry storms, spans that are slow for their operation (in a file: slower than the same
-operation elsewhere in the file), and what --patterns says. Links are followed to other traces.
+operation elsewhere in the file), and matches of --patterns. Links are followed to other traces.
 
 Examples:
   quorate trace root-cause 4bf92f3577b34da6a3ce929d0e0e4736

@@ -24,11 +24,12 @@ pub(super) struct PathArgs {
 }
 
 const HELP: &str = "\
-Members with `event_log` in their configuration record every step. From that follows, without any host's time, what
-each transaction waited for: messages between members and syncs, one after the other, until its caller was told.
-Waits are for syncs of records of other transactions: a member sends messages in the order of its writes.
-Transactions are counted by the length of that chain; with an ID, or for the most frequent lengths, the chain is
-shown. Timers are on it only if something was lost, or slow, or crashed.
+Members with `event_log` in their configuration record every step. These logs show, without using any host's clock,
+the chain of messages and syncs that each transaction waited for before its caller got the result. A wait in the chain
+is for the sync of another transaction's record, because a member sends messages in the order of its writes.
+
+The command counts transactions by the length of their chain. It prints the chain of the transaction with the given ID,
+or else examples of the most frequent lengths. A chain includes a timer only after a loss, a delay or a crash.
 
 Examples:
   quorate txn path demo-directory
