@@ -1,6 +1,6 @@
 //! Maintenance tasks of the workspace. Each task has its own module:
 //!
-//! - `tidy` checks the rules that the compiler cannot check.
+//! - `tidy` checks the rules that the compiler cannot check, including those in `crate_lists`.
 //! - `mutants` inserts known bugs and checks that each is detected.
 //! - `mutant_pages` (`mutants --pages`) generates the manual's lists of these bugs.
 //! - `table` copies the results of the checks into the manual.
@@ -8,6 +8,7 @@
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 
+mod crate_lists;
 mod dist;
 mod mutant_pages;
 mod mutants;

@@ -1,6 +1,6 @@
 //! `cargo xtask tidy`: checks the rules of the workspace that the compiler cannot check.
 
-use crate::{children, mutant_pages, mutants};
+use crate::{children, crate_lists, mutant_pages, mutants};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -51,6 +51,7 @@ pub(crate) fn run(root: &Path) -> ExitCode {
     protocol_files(root, &mut complaints);
     purity(root, &mut complaints);
     profiles(root, &mut complaints);
+    crate_lists::check(root, &mut complaints);
     mutants::apply_to(root, &mut complaints);
     mutant_pages::check(root, &mut complaints);
     let sources = sources(root);
