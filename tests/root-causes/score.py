@@ -103,7 +103,7 @@ def main() -> int:
     arguments = parser.parse_args()
     quorate, data = arguments.quorate.resolve(), arguments.data
     if not (data / "labels.tsv").exists():
-        print(f"skipped: the labelled recordings are not in {data}")
+        print(f"SKIPPED: the labelled recordings are not in {data}")
         return 0
     with tempfile.TemporaryDirectory() as folder:
         results = score_faults(quorate, data, Path(folder), arguments.verbose)
