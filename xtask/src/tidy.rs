@@ -50,7 +50,8 @@ pub(crate) fn run(root: &Path) -> ExitCode {
     let mut complaints = Vec::new();
     protocol_files(root, &mut complaints);
     purity(root, &mut complaints);
-    profiles(root, &mut complaints);
+    let manifest = fs::read_to_string(root.join("Cargo.toml")).unwrap_or_default();
+    profiles(&manifest, &mut complaints);
     crate_lists::check(root, &mut complaints);
     mutants::apply_to(root, &mut complaints);
     mutant_pages::check(root, &mut complaints);
@@ -149,26 +150,19 @@ fn pure_source(root: &Path, file: &Path, complaints: &mut Vec<String>) {
     }
 }
 
-/// No package inherits a low level of optimisation from `release` in `production`.
-fn profiles(root: &Path, complaints: &mut Vec<String>) {
-    let manifest = fs::read_to_string(root.join("Cargo.toml")).unwrap_or_default();
+/// Reports each package that would inherit a low level of optimisation from `release` in `production` without saying so.
+fn profiles(manifest: &str, complaints: &mut Vec<String>) {
     let section = |name: &'static str| {
-        let lines = manifest
-            .lines()
-            .skip_while(move |line| *line != name)
-            .skip(1);
-        lines
-            .take_while(|line| !line.starts_with('['))
-            .filter(|line| line.contains("opt-level"))
+        let lines = manifest.lines().skip_while(move |line| *line != name);
+        let lines = lines.skip(1).take_while(|line| !line.starts_with('['));
+        let levels = lines.filter(|line| line.contains("opt-level") && !line.starts_with('#'));
+        levels.map(|line| (line.split(['.', ' ']).next().unwrap_or_default(), line))
     };
-    for line in section("[profile.release.package]").filter(|line| !line.ends_with(['2', '3'])) {
-        let wanted = format!(
-            "{}.opt-level = 3",
-            line.split(['.', ' ']).next().unwrap_or_default()
-        );
-        if !section("[profile.production.package]").any(|line| line == wanted) {
+    for (package, line) in section("[profile.release.package]") {
+        let is_listed = section("[profile.production.package]").any(|(other, _)| other == package);
+        if !line.ends_with(['2', '3']) && !is_listed {
             complaints.push(format!(
-                "Cargo.toml: [profile.production.package] lacks {wanted}"
+                "Cargo.toml: [profile.production.package] must set the level of {package}: 3 unless its code is cold"
             ));
         }
     }
@@ -297,7 +291,17 @@ fn sources(root: &Path) -> Vec<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::has_doctest;
+    use super::{has_doctest, profiles};
+
+    #[test]
+    fn a_low_release_level_needs_a_production_level() {
+        let manifest = "[profile.release.package]\nhot.opt-level = 2\ncold.opt-level = 0\nforgotten.opt-level = 0\n\
+            [profile.production.package]\ncold.opt-level = 1\n";
+        let mut complaints = Vec::new();
+        profiles(manifest, &mut complaints);
+        assert_eq!(complaints.len(), 1, "{complaints:?}");
+        assert!(complaints[0].contains("forgotten"));
+    }
 
     #[test]
     fn only_blocks_of_rust_are_doctests() {
