@@ -19,7 +19,7 @@ const HEAVY: [(&str, &[&str]); 4] = [
         &[
             "opentelemetry-proto",
             "zstd-sys",
-            "quorate-trace",
+            "quorate-intake",
             "quorate-query",
         ],
     ),
