@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "the helpers of tests may panic")]
 
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -106,7 +108,13 @@ fn an_unreadable_file_does_not_hide_the_others() {
 #[test]
 fn the_assumptions_of_knossos_are_suggested_where_they_matter() {
     let folder = files();
-    assert!(check(&folder, "knossos", 1).contains("--initial 0 --ignore-nil-reads"));
+    assert!(check(&folder, "knossos", 2).contains("--initial 0 --ignore-nil-reads"));
+    fs::write(
+        folder.path().join("lost"),
+        "0 :invoke :write 1\n0 :ok :write 1\n0 :invoke :read nil\n0 :ok :read nil",
+    )
+    .unwrap();
+    assert!(check(&folder, "lost", 1).contains("--initial 0 --ignore-nil-reads"));
     check(&folder, "knossos --initial 0", 1);
     check(&folder, "knossos --initial 0 --ignore-nil-reads", 0);
 }
@@ -170,4 +178,66 @@ fn a_diagram_is_written_only_in_the_format_of_its_name() {
     assert!(check(&folder, "stale --diagram x.png", 2).contains(".svg or .html"));
     assert!(!folder.path().join("x.png").exists());
     assert!(check(&folder, "untimed --diagram x.html", 0).contains("x.html was not written"));
+}
+
+#[test]
+fn readings_with_different_verdicts_need_an_option() {
+    let folder = files();
+    let joined = "{:process 1 :type :invoke :f :read :value nil :time 50}
+        {:process 1 :type :ok :f :read :value nil :time 60}
+        {:process 0 :type :invoke :f :write :value 1 :time 10}
+        {:process 0 :type :ok :f :write :value 1 :time 20}";
+    let pairs =
+        "0 :invoke :write [1 7]\n0 :ok :write [1 7]\n0 :invoke :write [2 8]\n0 :ok :write [2 8]
+        1 :invoke :read nil\n1 :ok :read [1 7]";
+    let empty = "0 :invoke :get nil\n0 :ok :get \"\"";
+    for (content, holds, violated) in [
+        (joined, "--order lines", "--order time"),
+        (pairs, "--keys value", "--keys none"),
+        (empty, "--empty-reads absent", "--empty-reads value"),
+    ] {
+        fs::write(folder.path().join("open"), content).unwrap();
+        let text = check(&folder, "open", 2);
+        assert!(text.contains(&format!("holds with `{holds}`")), "{text}");
+        assert!(
+            text.contains(&format!("violated with `{violated}`")),
+            "{text}"
+        );
+        assert_eq!(text.matches("\n  read as: ").count(), 2, "{text}");
+        assert!(check(&folder, &format!("open {holds} --json"), 0).contains(holds));
+        assert!(check(&folder, &format!("open {violated}"), 1).contains(violated));
+    }
+}
+
+#[test]
+fn a_signal_leaves_a_result_for_every_file() {
+    let folder = files();
+    // These concurrent writes and reads fit in very many orders, and none of them explains the later reads.
+    let concurrent = (0..120).map(|it| (0, ["write", "read"][it % 2], it / 4));
+    let later = (0..60).map(|it| (2 * it + 2, "read", it % 30));
+    let hard = concurrent.chain(later).enumerate().map(|(session, (start, step, value))| {
+        json!({"session": session, "start": start, "end": start + 1, "steps": [[step, "x", value]]}).to_string()
+    });
+    fs::write(folder.path().join("hard"), hard.collect::<String>()).unwrap();
+    for slow in ["hard", "-"] {
+        let mut child = Command::new(env!("CARGO_BIN_EXE_quorate"))
+            .current_dir(folder.path())
+            .args(["history", "check", "--json", "stale", slow, "untimed"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let mut results = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+        assert_eq!(results.next().unwrap()["verdict"], "violated");
+        kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
+        for file in [slow, "untimed"] {
+            let result = results.next().unwrap();
+            assert_eq!(
+                [&result["file"], &result["verdict"], &result["reason"]],
+                [file, "undecided", "the check was interrupted by a signal"]
+            );
+        }
+        assert_eq!(child.wait().unwrap().code(), Some(130));
+    }
 }

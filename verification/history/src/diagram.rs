@@ -47,7 +47,7 @@ struct Layout {
 impl Layout {
     /// Returns `None` if there are too many operations.
     fn new(violation: &Violation, label: impl Fn(String, &Operation) -> String) -> Option<Self> {
-        let operations = &violation.history().operations;
+        let operations = &violation.shown;
         if operations.len() > OPERATIONS_MAX {
             return None;
         }
@@ -115,7 +115,7 @@ impl Layout {
 
 /// Returns each operation's start and end. Without times, an operation follows its session's and those it reads from.
 fn spans(violation: &Violation) -> Vec<(u64, u64)> {
-    let operations = &violation.history().operations;
+    let operations = &violation.shown;
     let recorded = operations.iter().map(|it| match it.outcome {
         Outcome::Unknown => Some((it.start?, u64::MAX)),
         _ => it.start.zip(it.end),

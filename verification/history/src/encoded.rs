@@ -35,6 +35,8 @@ pub(crate) struct Access {
     pub(crate) kind: Kind,
     pub(crate) key: Key,
     pub(crate) tokens: Rc<[Token]>,
+    /// The index in [`Operation::steps`].
+    pub(crate) step: usize,
 }
 
 /// One operation.
@@ -247,8 +249,8 @@ struct Encoder<'a> {
     tokens: HashMap<(Key, Part), Token>,
     /// The keys of shape `Text` whose values all split in at most one way. The others are split into characters.
     pieces: HashMap<Key, Pieces>,
-    /// Stores with appends report an absent key as empty.
-    empty_is_absent: bool,
+    /// For each key, whether an empty value stands for an absent key.
+    empty_is_absent: Vec<bool>,
 }
 
 impl<'a> Encoder<'a> {
@@ -262,12 +264,18 @@ impl<'a> Encoder<'a> {
             });
             steps_by_key[key].push(step);
         }
+        // Stores with appends report an absent key as empty. A register to which an empty value is written differs.
+        let has_appends = history.has_appends();
+        let empty_is_absent = steps_by_key.iter().map(|steps| {
+            let writes_empty = |step: &&Step| step.written().is_some_and(Value::is_empty);
+            steps.iter().any(is_append) || (has_appends && !steps.iter().any(writes_empty))
+        });
         let mut encoder = Encoder {
             names: Names::default(),
             keys,
             tokens: HashMap::new(),
             pieces: HashMap::new(),
-            empty_is_absent: steps_by_key.iter().flatten().any(is_append),
+            empty_is_absent: empty_is_absent.collect(),
         };
         for (key, steps) in steps_by_key.iter().enumerate() {
             encoder.add_key(key, steps, &history.initial);
@@ -323,9 +331,16 @@ impl<'a> Encoder<'a> {
     /// Leaves out the observations that the operation's outcome makes meaningless.
     fn accesses(&mut self, operation: &Operation) -> Vec<Access> {
         let mut accesses = Vec::with_capacity(operation.steps.len());
-        for step in &operation.steps {
+        for (index, step) in operation.steps.iter().enumerate() {
             let key = self.keys[step.key()];
-            let mut add = |kind, tokens| accesses.push(Access { kind, key, tokens });
+            let mut add = |kind, tokens| {
+                accesses.push(Access {
+                    kind,
+                    key,
+                    tokens,
+                    step: index,
+                })
+            };
             match step {
                 Step::Read { value, .. } => add(Kind::Read, self.contents(key, value)),
                 Step::Mismatch { expected, .. } => {
@@ -358,7 +373,7 @@ impl<'a> Encoder<'a> {
     fn contents(&mut self, key: Key, value: &Value) -> Rc<[Token]> {
         let parts = match (self.names.keys[key].shape, value) {
             (_, Value::Nil) => Vec::new(),
-            _ if self.empty_is_absent && value.is_empty() => Vec::new(),
+            _ if self.empty_is_absent[key] && value.is_empty() => Vec::new(),
             (Shape::List, Value::List(list)) => list.iter().cloned().map(Part::Element).collect(),
             (Shape::Text, Value::Text(text)) => {
                 match self.pieces.get(&key).map(|it| it.split(text)) {

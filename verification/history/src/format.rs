@@ -6,14 +6,19 @@ mod jepsen;
 mod json;
 mod note;
 mod plain;
+mod reading;
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::{History, Value};
 use datum::{Datum, Parser, Syntax};
+use jepsen::events;
+pub(crate) use note::Kind as NoteKind;
 pub use note::Note;
 use note::Notes;
+use reading::Draft;
+pub use reading::{EmptyReads, Keys, Order, ReadOptions};
 
 /// A file format for histories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +69,13 @@ impl Format {
         }
     }
 
+    pub(crate) fn is_jepsen(self) -> bool {
+        matches!(
+            self,
+            Format::JepsenEdn | Format::JepsenJson | Format::JepsenLog
+        )
+    }
+
     /// Recognises the format of `text` by its content.
     pub fn detect(text: &str) -> Option<Format> {
         let text = without_byte_order_mark(text);
@@ -93,7 +105,7 @@ impl Format {
                 })
             }
             ('{', _) | (')', None) => Some(Format::JepsenEdn),
-            _ if text.lines().any(jepsen::resembles_log_event) => Some(Format::JepsenLog),
+            _ if text.lines().any(events::resembles_log_event) => Some(Format::JepsenLog),
             ('#', _) if text.contains(":type") => Some(Format::JepsenEdn),
             _ => None,
         }
@@ -157,6 +169,12 @@ pub enum ParseError {
         name: Value,
         supported: &'static str,
     },
+    /// One of the [`ReadOptions`] has no meaning for this file.
+    #[error("{choice} can be chosen only for {scope}")]
+    Inapplicable {
+        choice: &'static str,
+        scope: &'static str,
+    },
 }
 
 fn expected(line: usize, expected: &'static str) -> ParseError {
@@ -175,42 +193,98 @@ pub struct Parsed {
     pub history: History,
     /// At most one note of each kind.
     pub notes: Vec<Note>,
+    /// The options that select this reading of the file.
+    pub options: ReadOptions,
 }
 
 impl Parsed {
     /// Reads a history in the given format, or else in the one that [`Format::detect`] finds.
+    ///
+    /// If the file has several [readings](Parsed::readings), returns the first, with a [note](Note::is_guess).
     ///
     /// # Errors
     ///
     /// Fails if the format is not recognised, or if the text has no operations, is malformed, nests deeper than 64
     /// levels, or has an unsupported operation.
     pub fn new(text: &str, format: Option<Format>) -> Result<Self, ParseError> {
-        let text = without_byte_order_mark(text);
-        if text.trim().is_empty() {
-            return Err(ParseError::Empty);
+        let options = ReadOptions {
+            format,
+            ..ReadOptions::default()
+        };
+        let mut drafts = drafts(text, &options)?;
+        if drafts.len() > 1 {
+            drafts[0].notes.add(NoteKind::Guess, None);
         }
-        let format = format.or_else(|| Format::detect(text));
-        let mut notes = Notes::default();
-        let history = match format.ok_or(ParseError::Unrecognised)? {
-            Format::Json => json::parse(text),
-            Format::JepsenEdn => jepsen::parse_records(text, Syntax::Edn, &mut notes),
-            Format::JepsenJson => jepsen::parse_records(text, Syntax::Json, &mut notes),
-            Format::JepsenLog => jepsen::parse_log(text, &mut notes),
-            Format::Awdit => plain::parse_awdit(text),
-            Format::Plume => plain::parse_plume(text),
-            Format::DbcopJson => dbcop::parse_json(text),
-            Format::DbcopText => dbcop::parse_text(text),
-        }?;
-        if history.operations.is_empty() {
-            return Err(ParseError::Empty);
-        }
-        let notes = notes.finish(&history);
-        Ok(Parsed { history, notes })
+        Ok(drafts.swap_remove(0).finish())
+    }
+
+    /// Returns every history that the text can mean under `options`, beginning with the most likely. There is at
+    /// least one. A verdict applies to the file only if all of them have it.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Parsed::new`] does, or if an option does not apply to the file.
+    pub fn readings(text: &str, options: &ReadOptions) -> Result<Vec<Self>, ParseError> {
+        Ok(drafts(text, options)?
+            .into_iter()
+            .map(Draft::finish)
+            .collect())
     }
 }
 
+fn drafts(text: &str, options: &ReadOptions) -> Result<Vec<Draft>, ParseError> {
+    let text = without_byte_order_mark(text);
+    if text.trim().is_empty() {
+        return Err(ParseError::Empty);
+    }
+    let format = options.format.or_else(|| Format::detect(text));
+    let format = format.ok_or(ParseError::Unrecognised)?;
+    let choices = [
+        options.order.map(|_| "the order of events"),
+        options.keys.map(|_| "the place of keys"),
+        options.empty_reads.map(|_| "the meaning of empty values"),
+    ];
+    if let Some(choice) = choices.into_iter().flatten().find(|_| !format.is_jepsen()) {
+        let scope = "Jepsen's formats";
+        return Err(ParseError::Inapplicable { choice, scope });
+    }
+    let draft = |history, notes| Draft {
+        history,
+        notes,
+        options: ReadOptions {
+            format: Some(format),
+            ..options.clone()
+        },
+    };
+    let single = |history| vec![draft(history, Notes::default())];
+    let of_events = |read: &dyn Fn(&mut Notes) -> Result<Vec<events::Event>, ParseError>| {
+        let mut notes = Notes::default();
+        let events = read(&mut notes)?;
+        jepsen::readings(&events, &draft(History::new(), notes))
+    };
+    let parsed = match format {
+        Format::Json => json::parse(text).map(single),
+        Format::JepsenEdn => of_events(&|notes| events::from_records(text, Syntax::Edn, notes)),
+        Format::JepsenJson => of_events(&|notes| events::from_records(text, Syntax::Json, notes)),
+        Format::JepsenLog => of_events(&|notes| events::from_log(text, notes)),
+        Format::Awdit => plain::parse_awdit(text).map(single),
+        Format::Plume => plain::parse_plume(text).map(single),
+        Format::DbcopJson => dbcop::parse_json(text).map(single),
+        Format::DbcopText => dbcop::parse_text(text).map(single),
+    }?;
+    let mut drafts = Vec::new();
+    for draft in parsed {
+        if draft.history.operations.is_empty() {
+            return Err(ParseError::Empty);
+        }
+        let choices = draft.choose_empty_reads()?;
+        drafts.extend(choices.into_iter().flat_map(Draft::choose_initial));
+    }
+    Ok(drafts)
+}
+
 impl History {
-    /// Reads a history in any [`Format`]. Use [`Parsed::new`] to learn what was skipped or is missing.
+    /// Reads a history in any [`Format`]. Use [`Parsed::new`] to learn what was skipped, is missing or was guessed.
     ///
     /// # Errors
     ///

@@ -89,6 +89,25 @@ impl Step {
         }
     }
 
+    /// Returns the value that a read or a successful compare-and-set found.
+    pub(crate) fn found(&self) -> Option<&Value> {
+        match self {
+            Step::Read { value, .. }
+            | Step::Cas {
+                expected: value, ..
+            } => Some(value),
+            _ => None,
+        }
+    }
+
+    /// Returns the value with which the step replaces that of its key.
+    pub(crate) fn written(&self) -> Option<&Value> {
+        match self {
+            Step::Write { value, .. } | Step::Cas { new: value, .. } => Some(value),
+            _ => None,
+        }
+    }
+
     /// Returns the step's name in the JSON format, and its arguments after the key.
     pub(crate) fn parts(&self) -> (&'static str, &Value, Option<&Value>) {
         match self {
@@ -260,6 +279,27 @@ impl History {
     pub fn has_successful_step(&self) -> bool {
         let mut operations = self.operations.iter();
         operations.any(|it| it.outcome == Outcome::Ok && !it.steps.is_empty())
+    }
+
+    pub(crate) fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.operations.iter().flat_map(|it| &it.steps)
+    }
+
+    pub(crate) fn successful_steps(&self) -> impl Iterator<Item = &Step> {
+        let operations = self.operations.iter();
+        operations
+            .filter(|it| it.outcome == Outcome::Ok)
+            .flat_map(|it| &it.steps)
+    }
+
+    pub(crate) fn has_appends(&self) -> bool {
+        self.steps().any(|it| matches!(it, Step::Append { .. }))
+    }
+
+    /// Returns whether a successful step reads or compares a value. Otherwise no level can be violated.
+    pub(crate) fn has_observation(&self) -> bool {
+        let mut steps = self.successful_steps();
+        steps.any(|it| !matches!(it, Step::Write { .. } | Step::Append { .. }))
     }
 
     /// Returns whether the operations have times, which linearizability needs.

@@ -39,6 +39,8 @@ mod graph;
 mod history;
 mod level;
 mod minimise;
+#[doc(hidden)]
+pub mod plan;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -48,7 +50,9 @@ mod violation;
 
 pub use budget::{Limit, Limits};
 pub use check::{CheckError, Verdict, check, check_within};
-pub use format::{Format, Note, ParseError, Parsed, UnknownFormat};
+pub use format::{
+    EmptyReads, Format, Keys, Note, Order, ParseError, Parsed, ReadOptions, UnknownFormat,
+};
 pub use history::{History, Operation, Outcome, Step};
 pub use level::{Level, UnknownLevel};
 pub use value::Value;

@@ -129,8 +129,8 @@ pub(crate) fn remove(history: &Encoded, range: Range<usize>, level: Level) -> Op
     });
     for index in spare {
         let start = start(all[index].1);
-        is_kept[index] =
-            start.1.is_some() && needs.values.contains_key(&start) && shown.insert(start);
+        let is_initial = start.1.is_none() && history.names.keys[start.0].initial.is_empty();
+        is_kept[index] = !is_initial && needs.values.contains_key(&start) && shown.insert(start);
     }
     if is_kept[range].iter().all(|&it| it) {
         return None;

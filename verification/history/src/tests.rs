@@ -1,6 +1,8 @@
 //! Compares the checkers with the definitions of the levels, on small random histories.
 
 mod definitions;
+mod endings;
+mod files;
 
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -11,7 +13,7 @@ use crate::encoded::Encoded;
 use crate::graph::{Analysis, analyse};
 use crate::search::has_legal_order;
 use crate::transaction::transactions;
-use crate::{History, Level, Limits, Operation, Outcome, Step, Value, check};
+use crate::{History, Level, Limits, Operation, Outcome, Step, Value, Violation, check};
 
 /// The number of histories for each kind of store. `QUORATE_TEST_SCALE` multiplies it.
 fn cases() -> u64 {
@@ -101,6 +103,33 @@ fn history(store: Store, seed: u64) -> History {
     history
 }
 
+/// Every step in the report is a recorded one, and so is every element that a read is said to lack.
+fn assert_shows_only_what_happened(violation: &Violation, context: &str) {
+    let recorded = violation.recorded();
+    for (shown, recorded) in violation.shown.iter().zip(recorded) {
+        assert!(
+            shown.steps.iter().all(|it| recorded.steps.contains(it)),
+            "{context}{violation}"
+        );
+    }
+    let steps = || recorded.iter().flat_map(|it| &it.steps);
+    for reason in violation.reasons() {
+        let rest = reason.split_once("lacks ").map(|it| it.1);
+        let word = rest.and_then(|it| it.split([' ', ',']).next());
+        let Some(element) = word.and_then(|it| it.parse().ok()).map(Value::Int) else {
+            continue;
+        };
+        let append =
+            steps().find(|it| matches!(it, Step::Append { value, .. } if *value == element));
+        let key = append.expect(context).key();
+        let mut found = steps().filter(|it| it.key() == key).filter_map(Step::found);
+        assert!(
+            found.any(|it| !matches!(it, Value::List(list) if list.contains(&element))),
+            "{context}{violation}"
+        );
+    }
+}
+
 /// Asserts that the checker agrees with the definition, and that both verdicts are common.
 fn compare(store: Store, level: Level) {
     let mut held = 0;
@@ -121,6 +150,7 @@ fn compare(store: Store, level: Level) {
                 "{context}{verdict}"
             );
             roxmltree::Document::parse(&violation.to_svg()).expect(&context);
+            assert_shows_only_what_happened(violation, &context);
         }
         held += u64::from(expected);
     }
@@ -163,6 +193,28 @@ fn weaker_levels_agree_with_their_definitions_on_lists() {
     Level::ALL[2..]
         .iter()
         .for_each(|&level| compare(Store::Lists, level));
+}
+
+/// These levels may refuse a history whose reads are ambiguous, but must not give it a wrong verdict.
+#[test]
+fn weaker_levels_agree_with_their_definitions_on_repeated_values() {
+    for store in [Store::Repeated, Store::Strings] {
+        let mut counts = [0; 2];
+        for seed in 0..2 * cases() {
+            let (history, level) = (history(store, seed), Level::ALL[2 + seed as usize % 7]);
+            if let Ok(verdict) = check(&history, level) {
+                let expected = definitions::holds(&history, level);
+                assert_eq!(
+                    (verdict.holds(), verdict.is_violated()),
+                    (expected, !expected),
+                    "{level}, seed {seed}: {}{verdict}",
+                    history.to_json()
+                );
+                counts[usize::from(expected)] += 1;
+            }
+        }
+        assert!(counts.iter().all(|&it| it > cases() / 10), "{counts:?}");
+    }
 }
 
 /// A small history is decided before any edges are derived, so this test derives them itself.

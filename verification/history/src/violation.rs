@@ -1,25 +1,22 @@
 //! A violation: the operations that matter, and the reason in words.
 
+mod explain;
+
 use std::fmt;
 
-use crate::budget::Budget;
 use crate::diagram::{self, Arrow};
-use crate::encoded::{Encoded, Key};
-use crate::graph::{Analysis, Anomaly, Edge, Reason, Sources, analyse};
-use crate::transaction::{Transaction, transactions};
-use crate::{History, Level, Limits, Operation, Outcome, check_within};
-
-/// The work for explaining a violation. A minimised history needs far less.
-const EXPLANATION_WORK: u64 = 10_000_000;
+use crate::encoded::{Encoded, Entry};
+use crate::{History, Level, Limits, Operation, check_within};
+use explain::explain;
 
 /// The number of operations that the report in text lists.
 const LISTED_MAX: usize = 200;
 
-/// The length in characters at which the report in text cuts an operation as it was recorded.
-const RECORDED_LENGTH_MAX: usize = 400;
+/// The length in characters at which the report in text cuts an operation.
+const OPERATION_LENGTH_MAX: usize = 400;
 
 /// Explains the mark of the operations that differ from the checked history.
-pub(crate) const REDUCED: &str = "* Steps and elements that do not matter are left out.";
+pub(crate) const REDUCED: &str = "* Steps that do not matter are left out.";
 
 /// A small part of a history that violates a level. It is displayed as a report with a diagram.
 #[derive(Clone, Debug)]
@@ -28,6 +25,8 @@ pub struct Violation {
     history: History,
     origins: Vec<usize>,
     recorded: Vec<Operation>,
+    /// The steps of `recorded` that matter. Unlike those of `history`, they have the values that the clients saw.
+    pub(crate) shown: Vec<Operation>,
     is_minimal: bool,
     reasons: Vec<String>,
     pub(crate) arrows: Vec<Arrow>,
@@ -35,26 +34,16 @@ pub struct Violation {
 
 impl Violation {
     pub(crate) fn new(original: &History, small: &Encoded, level: Level, is_minimal: bool) -> Self {
-        let transactions = transactions(small);
-        let mut explainer = Explainer {
-            small,
-            transactions: &transactions,
-            level,
-            arrows: Vec::new(),
-        };
-        explainer.add_reads_from();
-        let mut budget = Budget::new(&Limits::default());
-        budget.grant(EXPLANATION_WORK);
-        let reasons = match analyse(&transactions, &small.names, level, &mut budget) {
-            Ok(Analysis::Violated(anomaly)) => explainer.explain(anomaly),
-            _ => vec![format!(
-                "No order of these operations respects {} and explains every value that was read.",
-                if level == Level::Linearizable {
-                    "real time"
-                } else {
-                    "the order of each session"
-                }
-            )],
+        let (reasons, arrows) = explain(original, small, level);
+        let shown = |entry: &Entry| {
+            let source = &original.operations[entry.origin];
+            let mut steps: Vec<usize> = entry.accesses.iter().map(|it| it.step).collect();
+            steps.dedup();
+            Operation {
+                session: source.session.clone(),
+                steps: steps.iter().map(|&it| source.steps[it].clone()).collect(),
+                ..*source
+            }
         };
         Violation {
             level,
@@ -67,7 +56,8 @@ impl Violation {
                 .collect(),
             is_minimal,
             reasons,
-            arrows: explainer.arrows,
+            arrows,
+            shown: small.entries.iter().map(shown).collect(),
         }
     }
 
@@ -76,10 +66,11 @@ impl Violation {
         self.level
     }
 
-    /// Returns the operations that matter. Reports number them from `#1`.
+    /// Returns a small history that violates the level by itself. Reports number its operations from `#1`.
     ///
     /// Steps and list elements that do not matter are left out, and a compare-and-set of which only one half matters
-    /// becomes a read or a write. Every write that one of the remaining reads may have seen is included.
+    /// becomes a read or a write. Every write that one of the remaining reads may have seen is included. For the
+    /// values that the clients saw, use [`Violation::recorded`].
     pub fn history(&self) -> &History {
         &self.history
     }
@@ -96,11 +87,11 @@ impl Violation {
 
     /// Returns the recorded operation if the violation shows it differently.
     pub(crate) fn reduced_from(&self, index: usize) -> Option<&Operation> {
-        Some(&self.recorded[index]).filter(|it| it.steps != self.history.operations[index].steps)
+        Some(&self.recorded[index]).filter(|it| it.steps != self.shown[index].steps)
     }
 
     pub(crate) fn has_reduced_operations(&self) -> bool {
-        self.recorded != self.history.operations
+        self.recorded != self.shown
     }
 
     /// Returns the number of an operation in reports, with a mark if it is reduced.
@@ -167,16 +158,17 @@ impl Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}:\n\n{}", self.headline(), diagram::text(self))?;
-        let operations = &self.history.operations;
+        let operations = &self.shown;
         for (index, operation) in operations.iter().enumerate().take(LISTED_MAX) {
             writeln!(
                 f,
-                "  {:<3} {operation}  ({})",
+                "  {:<3} {}  ({})",
                 self.number(index),
+                diagram::cut(operation.to_string(), OPERATION_LENGTH_MAX),
                 self.location(index, operation)
             )?;
             if let Some(recorded) = self.reduced_from(index) {
-                let recorded = diagram::cut(recorded.to_string(), RECORDED_LENGTH_MAX);
+                let recorded = diagram::cut(recorded.to_string(), OPERATION_LENGTH_MAX);
                 writeln!(f, "      recorded as: {recorded}")?;
             }
         }
@@ -189,191 +181,5 @@ impl fmt::Display for Violation {
         self.reasons
             .iter()
             .try_for_each(|reason| write!(f, "\n  {reason}"))
-    }
-}
-
-struct Explainer<'a> {
-    small: &'a Encoded,
-    transactions: &'a [Transaction],
-    level: Level,
-    arrows: Vec<Arrow>,
-}
-
-impl Explainer<'_> {
-    fn add_reads_from(&mut self) {
-        let Ok(sources) = Sources::find(self.transactions, &self.small.names) else {
-            return;
-        };
-        for (reader, reads) in sources.reads.iter().enumerate() {
-            for &writer in reads.iter().flat_map(|read| &read.writers) {
-                self.add_arrow(writer, reader, false);
-            }
-        }
-    }
-
-    fn add_arrow(&mut self, from: usize, to: usize, is_in_cycle: bool) {
-        if let (Some(from), Some(to)) = (self.transactions.get(from), self.transactions.get(to)) {
-            self.arrows.push(Arrow {
-                from: from.entry,
-                to: to.entry,
-                is_in_cycle,
-            });
-        }
-    }
-
-    fn node(&self, node: usize) -> String {
-        match self.transactions.get(node) {
-            Some(transaction) => format!("#{}", transaction.entry + 1),
-            None => "the initial state".to_owned(),
-        }
-    }
-
-    fn key(&self, key: Key) -> String {
-        self.small.names.keys[key].name.to_name()
-    }
-
-    fn explain(&mut self, anomaly: Anomaly) -> Vec<String> {
-        vec![match anomaly {
-            Anomaly::Cycle(cycle) => return self.cycle(cycle),
-            Anomaly::Internal { reader, key } => {
-                format!(
-                    "{} reads a value of {} that contradicts its own writes.",
-                    self.node(reader),
-                    self.key(key)
-                )
-            }
-            Anomaly::Diverged {
-                readers: [a, b],
-                key,
-            } if a == b => {
-                format!(
-                    "{} reads {} with repeated or reordered elements.",
-                    self.node(a),
-                    self.key(key)
-                )
-            }
-            Anomaly::Diverged {
-                readers: [a, b],
-                key,
-            } => format!(
-                "{} and {} read values of {} that no single order of its appends produces.",
-                self.node(a),
-                self.node(b),
-                self.key(key)
-            ),
-            Anomaly::Unwritten { reader, read } => self.unwritten(reader, read),
-        }]
-    }
-
-    fn unwritten(&self, reader: usize, read: usize) -> String {
-        let (own, read) = (
-            self.transactions[reader].entry,
-            &self.transactions[reader].reads[read],
-        );
-        let entries = self.small.entries.iter().enumerate();
-        let mut writers = entries.filter(|(_, entry)| {
-            let mut writes = entry
-                .accesses
-                .iter()
-                .filter(|it| it.kind.changes_key() && it.key == read.key);
-            writes.any(|it| {
-                it.tokens
-                    .last()
-                    .is_some_and(|token| read.tokens.contains(token))
-            })
-        });
-        let failed = writers
-            .clone()
-            .find(|(_, entry)| entry.outcome == Outcome::Failed);
-        let cause = match failed.or(writers.next_back()) {
-            None => "no operation wrote it, and it is not the initial value".to_owned(),
-            Some((index, _)) if failed.is_some() => {
-                format!("#{} failed and so had no effect", index + 1)
-            }
-            Some((index, _)) if index == own => "it writes that value only afterwards".to_owned(),
-            Some((index, _)) => format!(
-                "that is not a value that #{} left behind when it committed",
-                index + 1
-            ),
-        };
-        let value = self.small.names.value(read.key, &read.tokens);
-        format!(
-            "{} reads {} = {value}, but {cause}.",
-            self.node(reader),
-            self.key(read.key)
-        )
-    }
-
-    fn cycle(&mut self, mut cycle: Vec<Edge>) -> Vec<String> {
-        // Begin at the first operation, and skip the points in time between operations.
-        let first = (0..cycle.len()).min_by_key(|&index| cycle[index].from);
-        cycle.rotate_left(first.unwrap_or(0));
-        cycle.dedup_by(|next, edge| {
-            let continues = next.from > self.transactions.len()
-                || (edge.reason == Reason::Session && next.reason == Reason::Session);
-            if continues {
-                edge.to = next.to;
-            }
-            continues
-        });
-        let mut reasons = vec!["These requirements form a cycle:".to_owned()];
-        for edge in cycle {
-            let (from, to) = (self.node(edge.from), self.node(edge.to));
-            reasons.push(format!("- {from} precedes {to}, {}.", self.because(edge)));
-            self.add_arrow(edge.from, edge.to, true);
-        }
-        reasons
-    }
-
-    fn because(&self, edge: Edge) -> String {
-        let (from, to) = (self.node(edge.from), self.node(edge.to));
-        match edge.reason {
-            Reason::Initial => "as it precedes every operation".to_owned(),
-            Reason::Session => "because it is earlier in the same session".to_owned(),
-            Reason::RealTime => format!("because it ended before {to} started"),
-            Reason::ReadFrom(key) => format!("because {to} reads {} from it", self.key(key)),
-            Reason::Listed { key, reader } => {
-                format!(
-                    "because {} reads their changes to {} in that order",
-                    self.node(reader),
-                    self.key(key)
-                )
-            }
-            Reason::Unlisted(key) => format!(
-                "because {} is read with its change but without that of {to}",
-                self.key(key)
-            ),
-            Reason::Overwritten { key, source } => {
-                format!(
-                    "because it reads {} from {}, which {to} overwrites",
-                    self.key(key),
-                    self.node(source)
-                )
-            }
-            Reason::Visible { key, reader } => {
-                let (key, reader) = (self.key(key), self.node(reader));
-                let relation = match self.level {
-                    Level::Linearizable | Level::Sequential => format!("{from} precedes {reader}"),
-                    Level::Causal => format!("{from} causally precedes {reader}"),
-                    Level::ReadAtomic => {
-                        format!("{reader} reads from {from} or follows it in its session")
-                    }
-                    Level::ReadCommitted => format!("{reader} has already read from {from}"),
-                    Level::ReadYourWrites => {
-                        format!("{from} is earlier in the session of {reader}")
-                    }
-                    Level::MonotonicReads => format!("its session has already read from {from}"),
-                    Level::MonotonicWrites => {
-                        format!("its session has read from {from} or a later write of that session")
-                    }
-                    Level::WritesFollowReads => format!(
-                        "its session has read from {from} or a write that depends on {from}"
-                    ),
-                };
-                format!(
-                    "because both write {key}, and {reader} reads it from {to} although {relation}"
-                )
-            }
-        }
     }
 }

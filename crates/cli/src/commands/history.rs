@@ -2,17 +2,20 @@
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use quorate_history::plan::{self, Finding, Plan, Request, Status};
 use quorate_history::{
-    CheckError, Format, History, Level, Limits, Note, Parsed, Value, Verdict, Violation,
-    check_within,
+    EmptyReads, Format, Keys, Level, Order, Parsed, ReadOptions, Value, Violation,
 };
-use quorate_tool_support::{Failure, Outcome, parse_seconds, print};
+use quorate_process::signals::Signals;
+use quorate_tool_support::{Failure, Outcome, Runtime, parse_seconds, print, runtime};
 use serde_json::json;
+use tokio::sync::oneshot;
 
 /// The subcommands of `quorate history`.
 #[derive(Debug, Subcommand)]
@@ -36,6 +39,18 @@ pub(crate) struct CheckArgs {
     /// The format of the files. By default it is recognised by their content.
     #[arg(long, value_name = "FORMAT", value_parser = format_parser())]
     input_format: Option<Format>,
+
+    /// The order of Jepsen's events. By default each order is checked that contradicts the others.
+    #[arg(long, value_parser = choice_parser(plan::ORDERS))]
+    order: Option<Order>,
+
+    /// Where Jepsen's events have their key: nowhere, in the field `key`, or first in each value.
+    #[arg(long, value_name = "PLACE", value_parser = choice_parser(plan::KEYS))]
+    keys: Option<Keys>,
+
+    /// Whether "" and [] mean an absent key in a Jepsen history without appends.
+    #[arg(long, value_name = "MEANING", value_parser = choice_parser(plan::EMPTY_READS))]
+    empty_reads: Option<EmptyReads>,
 
     /// The value of every key before its first write, as JSON. By default keys are absent, unless the file shows otherwise.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true, value_parser = Value::from_str)]
@@ -71,9 +86,11 @@ A history has reads, writes, appends and compare-and-sets, alone or in transacti
 each operation is an object such as
   {\"session\": \"anna\", \"start\": 0, \"end\": 10, \"steps\": [[\"write\", \"x\", 1]]}
 
+If a file can be read in several ways, each reading is checked.
+
 The exit status is 1 if a level is violated or undecided. It is 2 if a file is not a history, is
-damaged, or lacks what a requested level needs, such as times for linearizability. It is 4 if a file cannot
-be read or written.
+damaged, has readings with different verdicts, or lacks what a requested level needs, such as times for
+linearizability. It is 4 if a file cannot be read or written, and 130 after a signal.
 
 Examples:
   quorate history check store/latest/history.edn
@@ -91,6 +108,16 @@ fn format_parser() -> impl TypedValueParser<Value = Format> {
         .try_map(|name| name.parse::<Format>())
 }
 
+fn choice_parser<T>(choices: &'static [(&'static str, T)]) -> impl TypedValueParser<Value = T>
+where
+    T: Copy + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(choices.iter().map(|it| it.0)).try_map(move |name| {
+        let choice = choices.iter().find(|it| it.0 == name);
+        choice.map(|it| it.1).ok_or("unknown value")
+    })
+}
+
 fn has_extension(path: &Path, extension: &str) -> bool {
     path.extension()
         .is_some_and(|it| it.eq_ignore_ascii_case(extension))
@@ -106,15 +133,14 @@ fn diagram_path(path: PathBuf) -> Result<PathBuf, &'static str> {
     }
 }
 
-type Checked = (Level, Result<Verdict, CheckError>);
-
 impl HistoryCommand {
-    /// Checks every file, even if an earlier one cannot be read.
+    /// Reports on every file, even if an earlier one cannot be read or a signal arrives.
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         let HistoryCommand::Check(mut arguments) = self;
+        let mut worker = Worker::new()?;
         let (mut outcome, mut failure) = (Outcome::Holds, None);
         for file in std::mem::take(&mut arguments.files) {
-            match arguments.check_file(&file) {
+            match arguments.check_file(&file, &mut worker) {
                 Ok(true) => {}
                 Ok(false) => outcome = Outcome::Refuted,
                 Err(error) if error.outcome() == Outcome::Unread => return Err(error),
@@ -131,7 +157,59 @@ impl HistoryCommand {
                 path.display()
             );
         }
+        if worker.is_interrupted {
+            outcome = Outcome::Interrupted;
+        }
         failure.map_or(Ok(outcome), Err)
+    }
+}
+
+/// Runs jobs on another thread, so that the command can still write its results after a signal or a panic.
+struct Worker {
+    signals: Signals,
+    runtime: Runtime,
+    is_interrupted: bool,
+}
+
+impl Worker {
+    fn new() -> Result<Self, Failure> {
+        let runtime = runtime()?;
+        let signals = runtime.block_on(async { Signals::terminating() });
+        Ok(Worker {
+            signals: signals.map_err(Failure::local("waiting for signals"))?,
+            runtime,
+            is_interrupted: false,
+        })
+    }
+
+    /// Returns `None` if the job did not finish. After a signal, no further job starts.
+    fn run<T: Send + 'static>(
+        &mut self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<Option<T>, Failure> {
+        if self.is_interrupted {
+            return Ok(None);
+        }
+        let (sender, receiver) = oneshot::channel();
+        let thread = thread::Builder::new().spawn(move || _ = sender.send(job()));
+        thread.map_err(Failure::local("starting a thread"))?;
+        Ok(self.runtime.block_on(async {
+            tokio::select! {
+                result = receiver => result.ok(),
+                _ = self.signals.next() => {
+                    self.is_interrupted = true;
+                    None
+                }
+            }
+        }))
+    }
+
+    /// Returns the reason why a check has no result.
+    fn ending(&self) -> &'static str {
+        match self.is_interrupted {
+            true => "the check was interrupted by a signal",
+            false => "the check ended with an internal error",
+        }
     }
 }
 
@@ -140,72 +218,53 @@ fn unusable(file: &Path, why: impl std::fmt::Display) -> Failure {
 }
 
 impl CheckArgs {
-    /// Prints the verdicts for one file, and returns whether all levels hold.
-    fn check_file(&mut self, file: &Path) -> Result<bool, Failure> {
-        let Parsed {
-            mut history, notes, ..
-        } = self.read(file)?;
-        let gap = notes.iter().find(|note| note.is_gap() && !self.allow_gaps);
-        let mut notes: Vec<String> = notes.iter().map(Note::to_string).collect();
-        if let Some(initial) = &self.initial {
-            history.initial = initial.clone();
-        }
-        if self.ignore_nil_reads {
-            notes.push(format!(
-                "ignored reads of nil: {}",
-                history.remove_nil_reads()
-            ));
-        }
-        if !history.has_successful_step() {
-            return Err(unusable(
-                file,
-                "nothing can be checked, because no step is known to have succeeded",
-            ));
-        }
-        let mut limits = Limits::default();
-        limits.time = self.timeout;
-        limits.memory_bytes = (self.max_memory as usize).saturating_mul(1 << 20);
-        let is_named = |name: &str| self.level.iter().any(|it| it == name);
-        let is_default = self.level.is_empty();
-        let requests_all = is_named(ALL);
-        let is_all = requests_all || (is_default && !history.is_timed());
-        let is_required = |level: Level| {
-            is_named(level.name()) || (!is_all && is_default && level == Level::Linearizable)
+    fn request(&self) -> Request {
+        let mut request = Request {
+            levels: self.level.iter().filter_map(|it| it.parse().ok()).collect(),
+            all: self.level.iter().any(|it| it == ALL),
+            allow_gaps: self.allow_gaps,
+            ..Request::default()
         };
+        request.limits.time = self.timeout;
+        request.limits.memory_bytes = (self.max_memory as usize).saturating_mul(1 << 20);
+        request.options.format = self.input_format;
+        request.options.order = self.order;
+        request.options.keys = self.keys;
+        request.options.empty_reads = self.empty_reads;
+        request.options.initial = self.initial.clone();
+        request.options.ignore_nil_reads = self.ignore_nil_reads;
+        request
+    }
 
-        let mut results: Vec<Checked> = Vec::new();
-        for &level in Level::ALL.iter().filter(|&&it| is_all || is_required(it)) {
-            match check_within(&history, level, &limits) {
-                Err(error)
-                    if is_required(level)
-                        || matches!(error, CheckError::EndsBeforeStart { .. }) =>
-                {
-                    return Err(unusable(file, format!("cannot check {level}: {error}")));
+    /// Prints the verdicts for one file, and returns whether all levels hold.
+    fn check_file(&mut self, file: &Path, worker: &mut Worker) -> Result<bool, Failure> {
+        let request = self.request();
+        let (path, options) = (file.to_owned(), request.options.clone());
+        let Some(readings) = worker.run(move || read(&path, &options))? else {
+            let (file, reason) = (file.display().to_string(), worker.ending());
+            print(&match self.json {
+                true => {
+                    json!({"file": file, "level": null, "verdict": "undecided", "reason": reason})
+                        .to_string()
                 }
-                result => results.push((level, result)),
-            }
-        }
-        let verdicts = || {
-            results
-                .iter()
-                .filter_map(|(_, result)| result.as_ref().ok())
+                false => format!("{file}: undecided: {reason}"),
+            })?;
+            return Ok(false);
         };
-        // The violation of the weakest level is the most specific one.
-        let violation = verdicts().rev().find_map(Verdict::violation);
+        let plan = Arc::new(Plan::new(readings?, request));
+        let shared = Arc::clone(&plan);
+        worker.run(move || shared.run())?;
+
+        let findings = plan.findings(worker.ending());
+        let violation = plan::weakest_violation(&findings);
         if self.json {
-            for result in &results {
-                print(&to_json(file, &history, &notes, result).to_string())?;
+            for finding in &findings {
+                print(&to_json(file, &plan, finding).to_string())?;
             }
         } else {
-            print(&to_text(file, &history, &notes, &results))?;
+            print(&to_text(file, &plan, &findings))?;
             if let Some(violation) = violation {
                 print(&format!("\n{violation}\n"))?;
-                if self.initial.is_none()
-                    && !self.ignore_nil_reads
-                    && violation.vanishes_as_in_knossos(&history, &limits)
-                {
-                    print(KNOSSOS_NOTE)?;
-                }
             }
         }
         if let Some(violation) = violation
@@ -213,51 +272,36 @@ impl CheckArgs {
         {
             write_diagram(&path, violation)?;
         }
-        if !verdicts().all(Verdict::holds) {
-            return Ok(false);
+        match plan.status(&findings) {
+            Status::Holds => Ok(true),
+            Status::Fails => Ok(false),
+            Status::Unusable(why) => Err(unusable(file, why)),
         }
-        if let Some(gap) = gap {
-            return Err(unusable(
-                file,
-                format!("events are missing; {gap}. Use --allow-gaps to accept this"),
-            ));
-        }
-        // By default, a history without any times is not expected to show linearizability.
-        for (level, result) in &results {
-            if let Err(error) = result
-                && (requests_all || *level != Level::Linearizable)
-            {
-                return Err(unusable(file, format!("cannot check {level}: {error}")));
-            }
-        }
-        Ok(true)
-    }
-
-    fn read(&self, file: &Path) -> Result<Parsed, Failure> {
-        let text = match file == Path::new("-") {
-            true => io::read_to_string(io::stdin()),
-            false => fs::read_to_string(file),
-        };
-        let text = text.map_err(|error| match error.kind() {
-            io::ErrorKind::InvalidData => unusable(
-                file,
-                "the file is not UTF-8 text; compressed and binary histories are not supported",
-            ),
-            _ => Failure::local(format!("reading {}", file.display()))(error),
-        })?;
-        Parsed::new(&text, self.input_format).map_err(|error| {
-            match (self.input_format, Format::detect(&text)) {
-                (None, Some(format)) => unusable(
-                    file,
-                    format!("{error} (read as {format}; --input-format chooses another format)"),
-                ),
-                _ => unusable(file, error),
-            }
-        })
     }
 }
 
-const KNOSSOS_NOTE: &str = "Note: the history is linearizable under the assumptions of Knossos's examples: --initial 0 --ignore-nil-reads";
+fn read(file: &Path, options: &ReadOptions) -> Result<Vec<Parsed>, Failure> {
+    let text = match file == Path::new("-") {
+        true => io::read_to_string(io::stdin()),
+        false => fs::read_to_string(file),
+    };
+    let text = text.map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => unusable(
+            file,
+            "the file is not UTF-8 text; compressed and binary histories are not supported",
+        ),
+        _ => Failure::local(format!("reading {}", file.display()))(error),
+    })?;
+    Parsed::readings(&text, options).map_err(|error| {
+        match (options.format, Format::detect(&text)) {
+            (None, Some(format)) => unusable(
+                file,
+                format!("{error} (read as {format}; --input-format chooses another format)"),
+            ),
+            _ => unusable(file, error),
+        }
+    })
+}
 
 fn write_diagram(path: &Path, violation: &Violation) -> Result<(), Failure> {
     let text = match has_extension(path, "svg") {
@@ -267,46 +311,37 @@ fn write_diagram(path: &Path, violation: &Violation) -> Result<(), Failure> {
     fs::write(path, text).map_err(Failure::local(format!("writing {}", path.display())))
 }
 
-/// Returns the verdict in a word, and the reason if there is no decision.
-fn summary(result: &Result<Verdict, CheckError>) -> (&'static str, Option<String>) {
-    match result {
-        Ok(Verdict::Holds) => ("holds", None),
-        Ok(Verdict::Violated(_)) => ("violated", None),
-        Ok(Verdict::Undecided(limit)) => ("undecided", Some(limit.to_string())),
-        Ok(other) => ("undecided", Some(other.to_string())),
-        Err(error) => ("skipped", Some(error.to_string())),
-    }
-}
-
-fn to_text(file: &Path, history: &History, notes: &[String], results: &[Checked]) -> String {
+fn to_text(file: &Path, plan: &Plan, findings: &[(Level, Finding<'_>)]) -> String {
+    let history = &plan.first_reading().history;
     let count = history.operations.len();
     let plural = if count == 1 { "" } else { "s" };
     let mut text = format!("{}: {count} operation{plural}", file.display());
     if history.initial != Value::Nil {
         text += &format!("; keys begin at {}", history.initial);
     }
-    let width = results
+    let width = findings
         .iter()
         .map(|(level, _)| level.name().len())
         .max()
         .unwrap_or(0);
-    for (level, result) in results {
-        let (word, reason) = summary(result);
+    for (level, finding) in findings {
+        let (word, reason) = finding.summary();
         text += &format!("\n  {level:width$}  {word}");
         text.extend(reason.map(|reason| format!(": {reason}")));
     }
-    text.extend(notes.iter().map(|note| format!("\n  note: {note}")));
+    text.extend(
+        plan.readings()
+            .iter()
+            .map(|it| format!("\n  read as: {it}")),
+    );
+    text.extend(plan.notes().iter().map(|note| format!("\n  note: {note}")));
     text
 }
 
-fn to_json(
-    file: &Path,
-    history: &History,
-    notes: &[String],
-    (level, result): &Checked,
-) -> serde_json::Value {
-    let (verdict, reason) = summary(result);
-    let violation = result.as_ref().ok().and_then(Verdict::violation).map(|violation| {
+fn to_json(file: &Path, plan: &Plan, (level, finding): &(Level, Finding<'_>)) -> serde_json::Value {
+    let history = &plan.first_reading().history;
+    let (verdict, reason) = finding.summary();
+    let violation = finding.violation().map(|violation| {
         let operations = &violation.history().operations;
         json!({
             "history": serde_json::from_str::<serde_json::Value>(&violation.history().to_json()).ok(),
@@ -321,7 +356,8 @@ fn to_json(
         "file": file.display().to_string(),
         "operations": history.operations.len(),
         "initial": serde_json::from_str::<serde_json::Value>(&history.initial.to_string()).ok(),
-        "notes": notes,
+        "readings": plan.readings(),
+        "notes": plan.notes(),
         "level": level.name(),
         "verdict": verdict,
         "reason": reason,

@@ -35,7 +35,7 @@ fn escape(text: &str) -> String {
 
 pub(crate) fn html(violation: &Violation) -> String {
     let title = escape(&violation.headline());
-    let operations = violation.history().operations.iter().enumerate();
+    let operations = violation.shown.iter().enumerate();
     let rows = operations.map(|(index, operation)| {
         let (steps, location) = (
             escape(&operation.to_string()),
@@ -96,7 +96,7 @@ pub(crate) fn svg(violation: &Violation) -> String {
             centre(&layout.bars[arrow.to]),
         );
     }
-    for (bar, operation) in layout.bars.iter().zip(&violation.history().operations) {
+    for (bar, operation) in layout.bars.iter().zip(&violation.shown) {
         let class = match bar.outcome {
             Outcome::Ok => "ok",
             Outcome::Failed => "failed",

@@ -23,6 +23,8 @@ pub(super) enum Datum {
     Int(i128),
     Text(String),
     List(Vec<Datum>),
+    /// The elements are sorted.
+    Set(Vec<Datum>),
     Map(Vec<(Datum, Datum)>),
 }
 
@@ -65,6 +67,14 @@ impl Datum {
         }
     }
 
+    pub(super) fn contains_set(&self) -> bool {
+        match self {
+            Datum::Set(_) => true,
+            Datum::List(list) => list.iter().any(Datum::contains_set),
+            _ => false,
+        }
+    }
+
     /// A map becomes the sorted list of its entries, so that equal maps are equal values.
     pub(super) fn into_value(self) -> Value {
         match self {
@@ -72,7 +82,9 @@ impl Datum {
             Datum::Bool(value) => Value::Bool(value),
             Datum::Int(value) => Value::Int(value),
             Datum::Text(text) => Value::Text(text),
-            Datum::List(list) => Value::List(list.into_iter().map(Datum::into_value).collect()),
+            Datum::List(list) | Datum::Set(list) => {
+                Value::List(list.into_iter().map(Datum::into_value).collect())
+            }
             Datum::Map(fields) => {
                 let entry = |(key, value)| Datum::List(vec![key, value]).into_value();
                 let mut entries: Vec<Value> = fields.into_iter().map(entry).collect();
@@ -253,7 +265,7 @@ impl<'a> Parser<'a> {
             Some(b'{') => {
                 let mut elements = self.elements(b'}', depth)?;
                 elements.sort();
-                Ok(Datum::List(elements))
+                Ok(Datum::Set(elements))
             }
             Some(b'#' | b'\'') => self.atom(),
             _ => {

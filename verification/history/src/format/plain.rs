@@ -85,16 +85,10 @@ pub(super) fn parse_plume(text: &str) -> Result<History, ParseError> {
         let index = *index.or_insert_with(|| begin(&mut history, session, line));
         history.operations[index].steps.push(step);
     }
-    let mut steps = history.operations.iter().flat_map(|it| &it.steps);
-    if !steps.any(|step| {
-        matches!(
-            step,
-            Step::Write {
-                value: Value::Int(0),
-                ..
-            }
-        )
-    }) {
+    if !history
+        .steps()
+        .any(|it| it.written() == Some(&Value::Int(0)))
+    {
         history.initial = Value::Int(0);
     }
     Ok(history)

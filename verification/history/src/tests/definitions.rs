@@ -20,7 +20,10 @@ pub(super) fn holds(history: &History, level: Level) -> bool {
     };
     let is_valid = |order: &[usize]| match level {
         Level::Linearizable | Level::Sequential => is_legal(&operations, order, &history.initial),
-        _ => is_commit_order(&operations, order, &history.initial, level),
+        _ => any_choice(|choose| {
+            let reads = reads(&operations, order, &history.initial, choose);
+            reads.is_some_and(|it| is_commit_order(&operations, order, &it, level))
+        }),
     };
     any_order(&operations, &mut Vec::new(), &may_precede, &is_valid)
 }
@@ -47,6 +50,32 @@ fn any_order(
         order.pop();
         found
     })
+}
+
+/// Calls `is_valid` for every sequence of answers to its requests for a number below a bound.
+fn any_choice(is_valid: impl Fn(&mut dyn FnMut(usize) -> usize) -> bool) -> bool {
+    let mut answers: Vec<(usize, usize)> = Vec::new();
+    loop {
+        let mut asked = 0;
+        let mut choose = |bound| {
+            if asked == answers.len() {
+                answers.push((0, bound));
+            }
+            asked += 1;
+            answers[asked - 1].0
+        };
+        if is_valid(&mut choose) {
+            return true;
+        }
+        while answers
+            .pop_if(|(answer, bound)| *answer + 1 >= *bound)
+            .is_some()
+        {}
+        match answers.last_mut() {
+            Some((answer, _)) => *answer += 1,
+            None => return false,
+        }
+    }
 }
 
 fn in_session(operations: &[&Operation], earlier: usize, later: usize) -> bool {
@@ -117,51 +146,58 @@ struct Read<'a> {
     writers: Vec<usize>,
 }
 
-/// Returns the reads in program order, or `None` if one matches no version that precedes it. Values must be distinct.
+/// Returns the reads in program order, or `None` if one matches no version that precedes it. `choose` picks one of
+/// the versions that match.
 fn reads<'a>(
     operations: &[&'a Operation],
     order: &[usize],
     initial: &Value,
+    choose: &mut dyn FnMut(usize) -> usize,
 ) -> Option<Vec<Read<'a>>> {
     let mut versions: BTreeMap<&Value, Vec<(Value, Vec<usize>)>> = BTreeMap::new();
     let mut reads = Vec::new();
     for &reader in order {
-        let mut own: BTreeMap<&Value, (Value, Vec<usize>)> = BTreeMap::new();
-        for step in &operations[reader].steps {
+        let operation = operations[reader];
+        // The operation's own versions, with the other operations that made them.
+        let mut own: BTreeMap<&Value, (Value, Option<Vec<usize>>)> = BTreeMap::new();
+        for step in &operation.steps {
             let key = step.key();
             let versions = versions
                 .entry(key)
                 .or_insert(vec![(initial.clone(), Vec::new())]);
-            let latest = &versions[versions.len() - 1];
-            match (observed(operations[reader], step), own.get(key)) {
-                (None, _) => {}
-                (Some(value), Some((own, _))) if value != own => return None,
-                (Some(Value::List(_)), Some(_)) => reads.push(Read {
+            let fits = |value: &Value| match step {
+                Step::Mismatch { expected, .. } => expected != value,
+                _ => observed(operation, step) == Some(value),
+            };
+            let is_refusal =
+                matches!(step, Step::Mismatch { .. }) && operation.outcome == Outcome::Ok;
+            if is_refusal || observed(operation, step).is_some() {
+                let writers = match own.get(key) {
+                    Some((value, writers)) => fits(value).then(|| writers.clone())?,
+                    None => {
+                        let matching: Vec<_> = versions.iter().filter(|it| fits(&it.0)).collect();
+                        Some(matching.get(choose(matching.len()))?.1.clone())
+                    }
+                };
+                reads.extend(writers.map(|writers| Read {
                     reader,
                     key,
-                    writers: latest.1.clone(),
-                }),
-                (Some(_), Some(_)) => {}
-                (Some(value), None) => {
-                    let writers = versions.iter().find(|it| it.0 == *value)?.1.clone();
-                    reads.push(Read {
-                        reader,
-                        key,
-                        writers,
-                    });
-                }
+                    writers,
+                }));
             }
-            if let Some(new) = written(step, &own.get(key).unwrap_or(latest).0) {
-                let earlier = if matches!(step, Step::Append { .. }) {
-                    &latest.1[..]
-                } else {
-                    &[]
-                };
-                own.insert(key, (new, [earlier, &[reader]].concat()));
+            let latest = versions.last().map(|it| (it.0.clone(), Some(it.1.clone())));
+            let (old, writers) = own.get(key).cloned().or(latest)?;
+            if let Some(new) = written(step, &old) {
+                own.insert(
+                    key,
+                    (new, writers.filter(|_| matches!(step, Step::Append { .. }))),
+                );
             }
         }
-        own.into_iter()
-            .for_each(|(key, version)| versions.entry(key).or_default().push(version));
+        for (key, (value, writers)) in own {
+            let writers = [writers.unwrap_or_default(), vec![reader]].concat();
+            versions.entry(key).or_default().push((value, writers));
+        }
     }
     Some(reads)
 }
@@ -169,12 +205,9 @@ fn reads<'a>(
 fn is_commit_order(
     operations: &[&Operation],
     order: &[usize],
-    initial: &Value,
+    reads: &[Read<'_>],
     level: Level,
 ) -> bool {
-    let Some(reads) = reads(operations, order, initial) else {
-        return false;
-    };
     let session = |a, b| in_session(operations, a, b);
     let reads_from = |a: usize, b: usize| {
         reads
@@ -221,7 +254,8 @@ fn is_commit_order(
                 returns_to_dependency || seen.iter().any(|&it| depends(writer, it))
             }
         };
-        let writes_key = |step: &Step| step.key() == read.key && written(step, initial).is_some();
+        let writes_key =
+            |step: &Step| step.key() == read.key && written(step, &Value::Nil).is_some();
         let mut newer = order
             .iter()
             .filter(|&&it| position(it) > source.and_then(position));

@@ -76,7 +76,6 @@ fn a_completion_must_match_its_invocation() {
         (":f :write :value 1", ":f :read :value 2"),
         (":f :write :value 1", ":f :write :value 2"),
         (":f :get :key 1", ":f :get :key 2 :value 1"),
-        (":f :get :key 1", ":f :get :value 1"),
         (":f :read :value [1 nil]", ":f :read :value [2 1]"),
         (":f :txn :value [[:r 1 nil]]", ":f :txn :value []"),
         (":value [[:w 1 1]]", ":value [[:w 1 1] [:r 2 5]]"),

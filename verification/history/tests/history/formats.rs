@@ -162,7 +162,7 @@ fn jepsen_workloads_are_recognised() {
                 r#":f :get :key "k" :value """#,
                 r#":f :append :key "k" :value "a""#,
             ],
-            &["0: read k = null", r#"0: append "a" to k"#],
+            &[r#"0: read k = """#, r#"0: append "a" to k"#],
         ),
         (
             &[":f :acquire"],

@@ -165,6 +165,23 @@ fn a_search_that_reaches_a_limit_is_undecided() {
 }
 
 #[test]
+fn one_undecided_key_leaves_the_history_undecided() {
+    let easy = |key: u32| Operation::new(key + 1000, [Step::read(key, Value::Nil)]).between(0, 1);
+    let history: History = (0..20)
+        .map(easy)
+        .chain(hard("x"))
+        .chain((20..40).map(easy))
+        .collect();
+    let mut limits = Limits::default();
+    limits.memory_bytes = 100_000;
+    let verdict = check_within(&history, Level::Linearizable, &limits).unwrap();
+    assert!(
+        matches!(verdict, Verdict::Undecided(Limit::Memory)),
+        "{verdict}"
+    );
+}
+
+#[test]
 fn a_hard_key_does_not_hide_the_violation_of_another() {
     let mut history = History::from_iter(hard("x"));
     history.push(Operation::new("other", [Step::read("y", 1)]).between(500, 501));

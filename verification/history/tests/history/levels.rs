@@ -1,7 +1,7 @@
 //! Textbook histories, their reports, and the histories that a level cannot be checked on.
 
 use quorate_history::Level::*;
-use quorate_history::{CheckError, History, Level, Operation, Step, Value, check};
+use quorate_history::{CheckError, History, Level, Operation, Step, Value, Violation, check};
 
 /// Parses sessions that are separated by `|`, transactions by `;` and steps by `,`. Keys begin at 0.
 fn history(text: &str) -> History {
@@ -92,15 +92,14 @@ fn a_stale_read_is_reported_without_the_other_operations() {
     let expected = "\
 linearizable is violated by 3 operations:
 
-  session anna  |- #1 write x = 1 -| |- #2* write x = 2 -|
-  session ben                                              |- #3* read x = 1 -|
+  session anna  |- #1 write x = 1 -| |- #2 cas x from 1 to 2 -|
+  session ben                                                   |- #3* read x = 1 -|
 
   #1  write x = 1  (session anna, operation 0)
-  #2* write x = 2  (session anna, operation 3)
-      recorded as: cas x from 1 to 2
+  #2  cas x from 1 to 2  (session anna, operation 3)
   #3* read x = 1  (session ben, operation 4)
       recorded as: read y = 7; read x = 1
-  * Steps and elements that do not matter are left out.
+  * Steps that do not matter are left out.
 
   These requirements form a cycle:
   - #1 precedes #2, because it ended before #2 started.
@@ -219,46 +218,102 @@ fn steps_that_hide_the_order_of_versions_are_errors() {
     );
 }
 
+/// Returns the violation of three operations that follow each other.
+fn report(first: Step, second: Step, last: &[Step], level: Level) -> Violation {
+    let history = History::from_iter([
+        Operation::new("a", [first]).between(0, 1),
+        Operation::new("a", [second]).between(2, 3),
+        Operation::new("a", last.to_vec()).between(4, 5),
+    ]);
+    check(&history, level).unwrap().violation().unwrap().clone()
+}
+
 #[test]
-fn a_reduced_operation_is_marked_and_shown_as_recorded() {
-    let stale = |first: Step, second: Step, last: &[Step]| {
-        History::from_iter([
-            Operation::new("a", [first]).between(0, 1),
-            Operation::new("a", [second]).between(2, 3),
-            Operation::new("b", last.to_vec()).between(4, 5),
-        ])
-    };
-    let (append, write) = (Step::append, |value: u32| Step::write("k", value));
-    let text = |value: &str| Step::append("k", value);
-    for history in [
-        stale(append("k", 1), append("k", 2), &[Step::read("k", vec![1])]),
-        stale(text("x"), text("y"), &[Step::read("k", "x")]),
-        stale(write(1), write(2), &[Step::cas("k", 1, 3)]),
-        stale(
-            write(1),
-            write(2),
-            &[Step::write("j", 1), Step::read("k", 1)],
-        ),
-    ] {
-        let verdict = check(&history, Linearizable).unwrap();
-        let (violation, last) = (verdict.violation().unwrap(), &history.operations[2]);
-        assert_eq!(violation.recorded().last(), Some(last));
-        let report = violation.to_string();
+fn an_operation_without_some_steps_is_marked_and_shown_as_recorded() {
+    let write = |value: u32| Step::write("k", value);
+    let last = [Step::write("j", 1), Step::read("k", 1)];
+    let violation = report(write(1), write(2), &last, Linearizable);
+    for report in [violation.to_string(), violation.to_html()] {
         assert!(
-            report.contains(&format!("recorded as: {last}\n")),
+            report.contains("recorded as: write j = 1; read k = 1"),
             "{report}"
         );
-        assert!(violation.to_html().contains("recorded as: "));
-        for report in [report, violation.to_svg()] {
-            assert!(
-                report.contains("* read k") && report.contains("are left out"),
-                "{report}"
+    }
+    for report in [violation.to_string(), violation.to_svg()] {
+        assert!(
+            report.contains("* read k") && report.contains("are left out"),
+            "{report}"
+        );
+    }
+    let whole = report(write(1), write(2), &last[1..], Linearizable);
+    assert!(!whole.to_string().contains('*'));
+}
+
+#[test]
+fn a_read_of_a_list_is_shown_whole_with_the_element_that_it_lacks() {
+    let (number, text) = (
+        |it: u32| Step::append("k", it),
+        |it: &str| Step::append("k", it),
+    );
+    for (first, second, read, reason) in [
+        (number(5), number(8), Step::read("k", vec![5]), "lacks 8"),
+        (text("x"), text("y"), Step::read("k", "x"), r#"lacks "y""#),
+        (
+            number(5),
+            number(8),
+            Step::read("k", vec![5, 8, 9]),
+            "reads k = [5, 8, 9], but no operation wrote 9",
+        ),
+    ] {
+        for level in [Linearizable, Sequential, Causal, ReadYourWrites] {
+            let violation = report(
+                first.clone(),
+                second.clone(),
+                std::slice::from_ref(&read),
+                level,
             );
+            assert!(violation.reasons().concat().contains(reason), "{violation}");
+            for report in [
+                violation.to_string(),
+                violation.to_svg(),
+                violation.to_html(),
+            ] {
+                assert!(report.contains(&read.to_string()), "{report}");
+                assert!(
+                    !report.contains("null") && !report.contains("initial"),
+                    "{report}"
+                );
+            }
         }
     }
-    let whole = check(
-        &stale(write(1), write(2), &[Step::read("k", 1)]),
-        Linearizable,
-    );
-    assert!(!whole.unwrap().to_string().contains('*'));
+}
+
+#[test]
+fn a_stale_read_of_a_delete_is_not_called_unwritten() {
+    let steps = [
+        Step::write("k", Value::Nil),
+        Step::write("k", 1),
+        Step::read("k", Value::Nil),
+    ];
+    let timed = (0..)
+        .zip(steps)
+        .map(|(at, step)| Operation::new(0, [step]).between(2 * at, 2 * at + 1));
+    let mut history: History = timed.collect();
+    history.initial = 0.into();
+    let verdict = check(&history, Linearizable).unwrap();
+    assert_eq!(verdict.violation().unwrap().origins(), [0, 1, 2]);
+}
+
+#[test]
+fn an_append_to_one_key_does_not_change_the_values_of_another() {
+    let steps = [
+        Step::append("list", 1),
+        Step::write("k", ""),
+        Step::read("k", Value::Nil),
+    ];
+    let history: History = steps
+        .into_iter()
+        .map(|it| Operation::new(0, [it]))
+        .collect();
+    assert!(check(&history, Sequential).unwrap().is_violated());
 }

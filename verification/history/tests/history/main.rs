@@ -7,3 +7,4 @@ mod formats;
 mod large;
 mod levels;
 mod published;
+mod readings;

@@ -7,7 +7,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use quorate_history::{Level, Note, Parsed, check};
+use quorate_history::{Level, Note, Parsed, ReadOptions, check};
 
 /// Returns the folder that `variable` names, which must then exist, or else `default` if it exists.
 fn folder(variable: &str, default: Option<&str>) -> Option<PathBuf> {
@@ -41,8 +41,15 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 fn assert_verdict(path: &Path, level: Level, holds: bool) {
-    let parsed = Parsed::new(&std::fs::read_to_string(path).unwrap(), None).unwrap();
-    assert!(!parsed.notes.iter().any(Note::is_gap), "{}", path.display());
+    let text = std::fs::read_to_string(path).unwrap();
+    for parsed in Parsed::readings(&text, &ReadOptions::default()).unwrap() {
+        assert_reading(path, &parsed, level, holds);
+    }
+}
+
+fn assert_reading(path: &Path, parsed: &Parsed, level: Level, holds: bool) {
+    let is_damage = |note: &Note| note.is_gap() || note.is_guess();
+    assert!(!parsed.notes.iter().any(is_damage), "{}", path.display());
     let verdict = check(&parsed.history, level).unwrap();
     let context = format!("{}, {level}: {verdict}", path.display());
     assert_eq!(
