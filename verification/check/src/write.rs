@@ -2,11 +2,15 @@
 
 use crate::html::html;
 use crate::{Engine, Evidence, Finding, Markdown, Run, junit};
-use quorate_model::{Counterexample, Verdict};
+use quorate_model::{Counterexample, Trace, Verdict};
+use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+
+/// File systems allow 255 bytes in a name. The rest is left for the engine, a number and the extension.
+const STEM_BYTES_MAX: usize = 220;
 
 /// Writes a sequence diagram of every counterexample into `directory`; returns the files.
 ///
@@ -28,9 +32,12 @@ pub fn write_report(title: &str, runs: &[Run], directory: &Path) -> io::Result<P
     fs::create_dir_all(directory)?;
     draw(runs, &directory.join("diagrams"), |_| true)?;
     write_counterexamples(runs, &directory.join("counterexamples"))?;
-    let diagram = |run: &Run, finding: &Finding| {
-        let drawn = matches!(finding.evidence, Some(Evidence::Trace(_)));
-        drawn.then(|| format!("diagrams/{}", file_name(run, &finding.property)))
+    let traces = named_traces(runs);
+    let diagram = |_: &Run, finding: &Finding| {
+        let named = traces
+            .iter()
+            .find(|one| std::ptr::eq(one.finding, finding))?;
+        Some(format!("diagrams/{}.svg", named.stem))
     };
     let page = directory.join("index.html");
     fs::write(&page, html(title, SystemTime::now(), runs, &diagram))?;
@@ -47,16 +54,11 @@ fn draw(
     wanted: impl Fn(&Finding) -> bool,
 ) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for run in runs {
-        for finding in run.findings.iter().filter(|finding| wanted(finding)) {
-            let Some(Evidence::Trace(trace)) = &finding.evidence else {
-                continue;
-            };
-            fs::create_dir_all(directory)?;
-            let file = directory.join(file_name(run, &finding.property));
-            fs::write(&file, trace.to_svg())?;
-            files.push(file);
-        }
+    for named in named_traces(runs).iter().filter(|one| wanted(one.finding)) {
+        fs::create_dir_all(directory)?;
+        let file = directory.join(format!("{}.svg", named.stem));
+        fs::write(&file, named.trace.to_svg())?;
+        files.push(file);
     }
     Ok(files)
 }
@@ -83,28 +85,61 @@ pub(crate) fn counterexample(run: &Run, finding: &Finding) -> Option<Counterexam
 /// If the directory cannot be made or a file not written.
 pub fn write_counterexamples(runs: &[Run], directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for run in runs {
-        for finding in &run.findings {
-            if let Some(counterexample) = counterexample(run, finding) {
-                fs::create_dir_all(directory)?;
-                let file = directory
-                    .join(file_name(run, &finding.property))
-                    .with_extension("txt");
-                fs::write(&file, counterexample.to_string())?;
-                files.push(file);
-            }
+    for named in named_traces(runs) {
+        if let Some(counterexample) = counterexample(named.run, named.finding) {
+            fs::create_dir_all(directory)?;
+            let file = directory.join(format!("{}.txt", named.stem));
+            fs::write(&file, counterexample.to_string())?;
+            files.push(file);
         }
     }
     Ok(files)
 }
 
+/// The trace of a finding, with the name of its files.
+struct NamedTrace<'a> {
+    run: &'a Run,
+    finding: &'a Finding,
+    trace: &'a Trace,
+    stem: String,
+}
+
+/// All traces. Names that differ only in punctuation, or only after the length limit, get a number, so that no file
+/// replaces another.
+fn named_traces(runs: &[Run]) -> Vec<NamedTrace<'_>> {
+    let (mut all, mut taken) = (Vec::new(), HashSet::new());
+    for run in runs {
+        for finding in &run.findings {
+            let Some(Evidence::Trace(trace)) = &finding.evidence else {
+                continue;
+            };
+            let plain = file_stem(run, &finding.property);
+            let (mut stem, mut number) = (plain.clone(), 1);
+            while !taken.insert(stem.clone()) {
+                number += 1;
+                stem = format!("{plain}--{number}");
+            }
+            all.push(NamedTrace {
+                run,
+                finding,
+                trace,
+                stem,
+            });
+        }
+    }
+    all
+}
+
 /// Simulations say so in the name: the same property of the same configuration may have failed in a search, too.
-fn file_name(run: &Run, property: &str) -> String {
+fn file_stem(run: &Run, property: &str) -> String {
     let names = [&run.protocol, &run.part, property];
-    let name = names.map(slug).join("--");
+    let mut stem = names.map(slug).join("--");
+    while stem.len() > STEM_BYTES_MAX {
+        stem.pop();
+    }
     match run.engine {
-        Engine::Simulation => format!("{name}--simulated.svg"),
-        _ => format!("{name}.svg"),
+        Engine::Simulation => format!("{stem}--simulated"),
+        _ => stem,
     }
 }
 
@@ -145,9 +180,9 @@ mod tests {
                 stopped: None,
                 findings: Vec::new(),
             };
-            file_name(&run, "agreement")
+            file_stem(&run, "agreement")
         };
-        assert_eq!(name(Engine::Safety), "paxos--two-nodes--agreement.svg");
+        assert_eq!(name(Engine::Safety), "paxos--two-nodes--agreement");
         assert_ne!(name(Engine::Simulation), name(Engine::Safety));
     }
 }
