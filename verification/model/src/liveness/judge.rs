@@ -6,6 +6,7 @@ use super::report::LivenessFinding;
 use super::{Class, Condition, Pattern, Promise};
 use crate::coverage::Observed;
 use crate::properties::{NO_FAILURE, no_failure};
+use crate::protocol::UNNAMED_BOUND;
 use crate::step::{Action, panic_text};
 use crate::trace::Cycle;
 use crate::{Category, Protocol, State, Trace, Verdict};
@@ -199,14 +200,24 @@ impl<P: Protocol> Judge<'_, '_, P> {
             .or_else(|| self.misspelt())
     }
 
-    /// A bound that no run may exceed, and that one does.
+    /// A bound that no run may exceed, and that one does, or that the model does not have.
     fn exceeded(&self) -> Option<String> {
-        let cuts = |bound: &&&str| self.observed.coverage.count(Category::CutOff, bound) > 0;
-        let bound = self.live.liveness.never_exceeded.iter().find(cuts)?;
-        let bound = crate::coverage::described(&self.live.system.bounds, bound);
-        Some(format!(
-            "the bound {bound} cuts off runs that may never reach the goal"
-        ))
+        let bounds = &self.live.system.bounds;
+        let cuts = |bound| self.observed.coverage.count(Category::CutOff, bound) > 0;
+        self.live.liveness.never_exceeded.iter().find_map(|&bound| {
+            let is_own = bounds.own.iter().any(|(name, _)| *name == bound);
+            // A protocol that does not say which of its bounds was exceeded may mean any of them.
+            if cuts(bound) || is_own && cuts(UNNAMED_BOUND) {
+                let bound = crate::coverage::described(bounds, bound);
+                return Some(format!(
+                    "the bound {bound} cuts off runs that may never reach the goal"
+                ));
+            }
+            let is_known = bounds.list(0).iter().any(|one| one.name == bound);
+            (!is_known).then(|| {
+                format!("`never_exceeding` names `{bound}`, which the model's bounds do not list")
+            })
+        })
     }
 
     /// A pattern that is meant to weaken the assumptions, and names a kind of message or timer that does not occur.
