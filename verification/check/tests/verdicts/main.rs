@@ -1,0 +1,11 @@
+//! The checker's verdicts are true: "passed" means that everything was decided, and a violation is real.
+//!
+//! `random` compares the engines with a naive search on random machines. The other modules have one test for each known
+//! way to get a wrong verdict or to lose a result.
+
+mod bounds;
+mod endings;
+mod files;
+mod random;
+mod toy;
+mod unchecked;
