@@ -22,7 +22,7 @@ pub static ENTRY: Entry = Entry {
     simulations: &[
         Simulated {
             name: "raft",
-            about: "three or five nodes and clients of a replicated ledger",
+            about: "two to nine nodes and clients of a replicated ledger",
             is_mutant: false,
             run: |plan| {
                 run(plan, |random| {

@@ -1,8 +1,9 @@
 //! Raft, simulated.
 //!
-//! Three or five nodes with a configuration drawn from the seed: with and without pre-vote and check-quorum, large and
-//! tiny batches and windows, long and short election timeouts. An operator has leaders hand over, and in some groups
-//! nodes join and leave. The clients and the shared properties are those of [`quorate_verify_consensus::simulation`].
+//! Two to seven founders with a configuration drawn from the seed: with and without pre-vote and check-quorum, large and
+//! tiny batches and windows, long and short election timeouts. An operator has leaders hand over. In some groups nodes
+//! take snapshots, and in some they join and leave. The clients and the shared properties are those of
+//! [`quorate_verify_consensus::simulation`].
 //!
 //! The invariants are those of [`quorate_raft::invariants`], which the model checker uses too. Those that compare whole
 //! logs are evaluated when a step has changed a log, a commit index, a term, a vote or a role: nothing else can make
@@ -21,6 +22,9 @@ use std::collections::BTreeMap;
 const ELECTION: &str = "election safety";
 const MATCHING: &str = "log matching";
 const VOTE: &str = "a vote stands for its term, across crashes";
+
+/// The numbers of founders, each as often as it is drawn. Large groups are rare because their runs are slow.
+const FOUNDERS: &[u32] = &[2, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 6, 7];
 
 fn violation(found: invariants::Contradiction) -> Violation {
     let name = found.property.split(':').next().unwrap_or_default();
@@ -118,7 +122,7 @@ impl Simulate for RaftRun {
     type Protocol = RaftProtocol;
 
     fn draw(random: &mut Random, mutant: Mutant) -> (Self, Setup<Raft<Ledger>>) {
-        let nodes = if random.percent(60) { 3 } else { 5 };
+        let nodes = random.pick(FOUNDERS).unwrap_or(3);
         let founders: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         let changes_members = mutant == Mutant::None && random.percent(40);
         let joining = if changes_members { 2 } else { 0 };
@@ -157,6 +161,7 @@ impl Simulate for RaftRun {
         });
         let setup = Setup::new(configs, clients)
             .joins(joining as usize)
+            .snapshots(random.percent(60))
             .loses_disks(true)
             .clocks_jump(lease == 0);
         let run = RaftRun {
@@ -219,7 +224,9 @@ impl Simulate for RaftRun {
     }
 
     fn have_converged(one: &Raft<Ledger>, other: &Raft<Ledger>) -> bool {
-        one.log() == other.log()
+        // The logs begin after different snapshots.
+        let (one, other) = (one.log(), other.log());
+        one.last() == other.last() && invariants::log_matching(one, other)
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
