@@ -5,11 +5,13 @@ use crate::inspect::snapshot_index;
 use quorate_machine::{Machine, NodeId, Value, majority};
 use quorate_replicated::{Consensus, Index, Members, StateMachine};
 
-/// The reason for refusing a step in which a node commits another entry than an earlier node did.
-const CHANGED: &str = "state-machine safety: a committed entry changed";
-const BEYOND: &str = "a snapshot covers entries that no node has committed";
+const CHANGED: &str = "state-machine safety: a committed entry changed in no step";
+const BEYOND: &str = "a snapshot covers only entries that some node has committed";
 const MISSING: &str = "a node has the entries that it has committed";
 const DECREASED: &str = "the commit index never decreases";
+
+/// The reasons for which [`Committed::check`] refuses a step.
+pub(crate) const STEP_PROPERTIES: &[&str] = &[CHANGED, BEYOND, MISSING, DECREASED];
 
 /// The entries that any node has committed, from index 1. Crashes do not affect it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -192,6 +192,11 @@ pub trait Progress: Clone + Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The reasons that [`Self::stepped`] can return. Reports list each as a property of its own.
+    fn step_properties(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Adds what the [operator](crate::OPERATOR) may request now.
     fn requests(
         &self,

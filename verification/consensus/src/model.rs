@@ -1,6 +1,7 @@
 //! The safety model: the shared clients and properties around one protocol's machine.
 
 use crate::clients::OPERATIONS_MAX;
+use crate::committed::STEP_PROPERTIES;
 use crate::inspect::{is_leader, snapshot_index};
 use crate::limits::{ENTRIES, WAITING};
 use crate::{
@@ -237,6 +238,13 @@ impl<P: Safety> Protocol for Model<P> {
             clients.observed = observed;
         }
         Ok(Some(clients))
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        let mut all = self.own.step_properties();
+        all.retain(|name| !STEP_PROPERTIES.contains(name));
+        all.extend(STEP_PROPERTIES);
+        all
     }
 
     fn fires(&self, state: &State<Self>, node: NodeId, timer: TimerOf<P>) -> bool {

@@ -1,7 +1,7 @@
 //! The properties that every replicated log must have, under their names in reports.
 //!
 //! The model also refuses a step in which a node's commit index decreases, a node commits another entry than an earlier
-//! node did, or a snapshot covers an entry that no node has committed.
+//! node did, or a snapshot covers an entry that no node has committed. Reports list these rules as properties too.
 
 use crate::committed::disagreement;
 use crate::inspect::{is_leader, snapshot_index};

@@ -117,6 +117,11 @@ pub trait Safety: Clone + Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The reasons that [`Self::stepped`] can return. Reports list each as a property of its own.
+    fn step_properties(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Adds the hand-overs and changes of members that the [operator](crate::OPERATOR) may request now.
     fn requests(&self, _state: &State<Model<Self>>, _out: &mut Vec<Request<MachineOf<Self>>>) {}
 

@@ -266,6 +266,10 @@ impl<P: Progress> Protocol for Model<P> {
         }))
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        self.own.step_properties()
+    }
+
     fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {
         let mut running = state.nodes().filter_map(Node::up);
         let of_a_node = running.find_map(|up| {

@@ -192,7 +192,12 @@ impl Protocol for AssemblyModel {
         before: &Assembler,
         after: &Assembler,
     ) -> Result<Option<Senders>, &'static str> {
-        invariants::step(before, after).map(|()| None)
+        invariants::step(before, after).map_err(properties::broken_by)?;
+        Ok(None)
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        properties::OF_STEPS.to_vec()
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

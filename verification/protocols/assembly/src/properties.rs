@@ -223,3 +223,17 @@ fn is_healed(fragments: &[Fragment]) -> bool {
         .windows(2)
         .any(|pair| pair == [Verdict::Incomplete, Verdict::Complete])
 }
+
+/// The properties of steps. Each ends with a violation that `quorate_assembly::invariants::step` reports.
+pub(crate) const OF_STEPS: &[&str] = &[
+    "no step in which an arriving span seals its trace",
+    "no step in which a trace that was not quiet is called complete",
+];
+
+/// The name of the property that a step with this violation breaks.
+pub(crate) fn broken_by(violation: &'static str) -> &'static str {
+    let mut names = OF_STEPS.iter().copied();
+    names
+        .find(|name| name.ends_with(violation))
+        .unwrap_or(violation)
+}

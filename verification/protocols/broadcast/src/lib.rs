@@ -200,6 +200,10 @@ impl Protocol for BroadcastModel {
         Ok(None)
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        properties::OF_STEPS.to_vec()
+    }
+
     fn fires(&self, state: &State<Self>, node: NodeId, timer: Timer) -> bool {
         let member = state.nodes().nth(node.0 as usize - 1);
         match timer {

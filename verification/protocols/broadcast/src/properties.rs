@@ -307,3 +307,22 @@ fn relayed(state: &Found, model: &BroadcastModel) -> bool {
         })
     })
 }
+
+/// The reasons for which `quorate_broadcast::invariants` refuses a step. A test compares them with its source.
+pub(crate) const OF_STEPS: &[&str] = &[
+    "the count of received messages never decreases",
+    "the count of delivered messages never decreases",
+    "the counts of consumed and of stable messages never decrease",
+    "the order of delivered messages never changes",
+    "own messages are within the window",
+    "the messages of a sender are within the limit",
+    "no member has a message before its sender does",
+    "own messages are delivered at once",
+    "a delivered message has been received",
+    "a consumed message has been delivered",
+    "a stable message has been received by this member",
+    "a pending message waits for a cause",
+    "a message is delivered as soon as its causes are",
+    "a sender's messages are held without gaps",
+    "a sender's last stored message is the last one received",
+];

@@ -298,6 +298,10 @@ impl Protocol for CommitModel {
         invariants::step(before, after).map(|()| None)
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        properties::OF_STEPS.to_vec()
+    }
+
     fn fires(&self, state: &State<Self>, node: NodeId, timer: Timer) -> bool {
         let nodes = self.nodes.iter().zip(state.nodes());
         let up = nodes.filter(|(id, _)| **id == node);

@@ -403,3 +403,12 @@ fn after_crashes(limits: &Limits) -> Vec<Property<CommitModel>> {
     }
     all
 }
+
+/// The reasons for which `quorate_commit::invariants` refuses a step. A test compares them with its source.
+pub(crate) const OF_STEPS: &[&str] = &[
+    "a participant stays uncertain until it learns the decision",
+    "AC2: a decision is not undone",
+    "no participant decides before it has voted",
+    "a participant's high-water mark never decreases",
+    "a coordinator keeps a committed transaction until it has ended",
+];

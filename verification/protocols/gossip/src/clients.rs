@@ -12,6 +12,17 @@ use quorate_model::Request;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+const KEEPS_WRITES: &str = "no step in which a replica forgets a write";
+const DOTS_ARE_NEW: &str = "no step in which a dot that is in a client's token is issued again";
+const NEW_WRITE_WINS: &str =
+    "no step in which a new write loses against an older one, and vanishes";
+const SKEW_STAYS_LOCAL: &str =
+    "no step in which a timestamp far in the future spreads to another key";
+
+/// The reasons for which a step is refused.
+pub(crate) const STEP_PROPERTIES: &[&str] =
+    &[KEEPS_WRITES, DOTS_ARE_NEW, NEW_WRITE_WINS, SKEW_STAYS_LOCAL];
+
 /// The number of a request is its client times this, plus its position in the script.
 const STEPS_MAX: u64 = 100;
 
@@ -298,7 +309,7 @@ impl Clients {
     ) -> Result<Option<Clients>, &'static str> {
         let (old, new) = (before.data(), after.data());
         if !new.token().covers(old.token()) {
-            return Err("a replica forgets a write");
+            return Err(KEEPS_WRITES);
         }
         let Some(actor) = after
             .actor()
@@ -315,7 +326,7 @@ impl Clients {
         written.sort_by_key(|(_, version)| version.dot);
         for (key, version) in written {
             if self.history.has(version.dot) && self.answered.contains(version.dot) {
-                return Err("a dot that is in a client's token is issued again");
+                return Err(DOTS_ARE_NEW);
             }
             // A step merges first, and then writes.
             let mut past = Token::default();
@@ -354,7 +365,7 @@ fn check_timestamp(
     after: &Entry,
 ) -> Result<(), &'static str> {
     if Policy::LastWriterWins.resolve(after) != [value.clone()] {
-        return Err("a new write loses against an older one, and vanishes");
+        return Err(NEW_WRITE_WINS);
     }
     // A write that waited follows a merge in the same step, so `before` is not its key's state at that moment.
     let is_immediate = limits.level == Level::Eventual;
@@ -364,7 +375,7 @@ fn check_timestamp(
         && is_first_of_key
         && version.time.physical_ms() > now_ms + CLOCK_AHEAD_MAX_MS
     {
-        true => Err("a timestamp far in the future spreads to another key"),
+        true => Err(SKEW_STAYS_LOCAL),
         false => Ok(()),
     }
 }

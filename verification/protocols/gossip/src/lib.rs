@@ -132,6 +132,10 @@ impl Protocol for GossipModel {
         clients.stepped(&self.limits, before.store(), after.store())
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        clients::STEP_PROPERTIES.to_vec()
+    }
+
     fn fires(&self, _: &State<Self>, node: NodeId, timer: Timer) -> bool {
         match timer {
             Timer::Round => self.limits.rounds.contains(&node.0),

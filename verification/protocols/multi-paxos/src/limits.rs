@@ -115,7 +115,12 @@ impl Safety for Limits {
         before: &MultiPaxos<Digits>,
         after: &MultiPaxos<Digits>,
     ) -> Result<Option<()>, &'static str> {
-        invariants::step(before, after).map(|()| None)
+        invariants::step(before, after).map_err(properties::of_step)?;
+        Ok(None)
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        properties::OF_STEPS.to_vec()
     }
 
     fn properties(&self, all: &mut Vec<Property<MultiPaxosModel>>) {

@@ -112,7 +112,12 @@ impl Progress for LiveLimits {
         before: &MultiPaxos<Digits>,
         after: &MultiPaxos<Digits>,
     ) -> Result<Option<()>, &'static str> {
-        invariants::step(before, after).map(|()| None)
+        invariants::step(before, after).map_err(crate::properties::of_step)?;
+        Ok(None)
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        crate::properties::OF_STEPS.to_vec()
     }
 
     fn display_machine(&self, member: &MultiPaxos<Digits>) -> String {

@@ -192,3 +192,25 @@ fn progress(state: &Found) -> impl Iterator<Item = &quorate_multi_paxos::Progres
         _ => &[],
     })
 }
+
+/// The reasons for which `quorate_multi_paxos::invariants` refuses a step. A test compares them with its source.
+pub(crate) const OF_STEPS: &[&str] = &[
+    "promises and executed slots never go back",
+    "only a vote of a higher ballot replaces a vote",
+    NO_HOLE_IN_STEP,
+    "the chosen prefix has no hole",
+    "a snapshot covers only executed slots, and only chosen slots are executed",
+    "no vote is above the promise",
+    "a leader proposes in every slot after its chosen prefix",
+];
+
+/// [`NO_HOLE`] as a property of steps. Two properties cannot have the same name.
+const NO_HOLE_IN_STEP: &str = "no hole is executed in any step";
+
+/// The name of the step property for one of the library's reasons.
+pub(crate) fn of_step(reason: &'static str) -> &'static str {
+    match reason {
+        NO_HOLE => NO_HOLE_IN_STEP,
+        _ => reason,
+    }
+}

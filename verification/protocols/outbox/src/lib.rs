@@ -133,6 +133,10 @@ impl Protocol for OutboxModel {
         }))
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        properties::OF_STEPS.to_vec()
+    }
+
     fn is_busy(&self, node: &Up<Outbox>) -> bool {
         node.gate().waiting().len() >= self.limits.promises
     }

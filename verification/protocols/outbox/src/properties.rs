@@ -179,3 +179,12 @@ fn is_concurrent(state: &State<OutboxModel>, model: &OutboxModel) -> bool {
         .filter_map(|link| applying(state, link));
     batches.nth(1).is_some()
 }
+
+/// The reasons for which `quorate_outbox::invariants` refuses a step. A test compares them with its source.
+pub(crate) const OF_STEPS: &[&str] = &[
+    "a source's positions never decrease",
+    "an item keeps its position",
+    "an acknowledgement is never taken back",
+    "a replica applies one batch of a source at a time",
+    "a replica's applied position never decreases",
+];

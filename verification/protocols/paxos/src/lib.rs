@@ -249,6 +249,10 @@ impl Protocol for PaxosModel {
         Ok(None)
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        properties::OF_STEPS.to_vec()
+    }
+
     fn fires(&self, state: &State<Self>, node: NodeId, timer: Timer) -> bool {
         let Timer::Retry(slot) = timer;
         let index = node.0 as usize - 1;

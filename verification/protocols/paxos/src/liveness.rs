@@ -335,6 +335,10 @@ impl Protocol for PaxosLiveness {
         Ok(None)
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        crate::properties::OF_STEPS.to_vec()
+    }
+
     fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {
         let mut running = state.nodes().filter_map(Node::up);
         let is_full = running.any(|up| up.gate().waiting().len() > 16);

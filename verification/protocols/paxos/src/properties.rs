@@ -271,3 +271,20 @@ fn differing(state: &Found) -> bool {
         others.any(|(other, theirs)| ballot == other && accepted.value != theirs.value)
     })
 }
+
+/// The reasons for which `quorate_paxos::invariants` refuses a step. A test compares them with its source.
+pub(crate) const OF_STEPS: &[&str] = &[
+    "a released key stays released",
+    "a key is kept until it is released",
+    "a learner decides once",
+    "promises never go back",
+    "nothing is accepted below a promise",
+    "the accepted ballot is never above the promised ballot",
+    "a released key has no state left",
+    "an attempt has a waiting request or a value to propose",
+    "waiting requests per key do not exceed waiting_max",
+    "only undecided keys have an attempt",
+    "a proposer keeps its own promise",
+    "a proposer accepts what it proposes",
+    "open attempts do not exceed open_max",
+];

@@ -19,6 +19,7 @@ mod properties;
 pub mod refinement;
 mod scopes;
 pub mod simulation;
+mod steps;
 
 #[cfg(all(feature = "entry", not(test)))]
 pub use entry::ENTRY;

@@ -213,6 +213,10 @@ impl Progress for Limits {
         }))
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        crate::steps::OF_LIBRARY.to_vec()
+    }
+
     fn requests(
         &self,
         model: &RaftLiveness,

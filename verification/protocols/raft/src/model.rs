@@ -1,11 +1,11 @@
 //! Raft's part of the shared safety model: its configuration, its history variables, its operator and its bounds.
 
-use crate::{Digits, Limits, RaftModel, display, leases, limits, members, properties};
+use crate::{Digits, Limits, RaftModel, display, leases, limits, members, properties, steps};
 use quorate_machine::NodeId;
 use quorate_model::{Bounds, Node, Property, Protocol, Request, State, Symmetry};
 use quorate_raft::{
     Command, Config, Durable, Entry, Flow, Index, Members, Message, Output, Payload, Position,
-    Raft, Replicated, Role, Snapshot, StateMachine, Term, Timer, invariants,
+    Raft, Replicated, Snapshot, StateMachine, Term, Timer, invariants,
 };
 use quorate_verify_consensus::{Inspect, OPERATOR, Safety};
 use std::sync::Arc;
@@ -117,33 +117,6 @@ impl Limits {
         disk.log.begin_after(at);
         disk.saved.snapshot = Some(Arc::new(Snapshot { at, parts }));
         disk
-    }
-
-    /// Checks that a step respects pre-vote and check-quorum, which prevent needless elections. A pre-vote must not
-    /// raise the term, and a node that knows a leader must not raise its term to vote for another node, except in a
-    /// hand-over.
-    fn unforced(
-        &self,
-        node: NodeId,
-        before: &Raft<Digits>,
-        after: &Raft<Digits>,
-    ) -> Result<(), &'static str> {
-        let entered = after.term() > before.term();
-        if entered && matches!(after.role(), Role::PreCandidate(_)) {
-            return Err("asking for pre-votes enters no term");
-        }
-        let successor = match before.role() {
-            Role::Leader(leader) => leader.successor(),
-            _ => None,
-        };
-        let helps = entered
-            && after
-                .vote()
-                .is_some_and(|candidate| candidate != node && successor != Some(candidate));
-        if (self.pre_vote || self.check_quorum) && before.leader().is_some() && helps {
-            return Err("a node that hears its leader does not help to depose it");
-        }
-        Ok(())
     }
 }
 
@@ -275,13 +248,8 @@ impl Safety for Limits {
     ) -> Result<Option<Observed>, &'static str> {
         invariants::step(before, after)?;
         invariants::node(after)?;
-        self.unforced(node, before, after)?;
-        if after.is_leader() && !after.members().has_vote(node) {
-            return Err("a leader is a voting member");
-        }
-        // The shared model compares the entries, so this looks only for a second leader of a term.
-        let checked = observed.past.check(node, after, after.commit());
-        checked.map_err(|found| found.property)?;
+        steps::check_disruption(self, node, before, after)?;
+        steps::check_leader(&observed.past, node, after)?;
         let silent = members::silent(self, observed, node, [before, after]);
         if !observed.past.lacks(after) && silent == observed.silent {
             return Ok(None);
@@ -290,6 +258,10 @@ impl Safety for Limits {
         observed.silent = silent;
         observed.past.record(node, after);
         Ok(Some(observed))
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        [steps::OF_LIBRARY, steps::OF_MODEL].concat()
     }
 
     fn requests(&self, state: &State<RaftModel>, out: &mut Vec<Request<Raft<Digits>>>) {

@@ -251,6 +251,10 @@ impl Protocol for SwimModel {
         )
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        properties::OF_STEPS.to_vec()
+    }
+
     fn fires(&self, state: &State<Self>, node: NodeId, timer: Timer) -> bool {
         let has_phases = (self.limits.phases).is_none_or(|max| state.clients().phases < max);
         timer != Timer::Probe || (self.limits.probers.contains(&node.0) && has_phases)

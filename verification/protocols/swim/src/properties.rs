@@ -14,21 +14,34 @@ pub(crate) const STRAINED: &str = "a member slows its probes";
 pub(crate) const OVERTAKEN: &str = "a restored member overtakes the generation of its lost disk";
 pub(crate) const STALE: &str = "a suspicion of a removed member is on its way";
 
+const BELIEFS_ADVANCE: &str = "only a later generation revives a member";
+const DEATH_FOLLOWS_SUSPICION: &str = "a death follows a suspicion of the same generation";
+const WHOLE_TIMEOUT: &str = "the suspicion of a new generation has its whole timeout";
+const ACCUSES_ONLY_PROBED: &str = "a failed probe accuses only the generation that it probed";
+
+/// The reasons for which a step is refused.
+pub(crate) const OF_STEPS: &[&str] = &[
+    BELIEFS_ADVANCE,
+    DEATH_FOLLOWS_SUSPICION,
+    WHOLE_TIMEOUT,
+    ACCUSES_ONLY_PROBED,
+];
+
 type Whole = State<SwimModel>;
 
 /// The properties of one step of member `id`.
 pub(crate) fn check_step(id: NodeId, before: &Swim, after: &Swim) -> Result<(), &'static str> {
     if !invariants::beliefs_advance(before, after) {
-        return Err("only a later generation revives a member");
+        return Err(BELIEFS_ADVANCE);
     }
     if !invariants::deaths_follow_suspicions(before, after) {
-        return Err("a death follows a suspicion of the same generation");
+        return Err(DEATH_FOLLOWS_SUSPICION);
     }
     if !invariants::suspicions_start_afresh(before, after) {
-        return Err("the suspicion of a new generation has its whole timeout");
+        return Err(WHOLE_TIMEOUT);
     }
     if !accuses_only_probed(id, before, after) {
-        return Err("a failed probe accuses only the generation that it probed");
+        return Err(ACCUSES_ONLY_PROBED);
     }
     Ok(())
 }

@@ -5,8 +5,24 @@ use quorate_machine::NodeId;
 use quorate_model::{Bound, Bounds, Property, Protocol, State, Up};
 use quorate_replicated::{Config, Consensus, Entry, Index};
 use quorate_verify_consensus::{Digits, Limits, Model, Safety};
-use quorate_zab::invariants::{History, Mark};
+use quorate_zab::invariants::{self, History, Mark};
 use quorate_zab::{Durable, Message, Timer, Zab};
+
+/// The reasons for which [`History::observe`] refuses a step. A test compares them with its source.
+const STEP_PROPERTIES: &[&str] = &[
+    invariants::ONE_LEADER,
+    invariants::INTEGRITY,
+    invariants::LOCAL_PRIMARY_ORDER,
+    invariants::GLOBAL_PRIMARY_ORDER,
+    invariants::PRIMARY_INTEGRITY,
+    invariants::TOTAL_ORDER,
+    invariants::LEADER_COMPLETENESS,
+    "deliveries are never undone",
+    "the commit index is within the log",
+    "no epoch is above the accepted one",
+    "the log begins after its snapshot",
+    "no member has acknowledged more than the leader's history",
+];
 
 pub(crate) const EPOCHS: &str = "new epochs";
 const HEARTBEATS: &str = "heartbeats";
@@ -191,6 +207,10 @@ impl Safety for ZabLimits {
         let mut history = observed.clone();
         history.observe(Mark::of(before), after)?;
         Ok((history != *observed).then_some(history))
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        STEP_PROPERTIES.to_vec()
     }
 
     fn properties(&self, all: &mut Vec<Property<Model<Self>>>) {

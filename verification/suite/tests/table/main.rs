@@ -1,5 +1,7 @@
 //! The table of protocols is complete, and the documents agree with it.
 
+mod steps;
+
 use quorate_check::Engine;
 use quorate_model::Scope;
 use quorate_suite::{PROTOCOLS, checks};

@@ -1,0 +1,70 @@
+//! The properties of single steps.
+
+use crate::{Digits, Limits};
+use quorate_machine::NodeId;
+use quorate_raft::invariants::History;
+use quorate_raft::{Raft, Role};
+
+/// The reasons for which `quorate_raft::invariants` refuses a step. A test compares them with its source.
+pub(crate) const OF_LIBRARY: &[&str] = &[
+    "terms never go back",
+    "a vote stands for its term",
+    "the commit index never decreases",
+    "committed entries stay",
+    "a leader only appends to its log",
+    "a change of members waits for the last one, and for an entry of the leader's term",
+    "the commit index is within the log",
+    "no entry has a term above the current term",
+    "the log begins after its snapshot",
+    "a snapshot covers only committed entries",
+    "no member's match index is beyond the leader's log",
+    "acknowledged entries are not sent again",
+    "no round is acknowledged before it began",
+    "no member grants a lease before the leader requests it",
+];
+
+const PRE_VOTE_KEEPS_TERM: &str = "asking for pre-votes enters no term";
+const LOYAL: &str = "a node that hears its leader does not help to depose it";
+const LEADER_VOTES: &str = "a leader is a voting member";
+const ONE_LEADER: &str = "election safety: two leaders in one term never occur";
+
+/// The reasons for which the functions below refuse a step.
+pub(crate) const OF_MODEL: &[&str] = &[PRE_VOTE_KEEPS_TERM, LOYAL, LEADER_VOTES, ONE_LEADER];
+
+/// Checks that a step respects pre-vote and check-quorum, which prevent needless elections. A pre-vote must not raise
+/// the term, and a node that knows a leader must not raise its term to vote for another node, except in a hand-over.
+pub(crate) fn check_disruption(
+    limits: &Limits,
+    node: NodeId,
+    before: &Raft<Digits>,
+    after: &Raft<Digits>,
+) -> Result<(), &'static str> {
+    let entered = after.term() > before.term();
+    if entered && matches!(after.role(), Role::PreCandidate(_)) {
+        return Err(PRE_VOTE_KEEPS_TERM);
+    }
+    let successor = match before.role() {
+        Role::Leader(leader) => leader.successor(),
+        _ => None,
+    };
+    let is_rival = |candidate| candidate != node && successor != Some(candidate);
+    let helps = entered && after.vote().is_some_and(is_rival);
+    if (limits.pre_vote || limits.check_quorum) && before.leader().is_some() && helps {
+        return Err(LOYAL);
+    }
+    Ok(())
+}
+
+/// Checks that a leader is a voter, and that no other node has led its term.
+pub(crate) fn check_leader(
+    past: &History<u8>,
+    node: NodeId,
+    after: &Raft<Digits>,
+) -> Result<(), &'static str> {
+    if after.is_leader() && !after.members().has_vote(node) {
+        return Err(LEADER_VOTES);
+    }
+    // The shared model compares the entries, so this looks only for a second leader of a term.
+    let checked = past.check(node, after, after.commit());
+    checked.map_err(|_| ONE_LEADER)
+}
