@@ -33,8 +33,9 @@ await page.goto(address);
 await title(0);
 assert.ok(await isDisabled("#one-back"));
 await page.locator("#about", { hasText: "Client 0 appends" }).waitFor();
-await page.locator("#title").selectOption("a command and two leaders");
 await node("n3").waitFor();
+assert.equal(await page.locator("#title").inputValue(), "a command and two leaders");
+await page.locator("#properties").getByText("always: a leader only appends to its log").waitFor();
 
 // An election by hand, in which a message is lost and a node crashes.
 await choose("n1 timer fires: Election");
@@ -114,6 +115,9 @@ if (await search.textContent() === "Stop the search") await search.click();
 await search.getByText("Search all states").waitFor();
 for (const [width, height] of [[1440, 900], [900, 900], [420, 900]]) {
   await page.setViewportSize({ width, height });
+  await page.evaluate(() => scrollTo(0, 0));
+  const bounds = await page.locator("#bounds", { hasText: "nodes: 3" }).boundingBox();
+  assert.ok(bounds.y + bounds.height < height / 2, `the bounds are in sight at ${width} pixels`);
   const lanes = page.locator("#diagram svg .lane");
   const [first, last] = [await lanes.first().boundingBox(), await lanes.last().boundingBox()];
   assert.ok(first.x > 0 && last.x < width, `all nodes are in sight in the diagram at ${width} pixels`);
@@ -136,8 +140,9 @@ while (await page.title() !== whole) await page.keyboard.press("ArrowRight");
 await page.locator("#title").selectOption("two nodes");
 await title(0);
 await page.locator("#search").click();
-await page.getByText("states, all there are").waitFor({ timeout: 120_000 });
-assert.ok(await page.getByText("holds everywhere").count() > 5, "a search that ends has verdicts");
+await page.getByText("states, all within the bounds").waitFor({ timeout: 120_000 });
+assert.ok(await page.getByText(/holds in all [\d,]+ states within the bounds/).count() > 5, "a search that ends has verdicts");
+await page.screenshot({ path: picture.replace(/(\.\w+)?$/, "-verdicts$1") });
 
 // A configuration for liveness has verdicts on whole runs, and its counterexamples can be walked.
 await page.locator("#title").selectOption("votes are lost without limit");

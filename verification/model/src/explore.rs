@@ -10,15 +10,15 @@ mod look;
 mod search;
 
 pub(crate) use brief::{changes, fields};
-pub(crate) use look::Look;
 
 use self::lassos::{Decide, Lassos};
-use self::search::{Search, Searched};
+use self::look::Look;
+use self::search::Searched;
+use crate::actors::{ActorNetwork, AnyActorSystem};
 use crate::any::AnyProtocol;
 use crate::counterexample::line;
-use crate::erased::{Erased, Part};
-use crate::trace::COPY;
-use crate::{Bound, CRASH_LOSES, Counterexample, Protocol, System, Tuning, What};
+use crate::trace::{COPY, PathStep};
+use crate::{Bound, CRASH_LOSES, Counterexample, Protocol, State, System, Trace, Tuning, What};
 use serde::Serialize;
 use stateright::Model;
 use std::io::{self, Cursor, Read};
@@ -47,6 +47,9 @@ const FILES: [(&str, &str, &str); 6] = [
         include_str!("explore/page/properties.js"),
     ),
 ];
+
+type AnySystem = System<AnyProtocol>;
+type AnyAction = <AnySystem as Model>::Action;
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
@@ -121,9 +124,7 @@ pub struct Explorable {
     /// The property that a known-bad design breaks.
     breaks: Option<&'static str>,
     bounds: Vec<Bound>,
-    pub(crate) system: Erased,
-    /// Makes the system anew, for a search.
-    renewed: Box<dyn Fn() -> Erased>,
+    pub(crate) system: Arc<AnySystem>,
     /// The titles of the liveness properties, and their check, if the configuration is explored for those.
     promises: Vec<String>,
     decide: Option<Decide>,
@@ -165,7 +166,7 @@ struct Place<'a> {
     steps: Vec<String>,
     /// Why these are not all that were asked for.
     wrong: Option<String>,
-    /// Whether a step was beyond the bounds: what must always hold within them may be false here.
+    /// See [`Walk::beyond`].
     beyond: bool,
     now: Look,
     /// The same one step before.
@@ -268,7 +269,7 @@ impl Explorer<'_> {
             svg: String::new(),
         };
         path.push((at, None));
-        let mut trace = system.trace(path);
+        let mut trace = Trace::new(system.protocol(), &path);
         trace.reason = place.now.violation().filter(|_| !beyond);
         // A search finds this property one step early, in the state in which a crash would lose records.
         let mut properties = place.now.properties.iter_mut();
@@ -286,16 +287,19 @@ impl Explorer<'_> {
 
 /// Where steps lead.
 struct Walk<'a> {
-    path: Vec<(Part, Option<Part>)>,
+    path: Vec<PathStep<AnyProtocol>>,
     /// The state after them.
-    at: Part,
+    at: State<AnyProtocol>,
     /// The first step that is not possible.
     prevented: Option<&'a str>,
+    /// Whether the steps go further than a search does, so that an invariant may be false without a check failing. A
+    /// search still evaluates the first state that exceeds a bound. The bound on messages in flight does not count,
+    /// because it limits only how many of them ever arrive.
     beyond: bool,
 }
 
 /// Takes steps as long as they are possible; if steps may have been `renamed`, also those that only begin as one that is possible.
-fn walk<'a>(system: &Erased, steps: &'a [String], renamed: bool) -> Walk<'a> {
+fn walk<'a>(system: &AnySystem, steps: &'a [String], renamed: bool) -> Walk<'a> {
     let mut walk = Walk {
         path: Vec::new(),
         at: system.init_states().swap_remove(0),
@@ -303,7 +307,8 @@ fn walk<'a>(system: &Erased, steps: &'a [String], renamed: bool) -> Walk<'a> {
         beyond: false,
     };
     for step in steps {
-        let offers = system.offers(&walk.at, false);
+        let mut offers = Vec::new();
+        system.unbounded_actions(&walk.at, &mut offers);
         let mut actions = offers.iter();
         let action = actions.find(|action| text(system, action) == *step);
         let action = action.or_else(|| earlier(system, &offers, step).filter(|_| renamed));
@@ -316,7 +321,7 @@ fn walk<'a>(system: &Erased, steps: &'a [String], renamed: bool) -> Walk<'a> {
             walk.prevented = Some(step);
             break;
         };
-        walk.beyond |= system.exceeds(&walk.at, &action, &next);
+        walk.beyond |= system.exceeded(&walk.at).is_some() || system.leaves_out(&walk.at, &action);
         let before = std::mem::replace(&mut walk.at, next);
         walk.path.push((before, Some(action)));
     }
@@ -361,16 +366,13 @@ impl Explorable {
     }
 
     pub(crate) fn of(protocol: &Arc<AnyProtocol>) -> Self {
-        let shared = Arc::clone(protocol);
-        let renewed = move || Erased::new(System::new(Arc::clone(&shared)).counting());
         Explorable {
             title: protocol.name().to_owned(),
             about: protocol.about(),
             notation: protocol.notation(),
             breaks: None,
             bounds: protocol.bounds().list(protocol.nodes().len()),
-            system: Erased::new(System::new(Arc::clone(protocol))),
-            renewed: Box::new(renewed),
+            system: Arc::new(System::new(Arc::clone(protocol))),
             promises: Vec::new(),
             decide: None,
             search: None,
@@ -397,19 +399,27 @@ impl Explorable {
     fn search(&mut self) -> Searched {
         let begin = || -> Box<dyn Searching> {
             match &self.decide {
-                Some(decide) => Box::new(Lassos::begin(decide, self.system.clone())),
-                None => Box::new(Search::begin((self.renewed)())),
+                Some(decide) => Box::new(Lassos::begin(decide, Arc::clone(&self.system))),
+                None => search::begin(Arc::clone(&self.system.protocol)),
             }
         };
         self.search.get_or_insert_with(begin).progress()
     }
 }
 
+impl AnySystem {
+    /// The same protocol within the same bounds, as an actor model.
+    pub(crate) fn actors(&self, network: ActorNetwork) -> AnyActorSystem {
+        let system = System::bounded(Arc::clone(&self.protocol), self.bounds.clone());
+        AnyActorSystem::new(system, network)
+    }
+}
+
 /// The action that an earlier release called `step`: messages and commands of known-bad designs have had other names. It is the
 /// only one that the same node takes, with a message from the same sender or a command of the same client.
-fn earlier<'a>(system: &Erased, offers: &'a [Part], step: &str) -> Option<&'a Part> {
+fn earlier<'a>(system: &AnySystem, offers: &'a [AnyAction], step: &str) -> Option<&'a AnyAction> {
     let (head, _) = step.split_once(": ")?;
-    let begins = |action: &&Part| {
+    let begins = |action: &&AnyAction| {
         let text = text(system, action);
         let begins = text
             .split_once(": ")
@@ -421,7 +431,7 @@ fn earlier<'a>(system: &Erased, offers: &'a [Part], step: &str) -> Option<&'a Pa
 }
 
 /// An action as a [`Counterexample`] has it.
-fn text(system: &Erased, action: &Part) -> String {
+fn text(system: &AnySystem, action: &AnyAction) -> String {
     line(&system.format_action(action))
 }
 

@@ -278,17 +278,6 @@ impl<P: Protocol> System<P> {
         }
     }
 
-    /// Whether a step is beyond the bounds. A message that is lost, or arrives while many are in flight, never is: the bound
-    /// on messages in flight is about how many of them will ever arrive.
-    pub(crate) fn exceeds(
-        &self,
-        before: &State<P>,
-        action: &Action<P::Machine>,
-        after: &State<P>,
-    ) -> bool {
-        self.leaves_out(before, action) || self.exceeded(after).is_some()
-    }
-
     /// Whether the bounds keep a search from taking `action`.
     pub(crate) fn leaves_out(&self, before: &State<P>, action: &Action<P::Machine>) -> bool {
         let bounds = &self.bounds;

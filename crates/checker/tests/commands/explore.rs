@@ -110,13 +110,34 @@ fn states_are_walked_and_examples_found() {
 }
 
 #[test]
-fn a_configuration_with_clients_comes_first() {
+fn raft_opens_with_three_nodes_and_a_client() {
     let explorer = Explorer::start(&["raft"]);
     let start = explorer.post("/state", "");
     let mut bounds = start["bounds"].as_array().unwrap().iter();
     assert!(bounds.any(|bound| bound["name"] == "operations" && bound["limit"] != 0));
+    assert_eq!(start["now"]["nodes"].as_array().unwrap().len(), 3);
     let other = start["titles"][1].as_str().unwrap();
     assert_eq!(explorer.after(other, &[])["title"], other);
+}
+
+#[test]
+fn the_first_state_that_exceeds_a_bound_is_still_judged() {
+    let explorer = Explorer::start(&["raft"]);
+    let is_beyond = |steps: &[&str]| {
+        let steps = Vec::from_iter(steps.iter().copied().map(Value::from));
+        explorer.after("a command and two leaders", &steps)["beyond"].clone()
+    };
+    // The second election exceeds the bound of one unsynced batch.
+    let (election, sync) = ("n1 timer fires: Election", "n1 disk has synced");
+    assert_eq!(is_beyond(&[election, election]), false);
+    assert_eq!(is_beyond(&[election, election, sync]), true);
+}
+
+#[test]
+fn properties_of_steps_are_listed() {
+    let start = Explorer::start(&["zab"]).post("/state", "");
+    let mut properties = start["now"]["properties"].as_array().unwrap().iter();
+    assert!(properties.any(|property| property["name"] == "local primary order"));
 }
 
 #[test]

@@ -1,10 +1,9 @@
 //! The explorer's search for lassos of liveness properties.
 
 use super::search::Searched;
-use super::{Searching, walk};
-use crate::erased::Erased;
+use super::{AnySystem, Searching, walk};
 use crate::replay::LOST;
-use crate::{CheckError, Counterexample, LivenessFinding, LivenessReport, Options, Trace};
+use crate::{CheckError, Counterexample, LivenessFinding, LivenessReport, Options, Trace, Verdict};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
@@ -16,7 +15,7 @@ pub(super) type Decide = Arc<dyn Fn(Options) -> Decided + Send + Sync>;
 
 /// A liveness check in the background.
 pub(super) struct Lassos {
-    system: Erased,
+    system: Arc<AnySystem>,
     check: Option<JoinHandle<Decided>>,
     interrupt: Arc<AtomicBool>,
     states: Arc<AtomicUsize>,
@@ -24,7 +23,7 @@ pub(super) struct Lassos {
 }
 
 impl Lassos {
-    pub(super) fn begin(decide: &Decide, system: Erased) -> Self {
+    pub(super) fn begin(decide: &Decide, system: Arc<AnySystem>) -> Self {
         let (interrupt, states) = (Arc::default(), Arc::<AtomicUsize>::default());
         let (decide, seen) = (Arc::clone(decide), Arc::clone(&states));
         let options = Options {
@@ -45,13 +44,21 @@ impl Lassos {
 
     fn searched(&self, report: &LivenessReport) -> Searched {
         let findings = || report.properties.iter();
-        let lassos = findings().map(|one| one.trace.as_ref().filter(|trace| trace.cycle.is_some()));
+        let steps = |is_undecided: bool| {
+            let each = findings().map(|one| {
+                // A trace without a length is only a reason.
+                let trace = one.length.and(one.trace.as_ref())?;
+                ((one.verdict == Verdict::Undecided) == is_undecided).then(|| self.steps(trace))
+            });
+            each.collect()
+        };
         Searched {
             done: true,
             stopped: !report.complete(),
             reason: report.stopped.map(|stop| stop.text().to_owned()),
             states: report.states,
-            found: lassos.map(|lasso| Some(self.steps(lasso?))).collect(),
+            found: steps(false),
+            stalls: steps(true),
             verdicts: findings()
                 .map(|one| (verdict(one), one.verdict.is_as_it_should_be()))
                 .collect(),
@@ -73,21 +80,22 @@ impl Lassos {
     }
 }
 
+/// The verdict in words, with its reason and the steps that repeat.
 fn verdict(finding: &LivenessFinding) -> String {
     let text = finding.verdict.text();
     let Some(trace) = &finding.trace else {
         return text.to_owned();
     };
-    match (&trace.cycle, trace.steps.len()) {
-        (Some(cycle), steps) if cycle.after < steps => {
-            format!(
-                "{text}: steps {} to {steps} can repeat for ever",
-                cycle.after + 1
-            )
-        }
-        (Some(_), steps) => format!("{text}: nothing has to happen after step {steps}"),
-        (None, _) => format!("{text}: {}", finding.reason().unwrap_or_default()),
-    }
+    let steps = trace.steps.len();
+    let cycle = trace.cycle.as_ref().map(|cycle| match cycle.after < steps {
+        true => format!("steps {} to {steps} can repeat for ever", cycle.after + 1),
+        false => format!("nothing has to happen after step {steps}"),
+    });
+    // A counterexample is explained by its cycle.
+    let is_needed = cycle.is_none() || finding.verdict == Verdict::Undecided;
+    let reason = trace.reason.clone().filter(|_| is_needed);
+    let parts = Vec::from_iter(reason.into_iter().chain(cycle));
+    format!("{text}: {}", parts.join("; "))
 }
 
 impl Searching for Lassos {

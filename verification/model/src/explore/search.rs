@@ -1,9 +1,10 @@
 //! The explorer's search for examples and counterexamples of state properties.
 
-use super::Searching;
-use crate::erased::Erased;
+use super::{AnySystem, Searching};
+use crate::any::AnyProtocol;
+use crate::check::Watched;
 use crate::memory::rss_bytes;
-use crate::{Counterexample, Stop, default_memory_limit};
+use crate::{Counterexample, Stop, System, default_memory_limit};
 use serde::Serialize;
 use stateright::{Checker, Model};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,38 +25,37 @@ pub(super) struct Searched {
     pub(super) states: usize,
     /// For each property, the steps of its example or counterexample.
     pub(super) found: Vec<Option<Vec<String>>>,
+    /// For each liveness property that a bound leaves undecided, the steps that show why.
+    pub(super) stalls: Vec<Option<Vec<String>>>,
     /// For each property, the verdict in words, and whether it is the expected one. The text is empty for a property of
     /// states unless the bounds leave it undecided.
     pub(super) verdicts: Vec<(String, bool)>,
 }
 
 /// A search in the background.
-pub(super) struct Search {
-    /// A system of its own, because a stopped system has no successors any more.
-    system: Erased,
-    progress: Box<dyn Fn() -> Searched>,
+struct Search<C> {
+    checker: Arc<C>,
     /// Whether the memory limit has ended the search. Locked while the system is stopped, as paths cannot be followed then.
     is_limited: Arc<Mutex<bool>>,
 }
 
-impl Search {
-    pub(super) fn begin(system: Erased) -> Self {
-        let threads = thread::available_parallelism().map_or(1, usize::from);
-        let mut search = system.clone().checker().threads(threads).spawn_bfs();
-        let is_limited = Arc::default();
-        let (workers, watched, flag) = (search.handles(), system.clone(), Arc::clone(&is_limited));
-        // The page may be closed at any time, so the limit cannot depend on its requests.
-        thread::spawn(move || limit_memory(workers, &watched, &flag));
-        let searched = system.clone();
-        Search {
-            system,
-            progress: Box::new(move || progress(&searched, &search)),
-            is_limited,
-        }
-    }
+/// Starts a search. It has a system of its own, because a stopped system has no successors any more.
+pub(super) fn begin(protocol: Arc<AnyProtocol>) -> Box<dyn Searching> {
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let system = System::new(protocol).counting();
+    let mut checker = system.checker().threads(threads).spawn_bfs();
+    let workers = checker.handles();
+    let search = Search {
+        checker: Arc::new(checker),
+        is_limited: Arc::default(),
+    };
+    let (checker, is_limited) = (Arc::clone(&search.checker), Arc::clone(&search.is_limited));
+    // The page may be closed at any time, so the limit cannot depend on its requests.
+    thread::spawn(move || limit_memory(workers, checker.model(), &is_limited));
+    Box::new(search)
 }
 
-impl Searching for Search {
+impl<C: Checker<AnySystem>> Searching for Search<C> {
     fn progress(&mut self) -> Searched {
         let is_limited = self
             .is_limited
@@ -64,13 +64,13 @@ impl Searching for Search {
         Searched {
             stopped: *is_limited,
             reason: is_limited.then(|| Stop::Memory.text().to_owned()),
-            ..(self.progress)()
+            ..progress(&*self.checker)
         }
     }
 
     fn stop(mut self: Box<Self>) -> Searched {
         let so_far = self.progress();
-        self.system.watched().set_stopped(true);
+        self.checker.model().stop();
         Searched {
             stopped: so_far.stopped || !so_far.done,
             done: true,
@@ -79,7 +79,7 @@ impl Searching for Search {
     }
 }
 
-fn limit_memory(workers: Vec<JoinHandle<()>>, system: &Erased, is_limited: &Mutex<bool>) {
+fn limit_memory(workers: Vec<JoinHandle<()>>, system: &AnySystem, is_limited: &Mutex<bool>) {
     let limit = default_memory_limit();
     while rss_bytes().is_none_or(|bytes| bytes < limit) {
         if workers.iter().all(JoinHandle::is_finished) {
@@ -89,31 +89,29 @@ fn limit_memory(workers: Vec<JoinHandle<()>>, system: &Erased, is_limited: &Mute
     }
     let mut is_limited = is_limited.lock().unwrap_or_else(PoisonError::into_inner);
     *is_limited = true;
-    system.watched().set_stopped(true);
+    system.stop();
     for worker in workers {
         // A worker that has panicked has printed its message.
         let _ = worker.join();
     }
-    system.watched().set_stopped(false);
+    system.resume();
 }
 
-fn progress(system: &Erased, search: &impl Checker<Erased>) -> Searched {
+fn progress(search: &impl Checker<AnySystem>) -> Searched {
+    let system = search.model();
     // Read before the discoveries, so that none is missed at the end.
     let done = search.is_done();
     let mut paths = search.discoveries();
-    let listed = system.listed().iter().enumerate();
-    let found = listed.map(|(slot, (name, _))| {
+    let listed = system.listed();
+    let found = listed.iter().enumerate().map(|(slot, (name, _))| {
         let (_, example) = system.example(slot, paths.remove(name)?.into_vec(), true);
         Some(Counterexample::new("", "", &example.trace?).steps)
     });
-    let outcome = system.watched().outcome();
-    let verdicts = system
-        .listed()
-        .iter()
-        .map(|(name, _)| match outcome.vacuity(name) {
-            Some(reason) => (format!("undecided: {reason}"), false),
-            None => (String::new(), true),
-        });
+    let outcome = system.outcome();
+    let verdicts = listed.iter().map(|(name, _)| match outcome.vacuity(name) {
+        Some(reason) => (format!("undecided: {reason}"), false),
+        None => (String::new(), true),
+    });
     Searched {
         verdicts: verdicts.collect(),
         found: found.collect(),

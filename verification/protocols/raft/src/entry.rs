@@ -9,7 +9,7 @@ use quorate_simulator::{Simulated, run};
 pub static ENTRY: Entry = Entry {
     name: "raft",
     promise: "one log on all nodes; clients see one linearizable object, despite crashes",
-    tour: "two nodes",
+    tour: "a command and two leaders",
     // Raft has the largest searches, so they are compiled for its types.
     configurations: |scope| {
         let models = crate::scope(scope).into_iter();

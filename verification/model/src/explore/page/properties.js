@@ -12,17 +12,29 @@ let wanted;
 
 const isWhole = (search) => Boolean(search?.done && !search.stopped);
 
-function verdict({ expectation, holds, reason }, found, isWhole, undecided) {
-  if (expectation === "sometimes") return holds ? ["good", "true here"] : isWhole && !found ? ["bad", "is never true"] : ["", ""];
+const states = (search) => `${search.states.toLocaleString("en")} ${search.states === 1 ? "state" : "states"}`;
+
+/** The bounds of the configuration. Faults with the limit 0 are listed too, because the search leaves them out. */
+const bounds = () => here.bounds.map((bound) => `${bound.name}: ${bound.limit}`).join(", ");
+
+/** The steps that a search has for a property: its example, its counterexample, or the way to a stall. */
+const stepsOf = (search, number) => search?.found[number] ?? search?.stalls[number];
+
+function verdict({ expectation, holds, reason }, number, search) {
+  const [found, undecided] = [search?.found[number], search?.verdicts[number]?.[0]];
+  if (expectation === "sometimes") {
+    if (holds) return ["good", "true here"];
+    return isWhole(search) && !found ? ["bad", `true in none of the ${states(search)} within the bounds`] : ["", ""];
+  }
   if (!holds) return here.beyond ? ["soft", "false here, beyond the bounds"] : ["bad", `violated here${reason ? `: ${reason}` : ""}`];
-  if (!isWhole || found) return ["", ""];
-  return undecided ? ["bad", undecided] : ["good", "holds everywhere"];
+  if (!isWhole(search) || found) return ["", ""];
+  return undecided ? ["bad", undecided] : ["good", `holds in all ${states(search)} within the bounds`];
 }
 
 function line(property, number, search) {
   const [found, always] = [search?.found[number], property.expectation === "always"];
-  const [className, text] = verdict(property, found, isWhole(search), search?.verdicts[number]?.[0]);
-  const words = element("span", [`${property.expectation}: ${property.name} `, element("span", text, { className })]);
+  const [className, text] = verdict(property, number, search);
+  const words = element("span", [`${property.expectation}: ${property.name} `, element("span", text, { className, title: bounds() })]);
   const name = always ? "counterexample" : "example";
   const example = element("button", wanted === number ? "searching…" : name, { title: property.name, onclick: () => want(number) });
   const content = found || !always && !isWhole(search) ? [words, example] : words;
@@ -33,8 +45,8 @@ function line(property, number, search) {
 function promiseLine(name, number, search) {
   const [text, isExpected] = search?.verdicts[number] ?? ["", true];
   const words = element("span", [`liveness: ${name} `, element("span", text, { className: isExpected ? "good" : "bad" })]);
-  const lasso = element("button", "counterexample", { title: name, onclick: () => want(number) });
-  return { element: element("li", search?.found[number] ? [words, lasso] : words), rank: 0 };
+  const steps = element("button", search?.found[number] ? "counterexample" : "steps", { title: name, onclick: () => want(number) });
+  return { element: element("li", stepsOf(search, number) ? [words, steps] : words), rank: 0 };
 }
 
 export function showProperties() {
@@ -51,10 +63,9 @@ export function showProperties() {
     byId("mistake").hidden = !here.breaks;
     byId("mistake").textContent = here.breaks && wanted === mistake() ? "Searching for the mistake…" : "Show the mistake";
   });
-  const bounds = here.bounds.filter((bound) => bound.limit > 0).map((bound) => `${bound.name}: ${bound.limit}`).join(", ");
-  const extent = isRunning ? "so far" : isWhole(search) ? "all there are" : `until it was stopped${search?.reason ? ` (${search.reason})` : ""}`;
-  const states = search ? `${search.states.toLocaleString("en")} states, ${extent}` : "for examples and counterexamples";
-  byId("searched").textContent = `${states}, within these bounds: ${bounds}`;
+  const extent = isRunning ? "so far" : isWhole(search) ? "all within the bounds" : `until it was stopped${search?.reason ? ` (${search.reason})` : ""}`;
+  byId("searched").textContent = search ? `${states(search)}, ${extent}` : "for examples and counterexamples";
+  byId("bounds").textContent = `Bounds of the search: ${bounds()}`;
 }
 
 /** The property that a known-bad design breaks, by its number. */
@@ -64,7 +75,7 @@ const mistake = () => here.now.properties.findIndex((property) => property.name 
 function want(number) {
   wanted = number;
   showProperties();
-  if (searches.get(here.title)?.found[number]) showWanted();
+  if (stepsOf(searches.get(here.title), number)) showWanted();
   else search(here.title);
 }
 
@@ -75,9 +86,9 @@ export function arrived() {
 }
 
 function showWanted() {
-  const { found, done } = searches.get(here.title);
-  const steps = found[wanted];
-  if (!steps && !done) return;
+  const search = searches.get(here.title);
+  const steps = stepsOf(search, wanted);
+  if (!steps && !search.done) return;
   wanted = undefined;
   showProperties();
   if (steps) go(here.title, steps);
