@@ -8,8 +8,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::ext::pkix::SubjectAltName;
-use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::name::{DirectoryString, GeneralName};
+use x509_cert::name::Name;
 
 /// The SHA-256 of a token. Only hashes are stored and compared, so neither the rules file nor the time of a comparison
 /// reveals a token.
@@ -36,7 +38,7 @@ pub(crate) fn presented_token(header: &HeaderValue) -> Option<TokenHash> {
     }
 }
 
-/// The names in a client's certificate: its DNS names, URIs and email addresses in their order, then its common name.
+/// The names in a client's certificate: its DNS names, URIs and email addresses in their order, then its last common name.
 ///
 /// A server that does not use tonic's transport puts this into the extensions of each request of the connection.
 #[derive(Clone, Debug, Default)]
@@ -57,15 +59,34 @@ impl CertificateNames {
             | GeneralName::Rfc822Name(name) => Some(name.to_string()),
             _ => None,
         });
-        let common = certificate.subject().common_name().ok().flatten();
-        let common = common.map(|name| name.value().into_owned());
+        let common = common_name(certificate.subject());
         CertificateNames(alternative.chain(common).collect())
     }
+}
+
+/// The last common name, which is the most specific one. In `DC=org, CN=Users, CN=ops`, as Active Directory writes a subject,
+/// the first one names a container that all its users share. Go's `crypto/x509` also takes the last.
+fn common_name(subject: &Name) -> Option<String> {
+    let last = subject
+        .iter()
+        .filter(|part| part.oid == COMMON_NAME)
+        .last()?;
+    let name = DirectoryString::try_from(&last.value).ok()?;
+    Some(name.value().into_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_most_specific_common_name_is_the_identity() {
+        // The text form lists the parts of a subject in reverse order.
+        let common = |subject: &str| common_name(&subject.parse().unwrap());
+        assert_eq!(common("CN=ops,CN=Users,DC=org").as_deref(), Some("ops"));
+        assert_eq!(common("OU=dev,CN=ops").as_deref(), Some("ops"));
+        assert_eq!(common("OU=dev,DC=org"), None);
+    }
 
     #[test]
     fn a_token_is_a_bearer_token_or_a_basic_password() {
