@@ -26,7 +26,7 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use quorate_trace::wire::{Link, Span};
+use quorate_trace::wire::{Link, Span, SpanKind};
 use quorate_trace::{SpanId, TraceId};
 use serde::Serialize;
 
@@ -100,6 +100,18 @@ pub fn link_kind(link: &Link<'_>) -> EdgeKind {
     } else {
         EdgeKind::Link
     }
+}
+
+/// Whether a link of `span` marks the relation to its parent as follows-from.
+#[doc(hidden)]
+pub fn is_follows_from_parent(span: &Span<'_>, link: &Link<'_>) -> bool {
+    (link.trace_id, Some(link.span_id)) == (span.trace_id, span.parent)
+        && link_kind(link) == EdgeKind::FollowsFrom
+}
+
+/// Whether a span says that its parent did not wait for it: it handles a message, or follows from the parent.
+pub(crate) fn is_detached(span: &Span<'_>) -> bool {
+    span.kind == SpanKind::Consumer || span.links().any(|link| is_follows_from_parent(span, &link))
 }
 
 /// Whether a span is the callee of one with the same id. To all who name them by that id the two are one.

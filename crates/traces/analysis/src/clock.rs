@@ -19,6 +19,7 @@ use std::collections::VecDeque;
 
 use quorate_trace::wire::{Span, SpanKind, Value};
 
+use crate::causality::is_detached;
 use crate::graph::NONE;
 use crate::{Graph, times};
 
@@ -227,7 +228,7 @@ fn bounds(caller: &Span<'_>, callee: &Span<'_>) -> Option<(i64, i64)> {
     let is_timed = all.iter().all(|time| (1..=LATEST).contains(time))
         && caller.start <= caller.end
         && callee.start <= callee.end;
-    if !is_call || !is_timed {
+    if !is_call || !is_timed || is_detached(callee) {
         return None;
     }
     let less = |one: u64, other: u64| one as i64 - other as i64;
@@ -244,10 +245,13 @@ fn bounds(caller: &Span<'_>, callee: &Span<'_>) -> Option<(i64, i64)> {
     } else {
         return None;
     };
-    match 0.clamp(low, high).unsigned_abs() <= tolerance {
-        true => Some((low.min(0), high.max(0))),
-        false => Some((low, high)),
+    if 0.clamp(low, high).unsigned_abs() <= tolerance {
+        return Some((low.min(0), high.max(0)));
     }
+    // A callee that begins before its caller proves skew. One that is late proves it only if the caller waited. Zipkin records
+    // a one-way call as a client span without a duration, and a span without a kind may be background work.
+    let has_waited = caller.duration() > 0 && (caller.kind == Client || callee.kind == Server);
+    (low > 0 || has_waited).then_some((low, high))
 }
 
 /// The year 2116; differences of times up to there, and sums of a few of them, fit.

@@ -12,6 +12,7 @@ use quorate_trace::SpanId;
 use quorate_trace::wire::{Span, SpanKind};
 use serde::Serialize;
 
+use crate::causality::is_detached;
 use crate::report::as_text;
 use crate::{Graph, Timeline, times};
 
@@ -187,7 +188,7 @@ pub(crate) fn is_awaited(
     child: &Span<'_>,
     child_end: u64,
 ) -> bool {
-    if parent.kind == SpanKind::Producer || child.kind == SpanKind::Consumer {
+    if parent.kind == SpanKind::Producer || is_detached(child) {
         return false;
     }
     let is_call = parent.kind == SpanKind::Client && child.kind == SpanKind::Server;

@@ -15,6 +15,7 @@ use std::sync::LazyLock;
 use memchr::memmem::Finder;
 use quorate_trace::wire::{Span, SpanKind, StatusCode, Value};
 
+use crate::causality::is_detached;
 use crate::graph::NONE;
 use crate::report::quoted;
 use crate::{Graph, times};
@@ -274,7 +275,7 @@ impl Failures {
 /// Whether the failure of a child could make its parent fail. A message cannot, nor can background work that the
 /// parent started shortly before it ended.
 fn could_fail(parent: &Span<'_>, child: &Span<'_>) -> bool {
-    if parent.kind == SpanKind::Producer || child.kind == SpanKind::Consumer {
+    if parent.kind == SpanKind::Producer || is_detached(child) {
         return false;
     }
     // The times of different services are not compared, because they are not corrected for clock skew here.

@@ -1,8 +1,9 @@
 //! Unusually slow spans: whether they delayed their request, and how a stored verdict on them is kept.
 
 use hashbrown::HashMap;
-use quorate_trace::wire::{Span, SpanKind};
+use quorate_trace::wire::Span;
 
+use crate::causality::is_detached;
 use crate::faults::{Evidence, FAULTS_MAX, Fault, FaultKind, order};
 use crate::graph_report::named;
 use crate::report::{Nanos, Severity, quoted};
@@ -38,7 +39,7 @@ pub(crate) fn delay_a_request(
         let span = graph.span(*at);
         let delay = excess[*at as usize].max(of_children[*at as usize]);
         match graph.parent(*at) {
-            Some(parent) if span.kind != SpanKind::Consumer => {
+            Some(parent) if delay == 0 || !is_detached(span) => {
                 let sum = &mut of_children[parent as usize];
                 *sum = sum.saturating_add(delay);
                 false

@@ -56,8 +56,8 @@ pub mod times;
 mod vector_clock;
 
 pub use causality::{
-    Causality, CausalityBuilder, Causes, Edge, EdgeKind, Relation, SpanRef, edges, link_kind,
-    linked_traces,
+    Causality, CausalityBuilder, Causes, Edge, EdgeKind, Relation, SpanRef, edges,
+    is_follows_from_parent, link_kind, linked_traces,
 };
 pub use critical_path::{Segment, critical_path};
 pub use faults::{Evidence, FAULTS_MAX, Fault, FaultKind, detect};

@@ -19,6 +19,7 @@ use quorate_trace::{SpanId, TraceId};
 use serde::Serialize;
 
 use crate::blame::{Blame, is_latency};
+use crate::causality::is_detached;
 use crate::failures::reports_error;
 use crate::faults::{Evidence, Fault, error_message};
 use crate::graph_report::named;
@@ -342,7 +343,7 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
             let (from, to) = timeline.adjusted[other.top as usize];
             let tolerance = times::tolerance(graph.span(origin.span), top);
             is_orphan
-                && top.kind != SpanKind::Consumer
+                && !is_detached(top)
                 && start <= from.saturating_add(tolerance)
                 && to <= end.saturating_add(tolerance)
                 && to.saturating_sub(from) < end.saturating_sub(start)

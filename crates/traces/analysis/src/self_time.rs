@@ -2,6 +2,7 @@
 
 use quorate_trace::wire::SpanKind;
 
+use crate::causality::is_detached;
 use crate::critical_path::is_awaited;
 use crate::{Graph, Timeline, times};
 
@@ -89,8 +90,7 @@ pub(crate) fn callee(graph: &Graph<'_, '_>, at: u32) -> Option<u32> {
     // Some HTTP clients record name resolution and connecting as children too.
     let mut served = graph.children(at).iter().copied().filter(|child| {
         let child = graph.span(*child);
-        child.kind == SpanKind::Server
-            || child.kind != SpanKind::Consumer && child.service != call.service
+        (child.kind == SpanKind::Server || child.service != call.service) && !is_detached(child)
     });
     match (served.next(), served.next()) {
         (Some(only), None) => Some(only),

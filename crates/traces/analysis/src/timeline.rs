@@ -8,6 +8,7 @@
 use quorate_trace::wire::{Span, SpanKind};
 use serde::Serialize;
 
+use crate::causality::is_detached;
 use crate::clock::Clocks;
 use crate::graph_report::named;
 use crate::report::{Listed, Nanos, Problem, ProblemKind, Severity, counted, quoted};
@@ -200,5 +201,7 @@ fn shifted(time: u64, offset: i64) -> u64 {
 
 /// Whether the parent must have waited for the child: messages and work within a process may go on.
 fn is_waited_for(parent: &Span<'_>, child: &Span<'_>) -> bool {
-    matches!(child.kind, SpanKind::Server | SpanKind::Client) && parent.kind != SpanKind::Producer
+    matches!(child.kind, SpanKind::Server | SpanKind::Client)
+        && parent.kind != SpanKind::Producer
+        && !is_detached(child)
 }

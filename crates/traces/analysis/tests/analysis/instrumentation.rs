@@ -365,3 +365,50 @@ fn only_the_finished_copy_of_a_span_is_kept() {
         assert_eq!(durations, [1_500, 10, 8]);
     }
 }
+
+#[test]
+fn a_late_child_is_skew_only_if_its_parent_is_known_to_have_waited() {
+    for (kinds, parent_ms, follows, is_skew) in [
+        ((Client, Server), 10, false, true),
+        ((Server, Server), 10, false, true),
+        ((Client, Unspecified), 10, false, true),
+        ((Client, Server), 10, true, false),
+        ((Server, Unspecified), 10, false, false),
+        ((Unspecified, Unspecified), 10, false, false),
+        // A one-way call in Zipkin's format.
+        ((Client, Server), 0, false, false),
+    ] {
+        let mut trace = Trace::new(1);
+        trace.span("web", (1, 0), kinds.0, "request", (0, parent_ms));
+        trace.span("mailer", (2, 1), kinds.1, "mail", (30_000, 30_004));
+        if follows {
+            trace.link(
+                2,
+                (1, 1),
+                vec![text("opentracing.ref_type", "follows_from")],
+            );
+        }
+        let analysis = analysed(&trace, &[]);
+        let is_moved = analysis.skew.iter().any(|skew| skew.offset_ns != 0);
+        assert_eq!(is_moved, is_skew, "{kinds:?} {parent_ms} {follows}");
+        assert!(!follows || analysis.problems.is_empty());
+    }
+}
+
+#[test]
+fn a_span_that_follows_from_its_parent_neither_delays_nor_fails_it() {
+    let mut trace = Trace::new(1);
+    trace.span("web", (1, 0), Server, "request", (0, 100));
+    trace.span("mailer", (2, 1), Server, "mail", (5, 95));
+    trace.fail(&[1, 2], "failed");
+    assert!(is_on_path(&trace, 2));
+    assert_eq!(analysed(&trace, &[]).root_causes.len(), 1);
+    trace.link(
+        2,
+        (1, 1),
+        vec![text("opentracing.ref_type", "follows_from")],
+    );
+    assert!(!is_on_path(&trace, 2));
+    let causes = analysed(&trace, &[]).root_causes;
+    assert!(causes.iter().any(|cause| cause.span_id == id(1)));
+}

@@ -3,7 +3,8 @@
 //! The conversion goes through OTLP's JSON, which is near to Jaeger's in form. It is the reverse of what
 //! OpenTelemetry's translator does: tags that stand for a span's kind, status, scope and trace state become these
 //! again; the first `CHILD_OF` reference to the same trace is the parent, or else the first `FOLLOWS_FROM`; other
-//! references become links.
+//! references become links. A parent by `FOLLOWS_FROM` is a link too, as in OpenTracing's shim, because the link is the only
+//! record that the parent did not wait.
 
 use std::collections::BTreeMap;
 
@@ -208,15 +209,24 @@ fn parent_and_links(span: &Value) -> (Option<Value>, Value) {
         let same = |r: &Value| padded(&r["traceID"], 32) == trace && r["refType"] == kind;
         references.iter().position(same)
     };
-    let parent = here("CHILD_OF").or_else(|| here("FOLLOWS_FROM"));
-    let others = (references.iter().enumerate()).filter(|(at, _)| Some(*at) != parent);
+    let child_of = here("CHILD_OF");
+    let parent = child_of.or_else(|| here("FOLLOWS_FROM"));
+    let ids = |reference: &Value| {
+        [
+            padded(&reference["traceID"], 32),
+            padded(&reference["spanID"], 16),
+        ]
+    };
+    let others = (references.iter().enumerate()).filter(|(at, _)| Some(*at) != child_of);
     let links = others.map(|(_, reference)| {
-        let kind = json!({"stringValue": text(&reference["refType"]).to_lowercase()});
-        json!({
-            "traceId": padded(&reference["traceID"], 32),
-            "spanId": padded(&reference["spanID"], 16),
-            "attributes": [{"key": "opentracing.ref_type", "value": kind}],
-        })
+        let [trace_id, span_id] = ids(reference);
+        let mut link = json!({"traceId": trace_id, "spanId": span_id});
+        // A further reference to a parent by `CHILD_OF` does not change their relation.
+        if child_of.is_none_or(|at| ids(&references[at]) != ids(reference)) {
+            let kind = json!({"stringValue": text(&reference["refType"]).to_lowercase()});
+            link["attributes"] = json!([{"key": "opentracing.ref_type", "value": kind}]);
+        }
+        link
     });
     // Files that are older than references have `parentSpanID`.
     let id = parent.map_or(&span["parentSpanID"], |at| &references[at]["spanID"]);

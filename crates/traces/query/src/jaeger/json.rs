@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_analysis::times;
+use quorate_analysis::{is_follows_from_parent, times};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Attributes, Event, Span, SpanKind, StatusCode, Value};
 use serde::ser::SerializeSeq;
@@ -191,12 +191,16 @@ impl<'a> Trace<'a> {
 }
 
 fn references(span: &Span<'_>) -> Vec<Reference> {
+    let follows = span.links().any(|link| is_follows_from_parent(span, &link));
     let parent = span.parent.map(|span_id| Reference {
-        ref_type: "CHILD_OF",
+        ref_type: if follows { "FOLLOWS_FROM" } else { "CHILD_OF" },
         trace_id: span.trace_id,
         span_id,
     });
-    let links = span.links().map(|link| {
+    let links = span
+        .links()
+        .filter(|link| !is_follows_from_parent(span, link));
+    let links = links.map(|link| {
         let mut kinds = link
             .attributes
             .filter(|(key, _)| *key == "opentracing.ref_type");

@@ -121,3 +121,24 @@ fn an_identifier_that_is_none_costs_its_span_alone() {
     let batch = scan(&odd);
     assert_eq!((batch.len(), batch.refused().invalid_id), (1, 1));
 }
+
+#[test]
+fn the_kind_of_reference_to_the_parent_is_kept() {
+    for (kinds, follows) in [
+        (&["CHILD_OF"][..], false),
+        (&["FOLLOWS_FROM"], true),
+        (&["CHILD_OF", "FOLLOWS_FROM"], false),
+    ] {
+        let mut file = trace();
+        let reference = |kind| json!({"refType": kind, "traceID": "abc", "spanID": "1"});
+        file["spans"][1]["references"] = kinds.iter().map(reference).collect();
+        let batch = scan(&file);
+        let child = batch.span(1);
+        assert_eq!(child.parent, Some(batch.span(0).span_id));
+        let is_marked = |link| quorate_analysis::is_follows_from_parent(&child, &link);
+        assert_eq!(child.links().any(is_marked), follows);
+        let exported: Value = serde_json::from_str(&to_json(&[child]).unwrap()).unwrap();
+        let references = list(&exported["data"][0]["spans"][0]["references"]);
+        assert!(references.iter().map(|one| &one["refType"]).eq(kinds));
+    }
+}
