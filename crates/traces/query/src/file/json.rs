@@ -70,8 +70,11 @@ impl Format {
         let first = &text[text.iter().take_while(is_opening).count()..];
         let keys = Keys::deserialize(&mut serde_json::Deserializer::from_slice(first));
         if keys.is_err() && first.starts_with(b"{") {
-            // Only the reader of OTLP accepts some invalid JSON.
-            return Format::Otlp;
+            // Only the reader of OTLP accepts some invalid JSON. Jaeger's reader reports the place of the error.
+            return match first[1..].split(|byte| *byte == b'"').nth(1) {
+                Some(b"data" | b"spans" | b"traceID") => Format::Jaeger,
+                _ => Format::Otlp,
+            };
         }
         let keys = keys.unwrap_or_default();
         let is_punctuation = |byte: &u8| b"[]{},".contains(byte) || byte.is_ascii_whitespace();
@@ -102,14 +105,15 @@ impl Format {
     }
 }
 
-/// The documents of a text; `None` for invalid JSON. The reader of OTLP accepts more, such as `NaN`, so an invalid document does
-/// not end the iteration.
+/// The documents of a text; `None` for invalid JSON, unless it is Jaeger's. The reader of OTLP accepts more, such as `NaN`, so an
+/// invalid document does not end the iteration.
 fn documents(mut rest: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     std::iter::from_fn(move || {
         let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
         let document = match values.next()? {
             Ok(_) => rest.split_off(..values.byte_offset()),
             Err(error) => {
+                let invalid = rest;
                 let lines = rest.split_inclusive(|byte| *byte == b'\n');
                 let read: usize = lines
                     .take(error.line().saturating_sub(1))
@@ -118,7 +122,8 @@ fn documents(mut rest: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
                 rest = &rest[read..];
                 // Skipping the line feed too guarantees progress.
                 rest = rest.get(next_document(rest) + 1..).unwrap_or_default();
-                None
+                let invalid = &invalid[..invalid.len() - rest.len()];
+                Some(invalid).filter(|invalid| Format::of(invalid) == Format::Jaeger)
             }
         };
         Some(document)
@@ -156,7 +161,13 @@ pub(super) fn read(content: &[u8], warnings: &mut Vec<String>) -> Result<Bytes, 
         ),
         false => Cow::from(content),
     };
-    otlp_from_json_lines(&otlp).map_err(|error| error.to_string())
+    let message = otlp_from_json_lines(&otlp).map_err(|error| error.to_string())?;
+    // The format of invalid JSON is a guess. If it has yielded no spans, the syntax error is the better explanation.
+    let mut values = serde_json::Deserializer::from_slice(content).into_iter::<IgnoredAny>();
+    match message.is_empty().then(|| values.find_map(Result::err)) {
+        Some(Some(error)) => Err(format!("not valid JSON: {error}")),
+        _ => Ok(message),
+    }
 }
 
 /// The OTLP messages in answers of Jaeger and Tempo, one after another. Several answers may be a list.

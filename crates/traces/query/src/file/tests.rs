@@ -373,3 +373,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_syntax_error_in_jaegers_json_is_reported_with_its_place() {
+    let span = r#"{"traceID": "a", "spanID": "b", "process": {"serviceName": "s"}, "duration": 1}"#;
+    let otlp = r#"{"resourceSpans": [{"scopeSpans": [{"spans": [{"traceId": "0000000000000000000000000000000a", "spanId": "000000000000000b"}]}]}]}"#;
+    for damaged in [span.replace("1}", "NaN}"), span.replace("1}", "1,}")] {
+        for start in [r#"{"data""#, r#"{"total": 1, "data""#] {
+            let file = format!("{start}: [{{\"spans\": [\n  {damaged}]}}]}}");
+            let error = TraceFile::parse(file.into()).unwrap_err().to_string();
+            assert!(error.contains("at line 2 column"), "{error}");
+        }
+        let mixed = TraceFile::parse(format!("{otlp}\n{damaged}").into()).unwrap();
+        assert_eq!(mixed.batch.len(), 1);
+        assert!(mixed.warnings[0].starts_with("line 2"), "{mixed:?}");
+    }
+}
