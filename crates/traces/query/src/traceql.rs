@@ -24,6 +24,7 @@
 mod expression;
 mod field;
 mod parser;
+mod part;
 mod spanset;
 mod tree;
 mod value;
@@ -31,6 +32,7 @@ mod value;
 pub(crate) use expression::{Expr, Row};
 pub(crate) use field::{Field, Scope, SpanRow, status_name};
 pub(crate) use parser::{parse, parse_incomplete, unquote};
+pub(crate) use part::Matched;
 pub(crate) use spanset::SpanSet;
 pub(crate) use tree::Trace;
 pub(crate) use value::{Arithmetic, Comparison, Label, Value};

@@ -64,7 +64,7 @@ impl<'q> ColumnFilter<'q> {
         let Spans::Filter(filter) = spans else {
             return None;
         };
-        if !filter.fields().into_iter().all(is_column) {
+        if filter.reads(&|field| !is_column(field)) {
             return None;
         }
         let terms = match filter {
@@ -72,8 +72,7 @@ impl<'q> ColumnFilter<'q> {
             one => std::slice::from_ref(one),
         };
         let terms = terms.iter();
-        let (of_class, of_span) =
-            terms.partition(|term| term.fields().into_iter().all(is_of_class));
+        let (of_class, of_span) = terms.partition(|term| !term.reads(&|field| !is_of_class(field)));
         Some(ColumnFilter { of_class, of_span })
     }
 

@@ -17,6 +17,7 @@ use super::partial::Data;
 use super::scan::Node;
 use super::{Answer, EngineError, Kind, ask};
 use crate::error::Error;
+use crate::parameters::now_ns;
 use crate::source::Source;
 use crate::traceql::{self, Body, Hints, Metrics};
 
@@ -53,6 +54,15 @@ impl Intervals {
         self.start_ns.saturating_add(length)
     }
 
+    /// Shortens a single interval that is not over, so that a rate is divided by the time that has passed.
+    fn elapsed(self, now_ns: u64) -> Intervals {
+        let step_ns = match (self.count, now_ns.saturating_sub(self.start_ns)) {
+            (1, elapsed_ns @ 1..) => self.step_ns.min(elapsed_ns),
+            _ => self.step_ns,
+        };
+        Intervals { step_ns, ..self }
+    }
+
     /// The interval that contains a time.
     fn at(&self, time_ns: u64) -> Option<usize> {
         let after = time_ns.checked_sub(self.start_ns)?.checked_sub(1)?;
@@ -70,7 +80,8 @@ impl MetricsRequest {
             _ => Vec::new(),
         };
         let mut report = partial.report;
-        let mut value = finish::series(&metrics, &mut tables.into_iter(), self.intervals);
+        let intervals = self.intervals.elapsed(now_ns());
+        let mut value = finish::series(&metrics, &mut tables.into_iter(), intervals);
         if value.len() > self.series_max {
             report.warn(format!(
                 "The result has {} series; only the {} with the largest values are returned.",

@@ -11,6 +11,9 @@ use quorate_trace_store::{Condition, Scopes, Test, Text};
 
 use crate::traceql::{Comparison, Expr, Field, Join, Scope, Spans, Value, status_name};
 
+/// Jaeger's tags for a span's status and kind, which the store does not index as attributes.
+const TAGS_OF_COLUMNS: [&str; 3] = ["error", "otel.status_code", "span.kind"];
+
 pub(super) fn of_spans(spans: &Spans) -> Condition {
     match spans {
         Spans::Filter(expr) => of_expr(expr),
@@ -94,10 +97,22 @@ fn of_comparison(field: &Field, comparison: Comparison, value: &Value<'static>) 
             if !is_equal {
                 return number;
             }
-            // A number also equals the string that it is shown as.
-            let text = Test::Text(Text::Equals(value.shown().into_owned()));
-            Condition::Any(vec![number, of_attribute(field, text)])
+            Condition::Any(vec![
+                number,
+                of_attribute(field, Test::Text(spellings(value))),
+            ])
         }
+    }
+}
+
+/// The strings that equal a number.
+fn spellings(number: &Value<'static>) -> Text {
+    match *number {
+        // A floating-point number has many spellings, such as `2`, `2.0` and `2e0`, so the store has to ask the engine's rule.
+        Value::Float(number) => {
+            Text::Passes(Arc::new(move |text| Value::Float(number).is_shown_as(text)))
+        }
+        _ => Text::Equals(number.shown().into_owned()),
     }
 }
 
@@ -173,6 +188,9 @@ fn of_attribute(field: &Field, test: Test) -> Condition {
         (field, _) if field.key() == Some("service.name") => Condition::True,
         (Field::Attribute(scope, key), test) => attribute(scopes(*scope), key, test),
         (Field::Unscoped(key), test) => attribute(Scopes::SPAN | Scopes::RESOURCE, key, test),
+        (Field::Tag(key), test) if !TAGS_OF_COLUMNS.contains(&key.as_str()) => {
+            attribute(Scopes::ALL, key, test)
+        }
         _ => Condition::True,
     }
 }

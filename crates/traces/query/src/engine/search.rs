@@ -16,13 +16,28 @@ use crate::error::Error;
 use crate::parameters::now_ns;
 use crate::source::{Limits, Source};
 use crate::traceql::{
-    self, Body, Comparison, Expr, Field, Label, Named, Row, SpanSet, Spans, Trace, Value,
+    self, Body, Comparison, Expr, Field, Label, Matched, Named, Row, SpanSet, Spans, Trace, Value,
 };
 
 /// The maximum number of span sets that are listed for one trace.
 const SETS_MAX: usize = 100;
 /// The memory for the listed spans of all hits.
 const LISTED_BYTES_MAX: usize = 32 << 20;
+
+/// The attributes that Tempo's search by tags compares by substring, because it stores them in columns of their own.
+const SUBSTRING_KEYS: [&str; 11] = [
+    "service.name",
+    "cluster",
+    "namespace",
+    "pod",
+    "container",
+    "k8s.cluster.name",
+    "k8s.namespace.name",
+    "k8s.pod.name",
+    "k8s.container.name",
+    "http.method",
+    "http.url",
+];
 
 /// A search of any API. All conditions that are set must hold.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -155,8 +170,12 @@ impl Search {
         let matcher = Matcher::new(self.traceql.as_deref().unwrap_or_default())?;
         let matcher = matcher.with_span(self.service.as_deref(), self.operation.as_deref(), &[]);
         let fields = self.fields.iter();
-        let fields = fields.map(|(field, text)| Expr::equals(field.clone(), text));
-        let mut terms: Vec<_> = fields.collect();
+        let fields = fields.map(|(field, text)| match self.matches_substrings(field) {
+            true => Expr::contains(field.clone(), text),
+            false => Some(Expr::equals(field.clone(), text)),
+        });
+        let too_long = || EngineError::Query("the value of a tag is too long".to_owned());
+        let mut terms = fields.collect::<Option<Vec<_>>>().ok_or_else(too_long)?;
         if self.times == Times::OfSpan {
             for (field, comparison, limit) in [
                 (Field::Start, Comparison::AtLeast, self.start_ns),
@@ -169,6 +188,15 @@ impl Search {
             }
         }
         Ok(matcher.with_terms(terms).0)
+    }
+
+    /// Whether a part of the field's value is enough. That is so only in Tempo's API, which alone has [`Times::Overlap`].
+    fn matches_substrings(&self, field: &Field) -> bool {
+        self.times == Times::Overlap
+            && match field.key() {
+                Some(key) => SUBSTRING_KEYS.contains(&key),
+                None => matches!(field, Field::Name | Field::RootName | Field::RootService),
+            }
     }
 
     fn range_ns(&self) -> RangeInclusive<u64> {
@@ -229,6 +257,7 @@ impl Search {
         let mut finder = Finder {
             search: self,
             selected: spans.selected(),
+            filters: spans.part_filters(),
             spans: &spans,
             source: node.source,
             found: Hits {
@@ -303,6 +332,7 @@ struct Finder<'a> {
     search: &'a Search,
     spans: &'a Spans,
     selected: Vec<&'a Named>,
+    filters: Vec<&'a Expr>,
     source: &'a dyn Local,
     found: Hits,
     listed_bytes: usize,
@@ -345,11 +375,11 @@ impl Finder<'_> {
                 self.is_shortened = true;
                 break;
             }
-            let row = trace.row(*at);
+            let (row, filters) = (trace.row(*at), &self.filters);
             let span = row.span();
             let mut attributes = vec![("service.name".to_owned(), Label::text(span.service))];
             for Named { name, field } in &self.selected {
-                let value = row.first(field).label();
+                let value = Matched { row, filters }.first(field).label();
                 if value != Label::Nil && !attributes.iter().any(|(known, _)| known == name) {
                     attributes.push((name.clone(), value));
                 }

@@ -13,7 +13,7 @@ use super::scan::{Node, OpenVisitor};
 use super::{Answer, EngineError, Kind, Request, names, pushdown};
 use crate::error::Error;
 use crate::source::Source;
-use crate::traceql::{self, Body, Field, Label, Row, Scope, Spans, Trace, Value};
+use crate::traceql::{self, Body, Field, Label, Matched, Row, Scope, Spans, Trace, Value};
 
 /// The memory for the entries of one answer.
 const BYTES_MAX: usize = 8 << 20;
@@ -242,7 +242,7 @@ impl OpenVisitor for Lister<'_> {
     }
 
     fn add(&mut self, _: TraceId, trace: &Trace<'_>) {
-        let request = self.request;
+        let (request, filters) = (self.request, &self.spans.part_filters());
         for at in self.spans.matching(trace) {
             let row = trace.row(at);
             match &request.listed {
@@ -255,7 +255,7 @@ impl OpenVisitor for Lister<'_> {
                     }
                 }
                 Listed::Values(field) => {
-                    row.any(field, &mut |value| {
+                    Matched { row, filters }.any(field, &mut |value| {
                         self.insert(None, &value);
                         false
                     });

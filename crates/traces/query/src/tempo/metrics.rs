@@ -29,14 +29,26 @@ pub(super) fn range(
     _: &Limits,
     parameters: &Parameters,
 ) -> Result<Answer<QueryRangeResponse>, Error> {
-    let intervals = match parameters.flag("instant")? {
+    let (is_instant, now_ns) = (parameters.flag("instant")?, now_ns());
+    let intervals = match is_instant {
         true => whole(parameters)?,
-        false => steps(parameters)?,
+        false => steps(parameters, now_ns)?,
     };
     let exemplars = parameters.number("exemplars")?.filter(|count| *count > 0);
     let request = request(parameters, intervals, exemplars.unwrap_or(EXEMPLARS))?;
-    let Answer { value, report } = request.run(source)?;
-    let series = value.into_iter().map(|one| time_series(one, intervals));
+    let Answer {
+        mut value,
+        mut report,
+    } = request.run(source)?;
+    if !is_instant && intervals.end_ns(0) > now_ns {
+        value.clear();
+        report.warn(
+            "No step in the time range is over yet. Choose a shorter step or an earlier start.",
+        );
+    }
+    let series = value
+        .into_iter()
+        .map(|one| time_series(one, intervals, now_ns));
     let value = QueryRangeResponse {
         series: series.collect(),
         metrics: Some(search_metrics(&report)),
@@ -104,7 +116,8 @@ fn whole(parameters: &Parameters) -> Result<Intervals, Error> {
     })
 }
 
-fn steps(parameters: &Parameters) -> Result<Intervals, Error> {
+/// The steps that overlap the time range and are over, but at least one. A step that is not over would look like a drop in traffic.
+fn steps(parameters: &Parameters, now_ns: u64) -> Result<Intervals, Error> {
     let whole = whole(parameters)?;
     let step = |text: &str| match text.parse::<f64>() {
         Ok(seconds) => Ok((seconds * SECOND_NS as f64) as u64),
@@ -120,6 +133,7 @@ fn steps(parameters: &Parameters) -> Result<Intervals, Error> {
     // Steps begin at the same times whatever the range, so that panels can be compared.
     let start_ns = whole.start_ns / step_ns * step_ns;
     let count = (whole.end_ns(0) - start_ns).div_ceil(step_ns);
+    let count = count.min(now_ns.saturating_sub(start_ns) / step_ns).max(1);
     if count > Intervals::COUNT_MAX as u64 {
         let reason = format!("{count} steps are more than {}", Intervals::COUNT_MAX);
         return Err(Error::Parameter { name, reason });
@@ -131,12 +145,12 @@ fn steps(parameters: &Parameters) -> Result<Intervals, Error> {
     })
 }
 
-fn time_series(series: TimeSeries, intervals: Intervals) -> proto::TimeSeries {
+fn time_series(series: TimeSeries, intervals: Intervals, now_ns: u64) -> proto::TimeSeries {
     let milliseconds = |time_ns: u64| (time_ns / MILLISECOND_NS).cast_signed();
     let values = series.values.iter().enumerate();
     let samples = values.filter(|(_, value)| value.is_finite());
     let samples = samples.map(|(interval, value)| Sample {
-        timestamp_ms: milliseconds(intervals.end_ns(interval)),
+        timestamp_ms: milliseconds(intervals.end_ns(interval).min(now_ns)),
         value: *value,
     });
     let exemplars = series.exemplars.iter().map(|exemplar| {

@@ -51,7 +51,7 @@ pub(super) fn answer(
     Ok(Answer { value, report })
 }
 
-/// Parses `key=value key="value in quotes"`. In quotes, a backslash escapes the next character.
+/// Parses `key=value key="value in quotes"`. A value in quotes has the escape sequences of TraceQL.
 fn logfmt(text: &str) -> Result<Vec<(Field, String)>, String> {
     let mut fields = Vec::new();
     let mut rest = text.trim();
@@ -61,10 +61,7 @@ fn logfmt(text: &str) -> Result<Vec<(Field, String)>, String> {
             .ok_or_else(|| format!("'{rest}' is not of the form key=value"))?;
         let (value, after) = match after.strip_prefix('"') {
             Some(quoted) => {
-                let mut value = String::new();
-                let after = unquote(quoted, &mut value);
-                let unclosed = || format!("the value of '{key}' has no closing quote");
-                (value, after.ok_or_else(unclosed)?)
+                unquote(quoted).map_err(|error| format!("the value of '{key}': {error}"))?
             }
             None => {
                 let (value, after) = after.split_once(char::is_whitespace).unwrap_or((after, ""));

@@ -2,12 +2,17 @@
 
 use regex::Regex;
 
-use super::{Arithmetic, Comparison, Field, Value};
+use super::{Arithmetic, Comparison, Field, Scope, Value, part};
 
 /// A span, read from its message or from the columns of the store.
 pub(crate) trait Row<'a> {
     /// Whether `test` holds for one of the span's values for this field. Fields of events and links can have several.
     fn any(&self, field: &Field, test: &mut dyn FnMut(Value<'a>) -> bool) -> bool;
+
+    /// Whether `test` holds for the span with only one of its events, or with only one of its links.
+    fn any_part(&self, _scope: Scope, _test: &mut dyn FnMut(&dyn Row<'a>) -> bool) -> bool {
+        false
+    }
 
     /// The span's first value for this field.
     fn first(&self, field: &Field) -> Value<'a> {
@@ -51,6 +56,15 @@ impl Expr {
     pub(crate) fn equals(field: Field, text: &str) -> Expr {
         let value = Value::Text(text.to_owned().into());
         Expr::condition(field, Comparison::Equal, value)
+    }
+
+    /// The condition that a field is shown as a text that contains this one; `None` if the text is too long.
+    pub(crate) fn contains(field: Field, text: &str) -> Option<Expr> {
+        Some(Expr::Matches {
+            value: Box::new(Expr::Field(field)),
+            pattern: Regex::new(&regex::escape(text)).ok()?,
+            negated: false,
+        })
     }
 
     pub(crate) fn compare(left: Expr, comparison: Comparison, right: Expr) -> Expr {
@@ -128,7 +142,7 @@ impl Expr {
     }
 
     /// Whether the expression is true for this span.
-    pub(crate) fn holds<'a>(&'a self, row: &impl Row<'a>) -> bool {
+    pub(crate) fn holds<'a>(&'a self, row: &(impl Row<'a> + ?Sized)) -> bool {
         match self {
             Expr::Not(inner) => !inner.holds(row),
             Expr::All(terms) => terms.iter().all(|term| term.holds(row)),
@@ -150,7 +164,7 @@ impl Expr {
     }
 
     /// The value for this span; the first one, if there are several.
-    pub(crate) fn value<'a>(&'a self, row: &impl Row<'a>) -> Value<'a> {
+    pub(crate) fn value<'a>(&'a self, row: &(impl Row<'a> + ?Sized)) -> Value<'a> {
         match self {
             Expr::Constant(value) => value.borrowed(),
             Expr::Field(field) => row.first(field),
@@ -161,25 +175,39 @@ impl Expr {
         }
     }
 
-    fn any<'a>(&'a self, row: &impl Row<'a>, test: &mut dyn FnMut(Value<'a>) -> bool) -> bool {
+    fn any<'a>(
+        &'a self,
+        row: &(impl Row<'a> + ?Sized),
+        test: &mut dyn FnMut(Value<'a>) -> bool,
+    ) -> bool {
         match self {
             Expr::Field(field) => row.any(field, test),
+            Expr::Arithmetic(..)
+                if let Some(scope) = part::SCOPES.into_iter().find(|one| self.reads_part(*one)) =>
+            {
+                row.any_part(scope, &mut |row| test(self.value(row)))
+            }
             other => test(other.value(row)),
         }
     }
 
-    /// The fields that the expression reads, with repetitions.
-    pub(crate) fn fields(&self) -> Vec<&Field> {
+    /// Whether the expression reads a field that passes the test.
+    pub(crate) fn reads(&self, test: &dyn Fn(&Field) -> bool) -> bool {
         match self {
-            Expr::Constant(_) => Vec::new(),
-            Expr::Field(field) => vec![field],
+            Expr::Constant(_) => false,
+            Expr::Field(field) => test(field),
             Expr::Not(inner) | Expr::Exists(inner) | Expr::Matches { value: inner, .. } => {
-                inner.fields()
+                inner.reads(test)
             }
-            Expr::All(terms) | Expr::Any(terms) => terms.iter().flat_map(Expr::fields).collect(),
+            Expr::All(terms) | Expr::Any(terms) => terms.iter().any(|term| term.reads(test)),
             Expr::Compare(left, _, right) | Expr::Arithmetic(left, _, right) => {
-                [left.fields(), right.fields()].concat()
+                left.reads(test) || right.reads(test)
             }
         }
+    }
+
+    /// Whether the expression reads events, or links.
+    pub(super) fn reads_part(&self, scope: Scope) -> bool {
+        self.reads(&|field| field.part_scope() == Some(scope))
     }
 }

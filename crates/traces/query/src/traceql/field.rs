@@ -6,6 +6,7 @@ use quorate_analysis::times;
 use quorate_trace::wire::{self, Span, StatusCode};
 use serde::{Deserialize, Serialize};
 
+use super::part::{Part, PartRow};
 use super::{Row, Trace, Value};
 
 /// Something for which a span has one value, several, or none.
@@ -44,6 +45,37 @@ pub(crate) enum Field {
     RootService,
     TraceDuration,
 }
+
+/// The names of the fields that are not attributes. Answers use the first name.
+static INTRINSICS: [(Field, &[&str]); 21] = [
+    (Field::Name, &["name", "span:name"]),
+    (Field::Status, &["status", "span:status"]),
+    (
+        Field::StatusMessage,
+        &["statusMessage", "span:statusMessage"],
+    ),
+    (Field::Kind, &["kind", "span:kind"]),
+    (Field::Duration, &["duration", "span:duration"]),
+    (Field::SpanId, &["span:id"]),
+    (Field::ParentId, &["span:parentID"]),
+    (Field::ChildCount, &["span:childCount"]),
+    (Field::NestedSetLeft, &["nestedSetLeft"]),
+    (Field::NestedSetRight, &["nestedSetRight"]),
+    (Field::NestedSetParent, &["nestedSetParent"]),
+    (Field::EventName, &["event:name"]),
+    (Field::EventTime, &["event:timeSinceStart"]),
+    (Field::LinkTraceId, &["link:traceID"]),
+    (Field::LinkSpanId, &["link:spanID"]),
+    (Field::ScopeName, &["instrumentation:name"]),
+    (Field::ScopeVersion, &["instrumentation:version"]),
+    (Field::TraceId, &["trace:id"]),
+    (Field::RootName, &["rootName", "trace:rootName"]),
+    (
+        Field::RootService,
+        &["rootServiceName", "trace:rootService"],
+    ),
+    (Field::TraceDuration, &["traceDuration", "trace:duration"]),
+];
 
 /// The owner of an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -103,30 +135,40 @@ impl Field {
 
     /// The field with this name, if it is not an attribute.
     pub(crate) fn intrinsic(name: &str) -> Option<Field> {
-        Some(match name {
-            "name" | "span:name" => Field::Name,
-            "status" | "span:status" => Field::Status,
-            "statusMessage" | "span:statusMessage" => Field::StatusMessage,
-            "kind" | "span:kind" => Field::Kind,
-            "duration" | "span:duration" => Field::Duration,
-            "span:id" => Field::SpanId,
-            "span:parentID" => Field::ParentId,
-            "span:childCount" => Field::ChildCount,
-            "nestedSetLeft" => Field::NestedSetLeft,
-            "nestedSetRight" => Field::NestedSetRight,
-            "nestedSetParent" => Field::NestedSetParent,
-            "event:name" => Field::EventName,
-            "event:timeSinceStart" => Field::EventTime,
-            "link:traceID" => Field::LinkTraceId,
-            "link:spanID" => Field::LinkSpanId,
-            "instrumentation:name" => Field::ScopeName,
-            "instrumentation:version" => Field::ScopeVersion,
-            "trace:id" => Field::TraceId,
-            "rootName" | "trace:rootName" => Field::RootName,
-            "rootServiceName" | "trace:rootService" => Field::RootService,
-            "traceDuration" | "trace:duration" => Field::TraceDuration,
-            _ => return None,
-        })
+        let found = INTRINSICS.iter().find(|(_, names)| names.contains(&name));
+        found.map(|(field, _)| field.clone())
+    }
+
+    /// The field's name in answers. As in Tempo, it does not depend on the spelling in the query.
+    pub(crate) fn name(&self) -> String {
+        let Some(key) = self.key() else {
+            let found = INTRINSICS.iter().find(|(field, _)| field == self);
+            return found.map_or("", |(_, names)| names[0]).to_owned();
+        };
+        let scope = match self {
+            Field::Attribute(scope, _) => scope.name(),
+            _ => "",
+        };
+        if !key.contains(Field::ends_key) {
+            return format!("{scope}.{key}");
+        }
+        let escaped = key.replace('\\', r"\\").replace('"', "\\\"");
+        format!("{scope}.\"{escaped}\"")
+    }
+
+    /// Whether a character can be in an attribute's key only within quotes.
+    pub(super) fn ends_key(character: char) -> bool {
+        character.is_whitespace() || "\"{}()=~!<>&|^,".contains(character)
+    }
+
+    /// The field's scope, if it is a field of an event or a link.
+    pub(super) fn part_scope(&self) -> Option<Scope> {
+        match self {
+            Field::Attribute(scope @ (Scope::Event | Scope::Link), _) => Some(*scope),
+            Field::EventName | Field::EventTime => Some(Scope::Event),
+            Field::LinkTraceId | Field::LinkSpanId => Some(Scope::Link),
+            _ => None,
+        }
     }
 
     /// Splits the scope from the start of a text. The scope of `.key` is `None`.
@@ -192,7 +234,14 @@ impl<'a: 'v, 'v> Row<'v> for SpanRow<'_, 'a> {
     fn any(&self, field: &Field, test: &mut dyn FnMut(Value<'v>) -> bool) -> bool {
         let (span, trace) = (self.span(), self.trace);
         let id = |id: &dyn Display| Value::Text(id.to_string().into());
+        let mut of_parts = |scope| Part::all(span, scope).any(|part| part.any(span, field, test));
         match field {
+            Field::Attribute(Scope::Event, _) | Field::EventName | Field::EventTime => {
+                of_parts(Scope::Event)
+            }
+            Field::Attribute(Scope::Link, _) | Field::LinkTraceId | Field::LinkSpanId => {
+                of_parts(Scope::Link)
+            }
             Field::Attribute(Scope::Resource, key) => of_resource(span, key).is_some_and(test),
             Field::Attribute(Scope::Span, key) => {
                 span.attribute(key).is_some_and(|value| test(value.into()))
@@ -218,13 +267,6 @@ impl<'a: 'v, 'v> Row<'v> for SpanRow<'_, 'a> {
             Field::NestedSetLeft => test(Value::Int(trace.node(self.at).left.into())),
             Field::NestedSetRight => test(Value::Int(trace.node(self.at).right.into())),
             Field::NestedSetParent => test(Value::Int(trace.nested_set_parent(self.at))),
-            Field::EventName => span.events().any(|event| test(Value::text(event.name))),
-            Field::EventTime => span.events().any(|event| {
-                let since_start = event.time.saturating_sub(times::begin(span));
-                test(Value::duration(since_start))
-            }),
-            Field::LinkTraceId => span.links().any(|link| test(id(&link.trace_id))),
-            Field::LinkSpanId => span.links().any(|link| test(id(&link.span_id))),
             Field::ScopeName => test(Value::text(span.scope().0)),
             Field::ScopeVersion => test(Value::text(span.scope().1)),
             Field::TraceId => test(id(&span.trace_id)),
@@ -232,6 +274,11 @@ impl<'a: 'v, 'v> Row<'v> for SpanRow<'_, 'a> {
             Field::RootService => test(Value::text(trace.root().0)),
             Field::TraceDuration => test(Value::duration(trace.extent().1)),
         }
+    }
+
+    fn any_part(&self, scope: Scope, test: &mut dyn FnMut(&dyn Row<'v>) -> bool) -> bool {
+        let row = *self;
+        Part::all(row.span(), scope).any(|part| test(&PartRow { row, part: &part }))
     }
 }
 

@@ -3,7 +3,13 @@
 //! This file has the tokens and the limits; [`pipeline`] and [`condition`] have the grammar outside and inside braces.
 
 mod condition;
+mod pattern;
 mod pipeline;
+mod string;
+mod types;
+
+use string::StringError;
+pub(crate) use string::unquote;
 
 use super::{Comparison, Expr, Field, Query, Value};
 use crate::parameters::duration_ns;
@@ -191,14 +197,15 @@ impl<'a> Parser<'a> {
         };
         let mut key = String::new();
         loop {
-            let is_end = |c: char| c.is_whitespace() || "\"{}()=~!<>&|^,".contains(c);
-            let (plain, after) = rest.split_at(rest.find(is_end).unwrap_or(rest.len()));
+            let (plain, after) = rest.split_at(rest.find(Field::ends_key).unwrap_or(rest.len()));
             key.push_str(plain);
             rest = after;
             let Some(quoted) = rest.strip_prefix('"') else {
                 break;
             };
-            rest = unquote(quoted, &mut key).ok_or("unterminated string")?;
+            let (quoted, after) = unquote(quoted).map_err(|error| error.to_string())?;
+            key.push_str(&quoted);
+            rest = after;
         }
         let length = self.rest.len() - rest.len();
         if key.is_empty() && !self.is_lenient {
@@ -210,30 +217,28 @@ impl<'a> Parser<'a> {
 
     /// A string, a number, a duration or a keyword, if one comes next.
     fn constant(&mut self) -> Parsed<Option<Expr>> {
-        let mut text = String::new();
-        let after = if let Some(quoted) = self.rest.strip_prefix('"') {
-            unquote(quoted, &mut text)
+        let string = if let Some(quoted) = self.rest.strip_prefix('"') {
+            unquote(quoted)
         } else if let Some(quoted) = self.rest.strip_prefix('`') {
-            quoted.split_once('`').map(|(content, after)| {
-                text.push_str(content);
-                after
-            })
+            // Go discards carriage returns in a raw string.
+            let parts = quoted.split_once('`').ok_or(StringError::Unterminated);
+            parts.map(|(content, after)| (content.replace('\r', ""), after))
         } else {
             return Ok(self
                 .number()?
                 .or_else(|| self.keyword())
                 .map(Expr::Constant));
         };
-        match after {
-            Some(after) => {
+        match string {
+            Ok((text, after)) => {
                 self.advance(self.rest.len() - after.len());
                 Ok(Some(Expr::Constant(Value::Text(text.into()))))
             }
-            None if self.is_lenient => {
+            Err(StringError::Unterminated) if self.is_lenient => {
                 self.rest = "";
                 Ok(None)
             }
-            None => Err("unterminated string".to_owned()),
+            Err(error) => Err(error.to_string()),
         }
     }
 
@@ -251,24 +256,5 @@ impl<'a> Parser<'a> {
         };
         self.advance(word.len());
         Some(value)
-    }
-}
-
-/// Appends the content of a string, given the text after its opening quote. Returns the text after the closing quote.
-pub(crate) fn unquote<'a>(quoted: &'a str, text: &mut String) -> Option<&'a str> {
-    let mut characters = quoted.chars();
-    loop {
-        match characters.next()? {
-            '"' => return Some(characters.as_str()),
-            '\\' => match characters.next()? {
-                'n' => text.push('\n'),
-                'r' => text.push('\r'),
-                't' => text.push('\t'),
-                escaped @ ('"' | '\\') => text.push(escaped),
-                // Regular expressions have escapes of their own.
-                other => text.extend(['\\', other]),
-            },
-            other => text.push(other),
-        }
     }
 }

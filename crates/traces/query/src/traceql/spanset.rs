@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::{Aggregate, Arithmetic, Expr, Join, Label, Scalar, Spans, Trace, Value};
+use super::{Aggregate, Arithmetic, Expr, Join, Label, Matched, Scalar, Spans, Trace, Value};
 
 /// Spans of one trace that a pipeline has selected.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ impl Spans {
         };
         match whole.spans.is_empty() {
             true => Vec::new(),
-            false => self.apply(trace, vec![whole]),
+            false => self.apply(trace, vec![whole], &self.part_filters()),
         }
     }
 
@@ -32,7 +32,8 @@ impl Spans {
         united(self.evaluate(trace))
     }
 
-    fn apply(&self, trace: &Trace<'_>, mut sets: Vec<SpanSet>) -> Vec<SpanSet> {
+    /// `filters` choose the events and links that groupings and aggregates read.
+    fn apply(&self, trace: &Trace<'_>, mut sets: Vec<SpanSet>, filters: &[&Expr]) -> Vec<SpanSet> {
         match self {
             Spans::Filter(condition) => {
                 for set in &mut sets {
@@ -41,7 +42,7 @@ impl Spans {
             }
             Spans::Pipeline(stages) => {
                 for stage in stages {
-                    sets = stage.apply(trace, sets);
+                    sets = stage.apply(trace, sets, filters);
                 }
             }
             Spans::Both(left, right)
@@ -53,16 +54,21 @@ impl Spans {
                     if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                         return Vec::new();
                     }
-                    let side = |side: &Spans| united(side.apply(trace, vec![set.clone()]));
+                    let side = |side: &Spans| {
+                        let filters = [filters, &side.part_filters()].concat();
+                        united(side.apply(trace, vec![set.clone()], &filters))
+                    };
                     set.spans = self.join(trace, side(left), side(right));
                 }
             }
             Spans::Having(left, comparison, right) => sets.retain_mut(|set| {
-                let left = left.value(trace, set);
-                comparison.holds(&left, &right.value(trace, set))
+                let left = left.value(trace, set, filters);
+                comparison.holds(&left, &right.value(trace, set, filters))
             }),
             Spans::By(name, value) => {
-                let groups = sets.iter().flat_map(|set| set.split(trace, name, value));
+                let groups = sets
+                    .iter()
+                    .flat_map(|set| set.split(trace, name, value, filters));
                 sets = groups.collect();
             }
             Spans::Coalesce => {
@@ -111,10 +117,17 @@ fn united(mut sets: Vec<SpanSet>) -> Vec<u32> {
 }
 
 impl SpanSet {
-    fn split(&self, trace: &Trace<'_>, name: &str, value: &Expr) -> Vec<SpanSet> {
+    fn split(
+        &self,
+        trace: &Trace<'_>,
+        name: &str,
+        value: &Expr,
+        filters: &[&Expr],
+    ) -> Vec<SpanSet> {
         let mut groups: BTreeMap<Label, Vec<u32>> = BTreeMap::new();
         for at in &self.spans {
-            let label = readable(&value.value(&trace.row(*at)));
+            let row = trace.row(*at);
+            let label = readable(&value.value(&Matched { row, filters }));
             groups.entry(label).or_default().push(*at);
         }
         let set = |(label, spans)| {
@@ -139,15 +152,16 @@ fn readable(value: &Value<'_>) -> Label {
 
 impl Scalar {
     /// Computes the value, and records the aggregates as attributes of the set.
-    fn value(&self, trace: &Trace<'_>, set: &mut SpanSet) -> Value<'static> {
+    fn value(&self, trace: &Trace<'_>, set: &mut SpanSet, filters: &[&Expr]) -> Value<'static> {
         match self {
             Scalar::Constant(value) => value.clone(),
             Scalar::Arithmetic(left, operator, right) => {
-                let left = left.value(trace, set);
-                operator.apply(&left, &right.value(trace, set))
+                let left = left.value(trace, set, filters);
+                operator.apply(&left, &right.value(trace, set, filters))
             }
             Scalar::Aggregate(name, aggregate, of) => {
-                let values = set.spans.iter().map(|at| of.value(&trace.row(*at)));
+                let rows = set.spans.iter().map(|at| trace.row(*at));
+                let values = rows.map(|row| of.value(&Matched { row, filters }));
                 let value = aggregate.of(values);
                 if !set.attributes.iter().any(|(known, _)| known == name) {
                     set.attributes.push((name.clone(), readable(&value)));

@@ -89,7 +89,7 @@ async fn the_structure_view_gets_one_span_set_with_nested_set_numbers() {
             "nestedSetParent",
             "nestedSetLeft",
             "nestedSetRight",
-            "childCount",
+            "span:childCount",
         ];
         keys.map(|key| value(&span["attributes"], key).as_str().unwrap())
     });

@@ -4,10 +4,13 @@
 
 mod double;
 mod equivalence;
+mod events;
+mod go;
 mod grafana;
 mod grpc;
 mod hostile;
 mod incident;
+mod index;
 mod jaeger;
 mod jaeger_storage;
 mod jaeger_v3;

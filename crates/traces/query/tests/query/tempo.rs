@@ -1,11 +1,14 @@
 //! Tempo's interface: what Grafana's data source asks.
 
+use std::time::SystemTime;
+
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use quorate_trace::wire::Batch;
 use serde_json::{Value, json};
 
 use crate::double::{Answer, CHECKOUT, Double, GAP, START, ask, get};
+use crate::nodes;
 
 async fn protobuf(path: &str) -> Answer {
     let request = Request::get(path).header("accept", "application/protobuf");
@@ -237,8 +240,13 @@ async fn search_by_tags_and_durations() {
         "service.name=payment",
         "http.status_code=500 http.method=\"POST\"",
         "error=true",
+        "service.name=aymen name=/pa root.name=check root.service.name=ho",
+        r#"http.method="O\u0053""#,
     ] {
         assert_eq!(ids(search(&[("tags", tags)]).await), [checkout], "{tags}");
+    }
+    for tags in ["db.system=post", "name=P.ST", "status=err"] {
+        assert!(ids(search(&[("tags", tags)]).await).is_empty(), "{tags}");
     }
     assert_eq!(ids(search(&[("minDuration", "500ms")]).await), [checkout]);
     let end = (START / 1_000_000_000 + 4).to_string();
@@ -343,5 +351,74 @@ async fn metrics_count_spans_over_time() {
         series(in_long_traces).await,
         json!([{"labels": label("__name__", "count_over_time"), "samples": samples([0.0, 2.0])}])
     );
-    assert_eq!(series("{false} | rate()").await, json!([]));
+}
+
+#[tokio::test]
+async fn counts_without_groups_are_zero_if_no_span_matches() {
+    for query in [
+        "{false} | rate()",
+        "{name = `none`} | count_over_time()",
+        "({span.none = 1} | rate()) / ({} | rate())",
+    ] {
+        let series = series(query).await;
+        let samples = series[0]["samples"].as_array().unwrap().iter();
+        assert!(samples.map(|one| &one["value"]).eq(&[0.0; 2]), "{query}");
+    }
+    for function in ["rate() by (name)", "avg_over_time(duration)"] {
+        assert_eq!(series(&format!("{{false}} | {function}")).await, json!([]));
+    }
+}
+
+#[tokio::test]
+async fn names_in_answers_do_not_depend_on_the_spelling_in_the_query() {
+    let by = r#"span:name, trace:rootService, span."db.system", ."a b""#;
+    let labels = &series(&format!("{{}} | rate() by ({by})")).await[0]["labels"];
+    let keys = labels.as_array().unwrap().iter().map(|label| &label["key"]);
+    assert!(keys.eq(&["name", "rootServiceName", "span.db.system", r#"."a b""#]));
+    let ratio = series("({} | rate() by (span:kind)) / ({} | rate() by (kind))").await;
+    assert_eq!(ratio.as_array().unwrap().len(), 3);
+    let q = "{} | by( span:kind ) | max( span:duration ) > 0 | select(trace:rootName)";
+    let set = &search(&[("q", q)]).await["traces"][0]["spanSet"];
+    assert_eq!(set["attributes"][0]["key"], "by(kind)");
+    assert_eq!(set["attributes"][1]["key"], "max(duration)");
+    assert_eq!(set["spans"][0]["attributes"][1]["key"], "rootName");
+}
+
+#[tokio::test]
+async fn time_that_has_not_passed_does_not_lower_a_rate() {
+    let router = Double::new().router();
+    let ask = async |path: &str, start_s: u64, step: &str| {
+        let (path, start) = (format!("/tempo/api/metrics/{path}"), start_s.to_string());
+        let range = [
+            ("q", "{} | rate()"),
+            ("start", &start),
+            ("end", "9000000000"),
+            ("step", step),
+        ];
+        nodes::json(&router, &path, &range).await
+    };
+    let now_s = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let (start_s, before_s) = (START / 1_000_000_000 - 10, now_s());
+    let (range, instant) = (
+        ask("query_range", start_s, "1000000").await,
+        ask("query", start_s, "").await,
+    );
+    let last = range["series"][0]["samples"]
+        .as_array()
+        .unwrap()
+        .last()
+        .unwrap();
+    let last_s = last["timestampMs"]
+        .as_str()
+        .unwrap()
+        .parse::<u64>()
+        .unwrap()
+        / 1_000;
+    assert!((before_s / 1_000_000..=now_s() / 1_000_000).any(|step| step * 1_000_000 == last_s));
+    // The collector has six spans.
+    let seconds = 6.0 / instant["series"][0]["value"].as_f64().unwrap();
+    assert!((before_s..=now_s() + 1).contains(&(start_s + seconds.round() as u64)));
+    let unfinished = ask("query_range", before_s, "8000000000").await;
+    assert_eq!(unfinished["series"], json!([]));
+    assert!(unfinished["message"].as_str().unwrap().contains("No step"));
 }

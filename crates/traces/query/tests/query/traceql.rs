@@ -108,6 +108,31 @@ fn invalid_queries_are_refused() {
 }
 
 #[test]
+fn operands_that_can_never_match_are_explained() {
+    for (q, explanation) in [
+        (r#"{ duration > "100ms" }"#, "a duration without quotes"),
+        (
+            r#"{ "100ms" = traceDuration }"#,
+            "a duration without quotes",
+        ),
+        ("{ status = 2 }", "one of error, ok, unset"),
+        ("{ kind != error }", "one of server, client"),
+        (r#"{ status = "ERROR" }"#, "one of error, ok, unset"),
+        ("{ name > 5 }", "a string in quotes"),
+        ("{ duration = name }", "different types"),
+        ("{ name + 1 = 2 }", "must be numbers"),
+        ("{} | avg(name) > 1", "must be a number"),
+        ("{} | sum_over_time(status)", "not a number"),
+    ] {
+        let error = Matcher::new(q).unwrap_err().to_string();
+        assert!(error.contains(explanation), "{q}: {error}");
+    }
+    let trace = [("shop", "404", 2, 1, 0, 0, 5, json!({}))];
+    let q = r#"{ name = 404 && status = "unset" && span:childCount = "0" }"#;
+    assert!(matches(q, &trace));
+}
+
+#[test]
 fn the_largest_queries_do_not_overflow_the_stack() {
     let trace = [("shop", "a", 1, 1, 0, 0, 5, json!({}))];
     for (start, repeated, end) in [

@@ -73,10 +73,17 @@ pub(super) fn series(
         Metrics::TopK(inner, count) => rank(of(inner), *count, -1.0, intervals),
         Metrics::BottomK(inner, count) => rank(of(inner), *count, 1.0, intervals),
         Metrics::Aggregation(aggregation) => match (tables.next(), &aggregation.function) {
-            (None, _) => Vec::new(),
-            (Some(table), Function::Compare(compare)) => comparison(table, compare.top, intervals),
-            (Some(table), _) => {
-                let groups = table.groups.into_iter();
+            (table, Function::Compare(compare)) => {
+                table.map_or_else(Vec::new, |table| comparison(table, compare.top, intervals))
+            }
+            (table, function) => {
+                let mut groups = table.map(|table| table.groups).unwrap_or_default();
+                // No match is a count of zero. Without a series, panels and alerts would report missing data.
+                if aggregation.by.is_empty() && matches!(function, Function::Rate | Function::Count)
+                {
+                    groups.entry(Vec::new()).or_default();
+                }
+                let groups = groups.into_iter();
                 let series =
                     groups.map(|(key, group)| of_group(aggregation, key, &group, intervals));
                 series.flatten().collect()

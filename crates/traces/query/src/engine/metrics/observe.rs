@@ -11,7 +11,7 @@ use crate::engine::columns::{ColumnFilter, ColumnRow, is_column, is_of_class};
 use crate::engine::scan::{Node, OpenVisitor};
 use crate::engine::{EngineError, pushdown};
 use crate::traceql::{
-    Aggregation, Compare, Field, Function, Hints, Label, Row, Scope, SpanRow, Trace, Value,
+    Aggregation, Compare, Expr, Field, Function, Hints, Label, Matched, Row, Scope, Trace, Value,
 };
 
 /// The number of values of one attribute that `compare` counts separately. Further values add to the total only.
@@ -40,8 +40,13 @@ pub(super) fn table(
     let intervals = builder.intervals;
     let range = intervals.start_ns.saturating_add(1)..=intervals.end_ns(intervals.count - 1);
     let is_compare = matches!(aggregation.function, Function::Compare(_));
+    let mut filters = aggregation.spans.part_filters();
+    if let Function::Compare(compare) = &aggregation.function {
+        filters.push(&compare.selection);
+    }
     let mut observer = Observer {
         aggregation,
+        filters: &filters,
         extrapolate: hints.extrapolate,
         builder,
         key: vec![Label::Nil; if is_compare { 3 } else { aggregation.by.len() }],
@@ -80,6 +85,8 @@ pub(super) fn table(
 
 struct Observer<'a> {
     aggregation: &'a Aggregation,
+    /// The filters that choose among a span's events and links.
+    filters: &'a [&'a Expr],
     extrapolate: bool,
     builder: Builder,
     /// The key of the current span's group. For `compare` it is whether the span is selected, the name of an attribute,
@@ -184,9 +191,10 @@ impl Observer<'_> {
     fn compare(
         &mut self,
         compare: &Compare,
-        row: &SpanRow<'_, '_>,
+        matched: &Matched<'_, '_>,
         count: &dyn Fn(&mut Builder, usize),
     ) {
+        let row = &matched.row;
         let start_ns = times::begin(row.span());
         let is_in_window = |(start, end)| start < start_ns && start_ns <= end;
         let is_selected =
@@ -195,26 +203,33 @@ impl Observer<'_> {
         let mut name = String::new();
         let mut counted = Vec::new();
         for (name, field) in &COMPARED_FIELDS {
-            let value = row.first(field);
+            let value = matched.first(field);
             if !matches!(value, Value::Nil) && value.shown() != "" {
                 self.count_value(name, &value, count);
             }
         }
         for scope in Scope::ALL {
-            counted.clear();
-            scope.any(row.span(), |key, value| {
-                // Events and links repeat their keys.
-                if matches!(scope, Scope::Event | Scope::Link) {
-                    if counted.contains(&key) {
-                        return false;
-                    }
-                    counted.push(key);
-                }
+            let mut count_attribute = |key: &str, value: Value<'_>| {
                 name.clear();
                 name.extend([scope.name(), ".", key]);
-                self.count_value(&name, &value.into(), count);
-                false
-            });
+                self.count_value(&name, &value, count);
+            };
+            if !matches!(scope, Scope::Event | Scope::Link) {
+                scope.any(row.span(), |key, value| {
+                    count_attribute(key, value.into());
+                    false
+                });
+                continue;
+            }
+            // Events and links repeat their keys.
+            counted.clear();
+            let parts = matched.parts(scope, None);
+            for (key, value) in parts.iter().flat_map(|part| part.attributes()) {
+                if !counted.contains(&key) {
+                    counted.push(key);
+                    count_attribute(key, value.into());
+                }
+            }
         }
     }
 
@@ -242,12 +257,13 @@ impl OpenVisitor for Observer<'_> {
     }
 
     fn add(&mut self, id: TraceId, trace: &Trace<'_>) {
-        let aggregation = self.aggregation;
+        let (aggregation, filters) = (self.aggregation, self.filters);
         for at in aggregation.spans.matching(trace) {
             let row = trace.row(at);
+            let matched = Matched { row, filters };
             let start_ns = times::begin(row.span());
             let interval = self.builder.intervals.at(start_ns);
-            let Some((interval, value)) = interval.zip(self.value(&row)) else {
+            let Some((interval, value)) = interval.zip(self.value(&matched)) else {
                 continue;
             };
             let span = Observation {
@@ -262,8 +278,8 @@ impl OpenVisitor for Observer<'_> {
             };
             let count = |builder: &mut Builder, group| builder.add(group, interval, &span, weight);
             if let Function::Compare(compare) = &aggregation.function {
-                self.compare(compare, &row, &count);
-            } else if let Some(group) = self.group(&row) {
+                self.compare(compare, &matched, &count);
+            } else if let Some(group) = self.group(&matched) {
                 count(&mut self.builder, group);
             }
         }

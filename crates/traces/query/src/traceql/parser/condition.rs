@@ -1,13 +1,10 @@
 //! The grammar within braces. From the loosest binding to the tightest: `&&` and `||`, `!`, comparisons, `+` and `-`,
 //! `*`, `/` and `%`, `^`, and the sign.
 
-use regex::{Regex, RegexBuilder};
+use regex::Regex;
 
-use super::{PATTERNS_MAX, Parsed, Parser};
+use super::{PATTERNS_MAX, Parsed, Parser, pattern, types};
 use crate::traceql::{Arithmetic, Comparison, Expr, Value};
-
-/// The maximum size of a compiled regular expression.
-const REGEX_BYTES_MAX: usize = 1 << 20;
 
 impl Parser<'_> {
     /// A condition in braces.
@@ -55,6 +52,7 @@ impl Parser<'_> {
     }
 
     fn relation(&mut self) -> Parsed<Expr> {
+        let before = self.rest;
         let Some(left) = self.sum()? else {
             return self.missing("a field or a value");
         };
@@ -75,6 +73,15 @@ impl Parser<'_> {
         let Some(right) = self.sum()? else {
             return self.missing("a value");
         };
+        if let Some(expected) = types::mismatch(&left, comparison, &right) {
+            let text = self.since(before);
+            return match self.is_lenient {
+                true => Ok(Expr::TRUE),
+                false => Err(format!(
+                    "the operands of '{text}' have different types; {expected} was expected"
+                )),
+            };
+        }
         let is_nil = |expr: &Expr| matches!(expr, Expr::Constant(Value::Nil));
         let other = match (is_nil(&left), is_nil(&right)) {
             (false, true) => left,
@@ -139,11 +146,7 @@ impl Parser<'_> {
 
     fn arithmetic(&self, left: Expr, operator: Arithmetic, right: Option<Expr>) -> Parsed<Expr> {
         let right = right.ok_or_else(|| self.unexpected("a field or a number"))?;
-        let may_be_number = |expr: &Expr| match expr {
-            Expr::Constant(value) => value.number().is_some(),
-            other => !other.is_condition(),
-        };
-        if !may_be_number(&left) || !may_be_number(&right) {
+        if !types::may_be_number(&left) || !types::may_be_number(&right) {
             return Err("the operands of arithmetic must be numbers or durations".to_owned());
         }
         match Expr::arithmetic(left, operator, right) {
@@ -189,9 +192,7 @@ impl Parser<'_> {
                 "the query has more than {PATTERNS_MAX} regular expressions"
             ));
         }
-        let built = RegexBuilder::new(&format!("^(?s:{pattern})$"))
-            .size_limit(REGEX_BYTES_MAX)
-            .build();
-        built.map_err(|_| format!("'{pattern}' is not a regular expression, or is too large"))
+        let compiled = pattern::compile(pattern);
+        compiled.map_err(|reason| format!("'{pattern}' is not a regular expression: {reason}"))
     }
 }

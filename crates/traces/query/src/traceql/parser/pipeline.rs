@@ -3,7 +3,7 @@
 //! An opening parenthesis can begin any of the first three. One set of rules therefore parses all of them, and each
 //! operator checks the kinds of its operands.
 
-use super::{Parsed, Parser};
+use super::{Parsed, Parser, types};
 use crate::traceql::{
     Aggregate, Aggregation, Arithmetic, Body, Compare, Expr, Field, Function, Hints, Join, Metrics,
     Named, Query, Relation, Scalar, Spans, Value,
@@ -106,7 +106,7 @@ impl Parser<'_> {
                 node = Node::Series(self.ranking(node.series()?)?);
             } else if let Some(function) = self.function()? {
                 let by = match !matches!(function, Function::Compare(_)) && self.eat_word("by") {
-                    true => self.fields(|text, _| text.to_owned())?,
+                    true => self.fields(Field::name)?,
                     false => Vec::new(),
                 };
                 node = Node::Series(Metrics::Aggregation(Box::new(Aggregation {
@@ -191,8 +191,8 @@ impl Parser<'_> {
         if let Some(number) = self.number()? {
             return Ok(Node::Scalar(Scalar::Constant(number)));
         }
-        let before = self.rest;
-        let aggregate = match self.word() {
+        let function = self.word();
+        let aggregate = match function {
             "count" => Aggregate::Count,
             "min" => Aggregate::Min,
             "max" => Aggregate::Max,
@@ -200,28 +200,38 @@ impl Parser<'_> {
             "avg" => Aggregate::Avg,
             _ => return self.stage().map(Node::Spans),
         };
-        self.advance(self.word().len());
-        let of = self.parenthesised(|parser| match aggregate {
-            Aggregate::Count => Ok(Expr::TRUE),
-            _ => parser.expression(),
+        self.advance(function.len());
+        let (name, of) = self.parenthesised(|parser| match aggregate {
+            Aggregate::Count => Ok((String::new(), Expr::TRUE)),
+            _ => parser.argument(),
         })?;
-        let name = self.since(before).to_owned();
+        let name = format!("{function}({name})");
+        if aggregate != Aggregate::Count && !types::may_be_number(&of) {
+            return Err(format!(
+                "the argument of {name} must be a number or a duration"
+            ));
+        }
         Ok(Node::Scalar(Scalar::Aggregate(name, aggregate, of)))
     }
 
-    fn stage(&mut self) -> Parsed<Spans> {
+    /// An expression, and its name in answers.
+    fn argument(&mut self) -> Parsed<(String, Expr)> {
         let before = self.rest;
+        Ok(match self.expression()? {
+            Expr::Field(field) => (field.name(), Expr::Field(field)),
+            other => (self.since(before).to_owned(), other),
+        })
+    }
+
+    fn stage(&mut self) -> Parsed<Spans> {
         if self.eat_word("by") {
-            let value = self.parenthesised(Self::expression)?;
-            Ok(Spans::By(self.since(before).to_owned(), value))
+            let (name, value) = self.parenthesised(Self::argument)?;
+            Ok(Spans::By(format!("by({name})"), value))
         } else if self.eat_word("coalesce") {
             self.parenthesised(|_| Ok(Spans::Coalesce))
         } else if self.eat_word("select") {
-            // Tempo names a selected field without its scope.
-            let name = |text: &str, field: &Field| {
-                let name = field.key().unwrap_or(text.trim_start_matches("span:"));
-                name.to_owned()
-            };
+            // Tempo names a selected attribute without its scope.
+            let name = |field: &Field| field.key().map_or_else(|| field.name(), str::to_owned);
             self.fields(name).map(Spans::Select)
         } else {
             Err(self.unexpected("'{', an aggregate or a function"))
@@ -233,11 +243,11 @@ impl Parser<'_> {
         let arguments: fn(&mut Self) -> Parsed<Function> = match self.word() {
             "rate" => |_| Ok(Function::Rate),
             "count_over_time" => |_| Ok(Function::Count),
-            "min_over_time" => |parser| parser.required_field().map(Function::Min),
-            "max_over_time" => |parser| parser.required_field().map(Function::Max),
-            "sum_over_time" => |parser| parser.required_field().map(Function::Sum),
-            "avg_over_time" => |parser| parser.required_field().map(Function::Avg),
-            "histogram_over_time" => |parser| parser.required_field().map(Function::Histogram),
+            "min_over_time" => |parser| parser.numeric_field().map(Function::Min),
+            "max_over_time" => |parser| parser.numeric_field().map(Function::Max),
+            "sum_over_time" => |parser| parser.numeric_field().map(Function::Sum),
+            "avg_over_time" => |parser| parser.numeric_field().map(Function::Avg),
+            "histogram_over_time" => |parser| parser.numeric_field().map(Function::Histogram),
             "quantile_over_time" => Self::quantiles,
             "compare" => Self::compare,
             _ => return Ok(None),
@@ -247,7 +257,7 @@ impl Parser<'_> {
     }
 
     fn quantiles(&mut self) -> Parsed<Function> {
-        let field = self.required_field()?;
+        let field = self.numeric_field()?;
         self.expect(",")?;
         let mut quantiles = self.list(|parser| {
             let quantile = parser.number()?.and_then(|value| value.number());
@@ -311,12 +321,19 @@ impl Parser<'_> {
         self.field()?.ok_or_else(|| self.unexpected("a field"))
     }
 
-    /// Fields in parentheses. `name` gives a field's name in answers from its text in the query.
-    fn fields(&mut self, name: fn(&str, &Field) -> String) -> Parsed<Vec<Named>> {
+    fn numeric_field(&mut self) -> Parsed<Field> {
+        let field = self.required_field()?;
+        match types::may_be_number(&Expr::Field(field.clone())) {
+            true => Ok(field),
+            false => Err(format!("'{}' is not a number or a duration", field.name())),
+        }
+    }
+
+    /// Fields in parentheses. `name` gives a field's name in answers.
+    fn fields(&mut self, name: fn(&Field) -> String) -> Parsed<Vec<Named>> {
         let named = |parser: &mut Self| {
-            let before = parser.rest;
             let field = parser.required_field()?;
-            let name = name(parser.since(before), &field);
+            let name = name(&field);
             Ok(Named { name, field })
         };
         self.parenthesised(|parser| parser.list(named))
