@@ -2,13 +2,14 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
+use tokio::sync::mpsc;
 
 use crate::limits::Share;
 use crate::problem::Problem;
@@ -72,10 +73,11 @@ fn reserve(received: &mut Vec<u8>, bytes: usize) {
     received.reserve_exact(bytes.min(TRUSTED_RESERVE));
 }
 
-/// The body of a response: some bytes, and trailers for gRPC.
+/// The body of a response: some bytes or a stream of them, and trailers for gRPC.
 #[derive(Debug, Default)]
 pub(crate) struct Reply {
     data: Option<Bytes>,
+    stream: Option<mpsc::Receiver<Bytes>>,
     trailers: Option<HeaderMap>,
 }
 
@@ -83,7 +85,16 @@ impl Reply {
     pub(crate) fn new(data: Bytes) -> Self {
         Reply {
             data: (!data.is_empty()).then_some(data),
+            stream: None,
             trailers: None,
+        }
+    }
+
+    pub(crate) fn streaming(stream: mpsc::Receiver<Bytes>, trailers: HeaderMap) -> Self {
+        Reply {
+            data: None,
+            stream: Some(stream),
+            trailers: Some(trailers),
         }
     }
 
@@ -101,9 +112,13 @@ impl Body for Reply {
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let data = self.data.take().map(Frame::data);
+        let data = match &mut self.stream {
+            Some(stream) => ready!(stream.poll_recv(context)),
+            None => self.data.take(),
+        };
+        let data = data.map(Frame::data);
         let frame = data.or_else(|| self.trailers.take().map(Frame::trailers));
         Poll::Ready(frame.map(Ok))
     }
@@ -113,6 +128,9 @@ impl Body for Reply {
     }
 
     fn size_hint(&self) -> SizeHint {
+        if self.stream.is_some() {
+            return SizeHint::default();
+        }
         SizeHint::with_exact(self.data.as_ref().map_or(0, |data| data.len() as u64))
     }
 }

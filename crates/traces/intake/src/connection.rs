@@ -92,11 +92,11 @@ async fn talk<S: Sink>(
     let limits = &shared.options.limits;
     let io = TokioIo::new(stream);
     let service = service_fn({
-        let shared = shared.clone();
+        let (shared, stop) = (shared.clone(), stop.clone());
         move |mut request: Request<Incoming>| {
             request.extensions_mut().extend(client.clone());
-            let shared = shared.clone();
-            async move { Ok::<_, Infallible>(respond(&shared, request).await) }
+            let (shared, stop) = (shared.clone(), stop.clone());
+            async move { Ok::<_, Infallible>(respond(&shared, request, stop).await) }
         }
     });
     let ended = if is_http2 {
@@ -125,26 +125,34 @@ async fn drive<C: GracefulConnection>(
     connection.await
 }
 
-async fn respond<S: Sink>(shared: &Shared<S>, request: Request<Incoming>) -> Response<Reply> {
+async fn respond<S: Sink>(
+    shared: &Shared<S>,
+    request: Request<Incoming>,
+    stop: watch::Receiver<bool>,
+) -> Response<Reply> {
     if request.version() == Version::HTTP_2 {
-        return answer(shared, request).await;
+        return answer(shared, request, stop).await;
     }
     let deadline = Instant::now() + shared.options.limits.body_timeout;
     let (head, body) = request.into_parts();
     let mut upload = Upload::new(&head.headers, body);
-    let response = answer(shared, Request::from_parts(head, &mut upload)).await;
+    let response = answer(shared, Request::from_parts(head, &mut upload), stop).await;
     // The answer does not wait for a slow upload beyond the deadline.
     let _ = timeout_at(deadline, upload.discard()).await;
     response
 }
 
-async fn answer<S, B>(shared: &Shared<S>, request: Request<B>) -> Response<Reply>
+async fn answer<S, B>(
+    shared: &Shared<S>,
+    request: Request<B>,
+    stop: watch::Receiver<bool>,
+) -> Response<Reply>
 where
     S: Sink,
     B: Body<Data = Bytes> + Unpin,
 {
     if grpc::is_grpc(request.headers()) {
-        grpc::respond(shared, request).await
+        grpc::respond(shared, request, stop).await
     } else {
         otlp_http::respond(shared, request).await
     }

@@ -11,6 +11,8 @@ use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Version};
 use http_body::Body;
 use prost::Message;
+use tokio::sync::watch;
+use tonic::Status;
 
 use crate::body::Reply;
 use crate::compression::{Encoding, SUPPORTED};
@@ -38,13 +40,17 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 /// The gRPC method that is called.
 enum Call {
     Export(Encoding),
-    HealthCheck,
+    Health(Encoding),
     /// The export of something else than traces.
     Drop(Signal),
 }
 
 /// Answers a call.
-pub(crate) async fn respond<S, B>(shared: &Shared<S>, request: Request<B>) -> Response<Reply>
+pub(crate) async fn respond<S, B>(
+    shared: &Shared<S>,
+    request: Request<B>,
+    stop: watch::Receiver<bool>,
+) -> Response<Reply>
 where
     S: Sink,
     B: Body<Data = Bytes> + Unpin,
@@ -52,7 +58,7 @@ where
     let (head, body) = request.into_parts();
     let stats = &shared.options.stats;
     let authorized = match head.uri.path() {
-        health::GRPC_CHECK => Ok(()),
+        health::GRPC_CHECK | health::GRPC_WATCH => Ok(()),
         _ => shared.authorize(&head),
     };
     match authorized.and_then(|()| check(&head)) {
@@ -60,7 +66,26 @@ where
             Ok(accepted) => success(&ExportResponse::new(&accepted)),
             Err(problem) => failure(&problem),
         },
-        Ok(Call::HealthCheck) => success(&health::CheckResponse::new(&shared.sink.readiness())),
+        Ok(Call::Health(encoding)) => {
+            let malformed = |error: prost::DecodeError| Problem::Malformed(error.to_string());
+            let message = shared.health_message(body, encoding).await;
+            match message
+                .and_then(|message| health::CheckRequest::decode(message).map_err(malformed))
+            {
+                Ok(request) if head.uri.path() == health::GRPC_WATCH => {
+                    let statuses = request.watch(shared.sink.clone(), stop);
+                    response(Reply::streaming(statuses, ok()))
+                }
+                Ok(request) if request.is_known() => {
+                    success(&request.answer(shared.sink.readiness().is_ok()))
+                }
+                Ok(_) => {
+                    Status::not_found("no such service; the empty name stands for the collector")
+                        .into_http()
+                }
+                Err(problem) => failure(&problem),
+            }
+        }
         Ok(Call::Drop(signal)) => {
             signal::dropped(signal, stats);
             success(&ExportResponse::default())
@@ -79,9 +104,10 @@ fn check(head: &http::request::Parts) -> Result<Call, Problem> {
     if head.method != Method::POST {
         return Err(Problem::Method("gRPC calls are POST requests"));
     }
+    let encoding = || Encoding::parse(head.headers.get(GRPC_ENCODING));
     match head.uri.path() {
-        EXPORT => Encoding::parse(head.headers.get(GRPC_ENCODING)).map(Call::Export),
-        health::GRPC_CHECK => Ok(Call::HealthCheck),
+        EXPORT => encoding().map(Call::Export),
+        health::GRPC_CHECK | health::GRPC_WATCH => encoding().map(Call::Health),
         path => match Signal::of_grpc(path) {
             Some(signal) => Ok(Call::Drop(signal)),
             None => Err(Problem::Path("no such gRPC service or method")),
@@ -89,14 +115,27 @@ fn check(head: &http::request::Parts) -> Result<Call, Problem> {
     }
 }
 
-fn success(message: &impl Message) -> Response<Reply> {
+/// A message with its header.
+pub(crate) fn frame(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut data = BytesMut::with_capacity(GRPC_HEADER + length);
     data.put_u8(0);
     data.put_u32(length as u32);
     data.extend_from_slice(&message.encode_to_vec());
-    let trailers = HeaderMap::from_iter([(GRPC_STATUS, HeaderValue::from_static("0"))]);
-    let mut response = Response::new(Reply::with_trailers(data.freeze(), trailers));
+    data.freeze()
+}
+
+/// The trailers of a call that has succeeded.
+fn ok() -> HeaderMap {
+    HeaderMap::from_iter([(GRPC_STATUS, HeaderValue::from_static("0"))])
+}
+
+fn success(message: &impl Message) -> Response<Reply> {
+    response(Reply::with_trailers(frame(message), ok()))
+}
+
+fn response(reply: Reply) -> Response<Reply> {
+    let mut response = Response::new(reply);
     response.headers_mut().insert(CONTENT_TYPE, GRPC);
     response
 }

@@ -19,6 +19,9 @@ use crate::{Sink, Transport};
 /// JSON that is parsed on the spot; more goes to a thread of its own, so as not to hold up others.
 const JSON_INLINE: usize = 256 << 10;
 
+/// The longest request of a health check, which has only the name of a service.
+const HEALTH_BYTES_MAX: usize = 1 << 10;
+
 /// gRPC's header of a message: whether it is compressed, and its length.
 pub(crate) const GRPC_HEADER: usize = 5;
 
@@ -135,6 +138,25 @@ impl<S: Sink> Shared<S> {
             self.sink.accept(batch, from).await?;
         }
         Ok(accepted)
+    }
+
+    /// Receives the message of a health check. It does not count against the buffers, so a busy server still answers.
+    pub(crate) async fn health_message<B>(
+        &self,
+        body: B,
+        encoding: Encoding,
+    ) -> Result<Bytes, Problem>
+    where
+        B: Body<Data = Bytes> + Unpin,
+    {
+        let mut share = Budget::new(usize::MAX).share();
+        let after = self.options.limits.body_timeout;
+        let received = timeout(after, receive(body, HEALTH_BYTES_MAX, &mut share)).await;
+        let received = received.map_err(|_| Problem::Slow { after })??;
+        let (message, encoding) = grpc_message(received, encoding)?;
+        encoding
+            .decompress(message, HEALTH_BYTES_MAX, &mut share)
+            .await
     }
 
     async fn receive<B>(

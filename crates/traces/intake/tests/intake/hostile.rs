@@ -222,7 +222,7 @@ async fn wrong_content_type_method_path_and_encoding() {
         .await;
     assert_eq!(answer.code, 12);
     assert_eq!(answer.headers["grpc-accept-encoding"], SUPPORTED);
-    for path in ["/", "/grpc.health.v1.Health/Watch"] {
+    for path in ["/", "/grpc.health.v1.Health/Other"] {
         let answer = server.call(path, &[], &framed(b"")).await;
         assert_eq!(answer.code, 12, "{path}: {answer:?}");
         assert!(!answer.message.is_empty());

@@ -47,7 +47,10 @@ async fn health_checks_are_answered_by_readiness() {
     }
 
     *server.sink.unready.lock().unwrap() = Some("the disk is full");
-    let check = server.call(HEALTH, &[], &framed(b"\x0a\x03any")).await;
+    let unknown = server.call(HEALTH, &[], &framed(b"\x0a\x03any")).await;
+    assert_eq!(unknown.code, 5);
+    let name = b"\x0a\x33opentelemetry.proto.collector.trace.v1.TraceService";
+    let check = server.call(HEALTH, &[], &framed(name)).await;
     assert_eq!((check.code, &check.data[5..]), (0, &b"\x08\x02"[..]));
     let answer = server.http("GET /", "", b"").await;
     assert_eq!(
@@ -56,6 +59,39 @@ async fn health_checks_are_answered_by_readiness() {
     );
     assert_eq!(server.http("GET /healthz", "", b"").await.status, 200);
     assert_eq!(counted(&server), 0);
+}
+
+#[tokio::test]
+async fn a_health_watch_reports_each_change_and_ends_with_the_server() {
+    let mut server = Server::start(Limits::default()).await;
+    let (mut client, connection) = h2::client::handshake(server.connect().await).await.unwrap();
+    tokio::spawn(connection);
+    let mut watch = async |message: &[u8]| {
+        let request = http::Request::post("http://collector/grpc.health.v1.Health/Watch");
+        let request = request.header("content-type", "application/grpc");
+        let (response, mut body) = client
+            .send_request(request.body(()).unwrap(), false)
+            .unwrap();
+        body.send_data(framed(message).into(), true).unwrap();
+        response.await.unwrap().into_body()
+    };
+    let (mut own, mut unknown) = (watch(b"").await, watch(b"\x0a\x03any").await);
+    // The last byte of a message is the status: SERVING, NOT_SERVING or SERVICE_UNKNOWN.
+    let status = async |stream: &mut h2::RecvStream| {
+        let messages = stream.data().await?.unwrap();
+        messages.last().copied()
+    };
+    assert_eq!(status(&mut unknown).await, Some(3));
+    assert_eq!(status(&mut own).await, Some(1));
+    for (unready, expected) in [(Some("the disk is full"), 2), (None, 1)] {
+        *server.sink.unready.lock().unwrap() = unready;
+        assert_eq!(status(&mut own).await, Some(expected));
+    }
+    server.stop();
+    assert_eq!(status(&mut own).await, Some(2));
+    assert_eq!(status(&mut own).await, None);
+    assert_eq!(own.trailers().await.unwrap().unwrap()["grpc-status"], "0");
+    server.ended().await;
 }
 
 #[tokio::test]
