@@ -39,6 +39,7 @@
 
 mod answer;
 mod client;
+mod connections;
 mod pace;
 mod part;
 mod refused;
@@ -82,6 +83,7 @@ pub enum Protocol {
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `http://host:4317` for gRPC, `http://host:4318/v1/traces` for HTTP; the HTTP path defaults to `/v1/traces`.
+    /// With `https://`, the backend needs a certificate from one of the system's CAs, or from those in `SSL_CERT_FILE`.
     pub endpoint: String,
     /// gRPC or HTTP.
     pub protocol: Protocol,
@@ -140,7 +142,7 @@ impl Config {
     ///
     /// If the endpoint or a header cannot be used.
     pub fn check(&self) -> Result<(), ForwardError> {
-        client::target(self).map(drop)
+        Client::new(self).map(drop)
     }
 }
 
@@ -232,11 +234,7 @@ impl Forwarder {
         source: Arc<dyn Source>,
         runtime: &Handle,
     ) -> Result<Self, ForwardError> {
-        let client = {
-            // The client's pool and timers belong to a runtime.
-            let _entered = runtime.enter();
-            Client::new(&config)?
-        };
+        let client = Client::new(&config)?;
         let refused = Refused::open(dir.join("refused"), config.refused_bytes);
         let refused = refused.map_err(ForwardError::Refused)?;
         let queue = Arc::new(Queue::open(

@@ -14,12 +14,10 @@ use flate2::write::GzEncoder;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, TE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tonic::{Code, Status};
 
 use super::answer::{Failure, Kind, Taken, taken};
+use super::connections::Connections;
 use super::{Config, ForwardError, Protocol};
 
 const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
@@ -31,12 +29,9 @@ const ANSWER_BYTES: usize = 256 << 10;
 /// Compression of a message of gRPC, and its length.
 const GRPC_PREFIX_BYTES: usize = 5;
 
-/// A connection that was silent for so long is asked whether it is alive.
-const KEEP_ALIVE: Duration = Duration::from_secs(20);
-
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    http: legacy::Client<HttpConnector, Full<Bytes>>,
+    connections: Connections,
     uri: Uri,
     headers: HeaderMap,
     protocol: Protocol,
@@ -45,19 +40,9 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(config: &Config) -> Result<Self, ForwardError> {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(config.timeout));
-        connector.set_nodelay(true);
-        let http = legacy::Client::builder(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .pool_timer(TokioTimer::new())
-            .http2_only(config.protocol == Protocol::Grpc)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .http2_keep_alive_timeout(config.timeout)
-            .build(connector);
-        let (uri, headers) = target(config)?;
+        let (uri, headers) = (uri(config)?, headers(config)?);
         Ok(Client {
-            http,
+            connections: Connections::new(config, &uri)?,
             uri,
             headers,
             protocol: config.protocol,
@@ -79,7 +64,7 @@ impl Client {
     }
 
     async fn answer(&self, request: Request<Full<Bytes>>) -> Result<Taken, Failure> {
-        let response = self.http.request(request).await.map_err(|error| {
+        let response = self.connections.request(request).await.map_err(|error| {
             if error.is_connect() {
                 Failure::unanswered(causes(&error))
             } else {
@@ -181,11 +166,6 @@ fn is_grpc(headers: &HeaderMap) -> bool {
     content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
 }
 
-/// Where requests go, and with which headers.
-pub(crate) fn target(config: &Config) -> Result<(Uri, HeaderMap), ForwardError> {
-    Ok((uri(config)?, headers(config)?))
-}
-
 fn uri(config: &Config) -> Result<Uri, ForwardError> {
     let problem = |problem: String| ForwardError::Endpoint {
         endpoint: config.public_endpoint(),
@@ -196,9 +176,8 @@ fn uri(config: &Config) -> Result<Uri, ForwardError> {
         .parse()
         .map_err(|error: http::uri::InvalidUri| problem(error.to_string()))?;
     match uri.scheme_str() {
-        Some("http") => {}
-        Some("https") => return Err(problem("TLS is not supported yet".to_owned())),
-        _ => return Err(problem("it must begin with http://".to_owned())),
+        Some("http" | "https") => {}
+        _ => return Err(problem("it must begin with http:// or https://".to_owned())),
     }
     let path = match (config.protocol, uri.path()) {
         (Protocol::Grpc, _) => GRPC_PATH,

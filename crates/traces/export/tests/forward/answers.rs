@@ -198,13 +198,7 @@ async fn a_configuration_that_cannot_work_is_refused() {
         Forwarder::open(dir.path(), config, &Handle::current()).map(drop)
     };
     let plain = ("x-tenant", "acme");
-    for endpoint in [
-        "",
-        "127.0.0.1:4317",
-        "https://localhost:4317",
-        "ftp://localhost",
-        "http://a b",
-    ] {
+    for endpoint in ["", "127.0.0.1:4317", "ftp://localhost", "http://a b"] {
         let error = opened(endpoint, plain).unwrap_err();
         assert!(
             matches!(error, ForwardError::Endpoint { .. }),

@@ -7,3 +7,4 @@ mod backend;
 mod durability;
 mod slow;
 mod support;
+mod tls;
