@@ -1,6 +1,6 @@
 //! Writes traces to Parquet files, in a local directory or on an object store.
 //!
-//! DuckDB, DataFusion, Spark and ClickHouse read them without any Quorate software:
+//! DuckDB and Spark read them without any Quorate software:
 //!
 //! ```sql
 //! SELECT service, name, count(*), quantile_cont(duration_ns, 0.99) / 1e6 AS p99_ms

@@ -11,6 +11,8 @@ const WRITER_FILE: &str = "writer";
 
 /// The longest value of a partition. File systems allow 255 bytes for a name.
 const VALUE_BYTES_MAX: usize = 240;
+/// The length of the hyphen and the checksum at the end of a value that was cut.
+const CHECKSUM_BYTES: usize = 9;
 
 /// How the files of an archive are arranged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,10 +70,8 @@ impl Naming {
             return format!("{hour}/{writer}{stem}.parquet");
         }
         // Services that differ only in case share a directory on some file systems.
-        let mut checksum = flate2::Crc::new();
-        checksum.update(service.as_bytes());
-        let checksum = checksum.sum();
-        format!("{hour}/service={service}/{writer}{stem}-{checksum:08x}.parquet")
+        let checksum = checksum(service);
+        format!("{hour}/service={service}/{writer}{stem}-{checksum}.parquet")
     }
 }
 
@@ -83,30 +83,38 @@ pub(crate) fn hour_partition(time_ms: u64) -> String {
     time.format("date=%Y-%m-%d/hour=%H").to_string()
 }
 
-/// A service's name as the value of a partition: percent-encoded as Hive does, and cut if it is too long.
+/// A service's name as the value of a partition.
+///
+/// Only ASCII is percent-encoded, as in Hive: Spark decodes each escape to a character of its own. Readers prefer the partition to
+/// the column of the same name, so a name that is too long ends in a checksum, which keeps it apart from others.
 pub(crate) fn service_value(service: &str) -> String {
     if service.is_empty() {
         return "__HIVE_DEFAULT_PARTITION__".to_owned();
     }
     // DuckDB would read this name as a missing value.
     let is_null = service.eq_ignore_ascii_case("null");
-    let mut value = String::new();
+    let (mut value, mut cut) = (String::new(), 0);
     for character in service.chars() {
-        let before = value.len();
-        if !is_null && (character.is_ascii_alphanumeric() || "-_.".contains(character)) {
+        let is_plain = character.is_ascii_alphanumeric() || "-_.".contains(character);
+        if !character.is_ascii() || (is_plain && !is_null) {
             value.push(character);
         } else {
-            for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-                // Writing to a string does not fail.
-                let _ = write!(value, "%{byte:02X}");
-            }
+            // Writing to a string does not fail.
+            let _ = write!(value, "%{:02X}", u32::from(character));
         }
-        if value.len() > VALUE_BYTES_MAX {
-            value.truncate(before);
-            break;
+        if value.len() + CHECKSUM_BYTES <= VALUE_BYTES_MAX {
+            cut = value.len();
+        } else if value.len() > VALUE_BYTES_MAX {
+            return format!("{}-{}", &value[..cut], checksum(service));
         }
     }
     value
+}
+
+fn checksum(text: &str) -> String {
+    let mut checksum = flate2::Crc::new();
+    checksum.update(text.as_bytes());
+    format!("{:08x}", checksum.sum())
 }
 
 #[cfg(test)]
@@ -116,9 +124,11 @@ mod tests {
     #[test]
     fn a_service_name_cannot_leave_its_directory_or_exceed_a_file_name() {
         assert_eq!(service_value("cart-v1.2_a"), "cart-v1.2_a");
-        assert_eq!(service_value("../a=b %é"), "..%2Fa%3Db%20%25%C3%A9");
+        assert_eq!(service_value("../a=b %é"), "..%2Fa%3Db%20%25é");
         assert_eq!(service_value("Null"), "%4E%75%6C%6C");
-        let long = service_value(&format!("a{}", "é".repeat(500)));
-        assert_eq!(long, format!("a{}", "%C3%A9".repeat(39)));
+        assert_eq!(service_value(&"服".repeat(80)), "服".repeat(80));
+        let [one, other] = ["a", "b"].map(|end| service_value(&("服".repeat(80) + end)));
+        assert!(one != other && one.starts_with(&"服".repeat(77)));
+        assert_eq!(one.len(), VALUE_BYTES_MAX);
     }
 }

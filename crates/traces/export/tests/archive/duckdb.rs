@@ -1,7 +1,8 @@
 //! Files as DuckDB reads them, which has nothing of ours: `ask_duckdb.py` asks.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 
 use opentelemetry_proto::tonic::trace::v1::Span;
 
@@ -9,10 +10,9 @@ use crate::support::{Place, full_span, hasty, later, offer, sealed, trace, until
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duckdb_reads_counts_maps_lists_and_times() {
-    if Command::new("python3").arg("--version").output().is_err() {
-        println!("SKIPPED: there is no python3 to run DuckDB with");
+    let Some(python) = python("duckdb") else {
         return;
-    }
+    };
     let place = Place::new();
     let archive = place.open(hasty());
     let traces: Vec<_> = (1..=500).map(trace).collect();
@@ -24,7 +24,6 @@ async fn duckdb_reads_counts_maps_lists_and_times() {
     offer(&archive, &[later(sealed(vec![full]), 1)]);
     until_archived(&archive).await;
 
-    let python = python(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("duckdb"));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/archive/ask_duckdb.py");
     let asked = Command::new(python)
         .arg(script)
@@ -38,23 +37,29 @@ async fn duckdb_reads_counts_maps_lists_and_times() {
     assert!(asked.status.success(), "{out}{err}");
 }
 
-/// The Python of a virtual environment that has DuckDB; made the first time.
-fn python(environment: &Path) -> std::path::PathBuf {
+/// The Python of a virtual environment that has the package, and `pytz` for DuckDB; `None` if Python is not installed.
+pub(crate) fn python(package: &str) -> Option<PathBuf> {
+    // Tests share the environment, which the first one creates.
+    static INSTALLING: Mutex<()> = Mutex::new(());
+    let _installing = INSTALLING.lock().unwrap();
+    let environment = Path::new(env!("CARGO_TARGET_TMPDIR")).join(package);
     let python = environment.join("bin/python");
-    let has_duckdb = Command::new(&python)
-        .args(["-c", "import duckdb, pytz"])
-        .output();
-    if has_duckdb.is_ok_and(|run| run.status.success()) {
-        return python;
+    let import = format!("import {package}, pytz");
+    let imported = Command::new(&python).args(["-c", &import]).output();
+    if imported.is_ok_and(|run| run.status.success()) {
+        return Some(python);
     }
-    let made = Command::new("python3")
+    let Ok(made) = Command::new("python3")
         .args(["-m", "venv"])
         .arg(environment)
         .status()
-        .unwrap();
+    else {
+        println!("SKIPPED: there is no python3 to run {package} with");
+        return None;
+    };
     assert!(made.success(), "python3 -m venv");
-    let install = ["-m", "pip", "install", "--quiet", "duckdb", "pytz"];
+    let install = ["-m", "pip", "install", "--quiet", package, "pytz"];
     let installed = Command::new(&python).args(install).status().unwrap();
-    assert!(installed.success(), "pip install duckdb");
-    python
+    assert!(installed.success(), "pip install {package}");
+    Some(python)
 }

@@ -4,6 +4,7 @@
 
 mod duckdb;
 mod files;
+mod manual;
 mod once;
 mod rows;
 mod s3;

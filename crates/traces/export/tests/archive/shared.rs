@@ -25,13 +25,13 @@ impl Source for NoStore {
 }
 
 /// An archive whose files end only when it is flushed.
-fn open(place: &Place, layout: Layout, writer: &str) -> Archive {
+pub(crate) fn open(place: &Place, layout: Layout, writer: &str) -> Archive {
     let url = format!("file://{}", place.files().display());
     let (dir, runtime) = (place.queue().join(writer), Handle::current());
     Archive::open_as(layout, &dir, &url, config(), Arc::new(NoStore), &runtime).unwrap()
 }
 
-fn of_service(id: u128, service: &str) -> Sealed {
+pub(crate) fn of_service(id: u128, service: &str) -> Sealed {
     let mut trace = trace(id);
     let mut data = TracesData::decode(trace.spans).unwrap();
     let resource = data.resource_spans[0].resource.as_mut().unwrap();
@@ -70,8 +70,8 @@ async fn each_service_gets_a_file_whatever_its_name() {
         .iter()
         .map(|it| it.split('/').nth(2).unwrap())
         .collect();
-    let cut = format!("service={}", &long[..240]);
-    assert_eq!(partitions, ["service=..%2Fup", "service=cart", &cut]);
+    assert_eq!(partitions[..2], ["service=..%2Fup", "service=cart"]);
+    assert!(partitions[2] != partitions[3] && partitions[3].contains(&long[..200]));
     assert_eq!(place.spans(), spans_of(1..=5));
 }
 
