@@ -65,7 +65,7 @@ pub struct FromActor<A: Actor> {
     saved: Option<A::Storage>,
     /// The open random choices, sorted by key.
     choices: Vec<(String, Vec<A::Random>)>,
-    /// Undelivered messages of the actor to itself, sorted by hash.
+    /// Undelivered messages of the actor to itself: sorted by hash, or oldest first if their order is kept.
     own: Vec<A::Msg>,
 }
 
@@ -160,8 +160,12 @@ impl<A: SharedActor> FromActor<A> {
                 let has_hash = |message: &A::Msg| fixed_hash(message) == hash;
                 if let Some(place) = self.own.iter().position(has_hash) {
                     let message = self.own.remove(place);
-                    if self.own.iter().any(has_hash) {
-                        fx.arm(timer, 0..=0);
+                    let next = match config.is_ordered {
+                        true => self.own.first(),
+                        false => self.own.iter().find(|message| has_hash(message)),
+                    };
+                    if let Some(next) = next {
+                        fx.arm(ActorTimer(Due::OwnMessage(fixed_hash(next))), 0..=0);
                     }
                     self.receive(config, id, message, fx);
                 }
@@ -170,7 +174,7 @@ impl<A: SharedActor> FromActor<A> {
     }
 
     /// Runs one of the actor's handlers. `report` is output only if the handler does something, because `ActorModel`
-    /// records no other delivery in its history.
+    /// records no other delivery in its history, except on an ordered network.
     fn handle<M: Wraps<A>>(
         &mut self,
         config: &ActorConfig<A>,
@@ -180,7 +184,7 @@ impl<A: SharedActor> FromActor<A> {
     ) {
         let (mut state, mut out) = (Cow::Borrowed(&self.state), Out::new());
         handler(&mut state, &mut out);
-        if is_no_op(&state, &out) {
+        if is_no_op(&state, &out) && !config.is_ordered {
             return;
         }
         if let Cow::Owned(state) = state {
@@ -246,9 +250,14 @@ impl<A: SharedActor> FromActor<A> {
         if dst == src {
             // A machine's own messages overtake all others, which would hide orders that `ActorModel` explores.
             let hash = fixed_hash(&msg);
-            let place = self.own.partition_point(|other| fixed_hash(other) <= hash);
+            let place = match config.is_ordered {
+                true => self.own.len(),
+                false => self.own.partition_point(|other| fixed_hash(other) <= hash),
+            };
             self.own.insert(place, msg);
-            fx.arm(ActorTimer(Due::OwnMessage(hash)), 0..=0);
+            if place == 0 || !config.is_ordered {
+                fx.arm(ActorTimer(Due::OwnMessage(hash)), 0..=0);
+            }
         } else if let Some(node) = config.node_of(dst) {
             fx.send(node, PeerMessage::new(msg));
         }

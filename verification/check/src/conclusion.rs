@@ -3,6 +3,7 @@
 use crate::matrix::{counted, rows};
 use crate::table::{Steps, failures};
 use crate::{Engine, Run};
+use quorate_model::NARROWED;
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
@@ -33,6 +34,12 @@ impl Display for Summary<'_> {
                 verdict(&runs),
                 extent(&runs)
             )?;
+            let narrowed = runs
+                .iter()
+                .filter_map(|run| Some((&run.part, narrowing(run)?)));
+            for (part, note) in BTreeSet::from_iter(narrowed) {
+                writeln!(f, "{:width$}  `{part}` is {note}", "")?;
+            }
         }
         failures(f, self.0, Steps::Few)
     }
@@ -45,7 +52,21 @@ pub fn conclusion(runs: &[Run]) -> String {
         0..=NAMES_MAX => Vec::from_iter(protocols).join(", "),
         count => format!("{count} protocols"),
     };
-    format!("{}; {protocols} checked, {}", verdict(runs), extent(runs))
+    let narrowed = match runs.iter().any(|run| narrowing(run).is_some()) {
+        true => format!("; {NARROWED}"),
+        false => String::new(),
+    };
+    format!(
+        "{}; {protocols} checked, {}{narrowed}",
+        verdict(runs),
+        extent(runs)
+    )
+}
+
+/// The note of a safety check that covers less than the stateright model that it was converted from.
+fn narrowing(run: &Run) -> Option<&String> {
+    let mut notes = run.assumed.iter().filter(|_| run.engine == Engine::Safety);
+    notes.find(|note| note.starts_with(NARROWED))
 }
 
 pub(crate) fn verdict(runs: &[Run]) -> String {

@@ -455,8 +455,24 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         reached.chain(requests).chain(counts).chain(sums).collect()
     }
 
+    fn has_ordered_links(&self) -> bool {
+        self.protocol.is_ordered()
+    }
+
     fn tolerates(&self, kind: Kind) -> bool {
-        !self.left_out.contains(&kind)
+        let is_ordered = self.protocol.is_ordered();
+        let is_impossible = match kind {
+            Kind::Duplication | Kind::Replay => is_ordered,
+            // The simulator drops the messages to a node that is down, so a crash is a loss too.
+            Kind::Loss
+            | Kind::Partition
+            | Kind::OneWay
+            | Kind::Ring
+            | Kind::Crash
+            | Kind::SyncError => is_ordered && !self.protocol.loses_messages(),
+            _ => false,
+        };
+        !is_impossible && !self.left_out.contains(&kind)
     }
 
     fn loses_disks(&self) -> bool {

@@ -23,12 +23,12 @@ use stateright::actor::{Envelope, Network};
 use stateright::{Model, Path};
 use std::hash::Hash;
 
-/// The name of the property that a safety check of the actor model adds, on the [`ActorNetwork::Unordered`] network: its
+/// The name of the property that a safety check of the actor model adds, on the protocol's own network: its
 /// nodes reach exactly the combinations of machines, disks, timers and unsynced records that those of
 /// [`System`](crate::System) reach.
 pub const SAME_STATES: &str = "both models reach the same machine and disk states";
 
-/// One of stateright's networks. All of them lose messages.
+/// One of stateright's networks. All of them lose messages. A protocol with ordered links always runs on its own network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ActorNetwork {
@@ -43,6 +43,15 @@ pub enum ActorNetwork {
 }
 
 impl ActorNetwork {
+    /// The network on which the actor model of `protocol` behaves as [`System`](crate::System) does.
+    pub(crate) fn of<P: crate::Protocol>(protocol: &P) -> Self {
+        match (protocol.is_ordered(), protocol.keeps_delivered()) {
+            (true, _) => ActorNetwork::Ordered,
+            (false, true) => ActorNetwork::Duplicating,
+            (false, false) => ActorNetwork::Unordered,
+        }
+    }
+
     /// The network's name.
     pub fn text(self) -> &'static str {
         match self {

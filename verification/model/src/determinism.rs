@@ -140,11 +140,12 @@ impl<P: Protocol> System<P> {
 
     /// Both results in words, if they differ.
     fn difference(&self, one: &Played<P>, other: &Played<P>) -> Option<String> {
-        let count =
-            |played: &Played<P>, sent| played.sent.iter().filter(|one| *one == sent).count();
-        let has_same_messages = one.sent == other.sent
-            || one.sent.len() == other.sent.len()
-                && (one.sent.iter()).all(|sent| count(one, sent) == count(other, sent));
+        let in_network = |played: &Played<P>| {
+            let mut sent = played.sent.clone();
+            crate::links::sort(&mut sent, self.protocol.is_ordered());
+            sent
+        };
+        let has_same_messages = one.sent == other.sent || in_network(one) == in_network(other);
         if one.after == other.after && has_same_messages {
             return None;
         }

@@ -23,7 +23,7 @@
 //!   built-in one about disks reads the network, and that one wants to see the message. Only when
 //!   the network holds more than its bound must it lose something, and then every choice is
 //!   explored. Nothing needs to be done either about a delivery that changes nothing: the message
-//!   stays.
+//!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link arrives or is lost.
 //! - **A timer fires**, if it is armed. Ticks mean nothing here, so more orders are explored than
 //!   clocks allow, and no property may rest on durations.
 //! - **A sync completes**: the records of the oldest unsynced step become durable and what waited
@@ -70,6 +70,7 @@ mod erased;
 mod explore;
 mod known_bad_design;
 mod linearizable;
+mod links;
 pub mod liveness;
 mod memory;
 mod mutant_search;
@@ -104,6 +105,7 @@ pub use coverage::{Category, Coverage, Covered};
 pub use declared::Declared;
 pub use explore::{Explorable, explore, explore_all};
 pub use known_bad_design::{KnownBadDesign, Specimen};
+pub use links::{DUPLICATING, NARROWED, ORDERED};
 pub use liveness::{
     Liveness, LivenessError, LivenessFinding, LivenessReport, Pattern, check_liveness,
     check_liveness_covered,

@@ -82,6 +82,45 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         false
     }
 
+    /// Whether the messages from one node to another arrive in the order in which they were sent, as they do over TCP.
+    ///
+    /// [`Protocol::copies`] does not apply to ordered links, and a run that exceeds [`Bounds::in_flight`] is cut off.
+    fn is_ordered(&self) -> bool {
+        false
+    }
+
+    /// Whether the loss of a message is a step of a safety check. By default it is on ordered links, because a connection
+    /// can break; return false for links that never lose a message. An unordered network needs no such step unless a
+    /// property reads it, because there a message is lost by never arriving.
+    fn loses_messages(&self) -> bool {
+        self.is_ordered()
+    }
+
+    /// Whether a delivered message stays in flight, as on stateright's duplicating network.
+    #[doc(hidden)]
+    fn keeps_delivered(&self) -> bool {
+        false
+    }
+
+    /// Whether [`Bounds::crashes`] limits the nodes that are down together in a safety check, as stateright's
+    /// `max_crashes` does, instead of the crashes of a run.
+    #[doc(hidden)]
+    fn repeats_crashes(&self) -> bool {
+        false
+    }
+
+    /// The limits that the protocol has and the model that it was converted from has not.
+    #[doc(hidden)]
+    fn narrowed(&self) -> Option<String> {
+        None
+    }
+
+    /// Whether traces list this output.
+    #[doc(hidden)]
+    fn shows_output(&self, _output: &<Self::Machine as Machine>::Output) -> bool {
+        true
+    }
+
     /// The clients before the first request.
     fn clients(&self) -> Self::Clients;
 
@@ -282,7 +321,7 @@ pub struct Bounds {
     pub duplications: u8,
     /// Messages in flight. Beyond it the network must lose some, and every choice is explored: it
     /// covers all runs in which, at any moment, at most so many of the messages in flight will ever
-    /// be delivered.
+    /// be delivered. On [ordered links](Protocol::is_ordered), runs with more are cut off.
     pub in_flight: usize,
     /// Steps of a node whose records are not durable yet. Runs with more are cut off.
     pub unsynced: usize,

@@ -73,6 +73,8 @@ pub struct Scenario<M: Machine> {
     bounds: Bounds,
     promises_max: usize,
     copies_max: usize,
+    is_ordered: bool,
+    loses_messages: bool,
     lost_disks: u8,
     within: Vec<(&'static str, Limit<M>)>,
     omitted: Vec<&'static str>,
@@ -224,6 +226,8 @@ impl<M: Machine> Scenario<M> {
             bounds: Bounds::default(),
             promises_max: PROMISES_MAX,
             copies_max: COPIES_MAX,
+            is_ordered: false,
+            loses_messages: false,
             lost_disks: 0,
             within: Vec::new(),
             omitted: Vec::new(),
@@ -257,7 +261,29 @@ impl<M: Machine> Scenario<M> {
     /// while it is in flight is the same message, which saves many states if a protocol repeats its requests.
     pub fn copies(mut self, limit: usize) -> Self {
         self.copies_max = limit.max(1);
-        self.named(COPIES, limit)
+        match self.is_ordered {
+            true => self,
+            false => self.named(COPIES, limit),
+        }
+    }
+
+    /// Makes the messages from one node to another arrive in the order in which they were sent, as they do over TCP. Any
+    /// of them can still be lost, because a connection can break. See [`Protocol::is_ordered`].
+    pub fn ordered(mut self) -> Self {
+        self.bounds.own.retain(|(name, _)| *name != COPIES);
+        Scenario {
+            is_ordered: true,
+            loses_messages: true,
+            ..self
+        }
+    }
+
+    /// [`Scenario::ordered`] on links that lose no message, not even one to a node that is down.
+    pub fn ordered_without_losses(self) -> Self {
+        Scenario {
+            loses_messages: false,
+            ..self.ordered()
+        }
     }
 
     /// Lets this many disks be lost in a run; none by default. See [`Protocol::lost_disks`].
@@ -533,6 +559,14 @@ impl<M: Machine> Protocol for Scenario<M> {
 
     fn lost_disks(&self) -> u8 {
         self.lost_disks
+    }
+
+    fn is_ordered(&self) -> bool {
+        self.is_ordered
+    }
+
+    fn loses_messages(&self) -> bool {
+        self.loses_messages
     }
 
     fn clients(&self) -> History<M> {

@@ -16,7 +16,8 @@ use std::sync::Arc;
 pub struct State<P: Protocol> {
     pub(crate) nodes: Box<[Cached<Node<P::Machine>>]>,
     /// A set, sorted by sender, receiver and hash, so that equal networks are equal lists and
-    /// offer equal actions in the same order. A path is kept as the indices of its actions.
+    /// offer equal actions in the same order. A path is kept as the indices of its actions. The messages of an
+    /// ordered link are not sorted by hash, but oldest first.
     pub(crate) network: Vec<Cached<Envelope<P::Machine>>>,
     pub(crate) clients: Cached<P::Clients>,
     pub(crate) spent: Spent,
@@ -230,15 +231,9 @@ impl<P: Protocol> State<P> {
         self.nodes().filter_map(Node::machine)
     }
 
-    /// The messages in flight.
+    /// The messages in flight; those of an ordered link oldest first.
     pub fn network(&self) -> impl ExactSizeIterator<Item = &Envelope<P::Machine>> {
         self.network.iter().map(|envelope| &**envelope)
-    }
-
-    /// The messages in flight, equal ones once.
-    pub(crate) fn distinct_network(&self) -> impl Iterator<Item = &Cached<Envelope<P::Machine>>> {
-        let equal = self.network.chunk_by(|one, other| one == other);
-        equal.filter_map(<[_]>::first)
     }
 
     /// The clients and what they saw.

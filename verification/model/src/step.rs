@@ -4,7 +4,7 @@ use crate::cached::fixed_hash;
 use crate::pool::Parts;
 use crate::recent::Played;
 use crate::state::{Envelope, Node, State, Up};
-use crate::{Cached, Protocol, Request};
+use crate::{Cached, Protocol, Request, links};
 use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
 use std::any::Any;
 use std::collections::VecDeque;
@@ -189,8 +189,11 @@ pub(crate) fn apply<P: Protocol>(
     // differs only by its absence. Whatever that state can do, this one can do too: its network is
     // larger by one message, which may stay undelivered for ever, and which the network may lose
     // when it is full. Only `backed` reads the network, and wants every message there.
-    let is_consumed =
-        || matches!(action, Action::Deliver(one) if protocol.is_consumed(before, one));
+    let is_consumed = || match action {
+        Action::Deliver(_) if protocol.keeps_delivered() => false,
+        Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),
+        _ => false,
+    };
     if sent.is_empty() && played.after == played.before && !is_consumed() {
         return None;
     }
@@ -206,9 +209,9 @@ pub(crate) fn apply<P: Protocol>(
     network.extend(alive.cloned());
     let mut spent = before.spent;
     match action {
-        Action::Deliver(envelope) => take(&mut network, envelope),
+        Action::Deliver(envelope) if !protocol.keeps_delivered() => take(&mut network, envelope),
         Action::Duplicate(_) => spent.duplications += 1,
-        Action::Crash(_) => spent.crashes += 1,
+        Action::Crash(_) => spent.crashes = crashes_after(protocol, spent.crashes),
         Action::LoseDisk(_) => spent.lost_disks += 1,
         _ => {}
     }
@@ -234,6 +237,15 @@ pub(crate) fn apply<P: Protocol>(
     Some(state)
 }
 
+/// The count of crashes after one more. If crashes repeat without limit, the count stops at the bound, so that there are
+/// finitely many states.
+pub(crate) fn crashes_after<P: Protocol>(protocol: &P, before: u8) -> u8 {
+    match protocol.repeats_crashes() && before >= protocol.bounds().crashes {
+        true => before,
+        false => before.saturating_add(1),
+    }
+}
+
 fn node_id<P: Protocol>(protocol: &P, index: usize) -> NodeId {
     protocol.nodes()[index]
 }
@@ -249,6 +261,10 @@ fn take<M: Machine>(network: &mut Vec<Cached<Envelope<M>>>, envelope: &Cached<En
 }
 
 fn send<P: Protocol>(protocol: &P, state: &mut State<P>, sent: &[Cached<Envelope<P::Machine>>]) {
+    if protocol.is_ordered() {
+        state.network.extend_from_slice(sent);
+        return links::sort(&mut state.network, true);
+    }
     for envelope in sent {
         let order = envelope.order();
         let position = state.network.partition_point(|other| other.order() < order);

@@ -43,7 +43,7 @@ pub(crate) const BUSY: &str = "waiting promises before a step";
 /// How often something may happen in a run.
 #[derive(Clone, Copy)]
 struct Limits {
-    crashes: u8,
+    may_crash: bool,
     duplications: u8,
     /// Whether the bounds count that say who takes an event: [`Protocol::fires`] and [`Protocol::is_busy`].
     events: bool,
@@ -52,7 +52,7 @@ struct Limits {
 impl Limits {
     /// As often as can be counted.
     const NONE: Limits = Limits {
-        crashes: u8::MAX,
+        may_crash: true,
         duplications: u8::MAX,
         events: false,
     };
@@ -186,8 +186,11 @@ impl<P: Protocol> System<P> {
         Some((step::apply(&*self.protocol, state, &played)?, played.shape))
     }
 
-    /// The name of a bound that `state` exceeds, other than that on messages in flight.
+    /// The name of a bound that `state` exceeds, other than that on the messages of an unordered network.
     pub(crate) fn exceeded(&self, state: &State<P>) -> Option<&'static str> {
+        if self.protocol.is_ordered() && state.network.len() > self.bounds.in_flight {
+            return Some(IN_FLIGHT);
+        }
         let mut running = state.nodes().filter_map(Node::up);
         if running.any(|up| up.unsynced.len() > self.bounds.unsynced) {
             return Some(UNSYNCED);
@@ -208,15 +211,38 @@ impl<P: Protocol> System<P> {
             return;
         }
         if state.network.len() > self.bounds.in_flight {
-            actions.extend(state.distinct_network().cloned().map(Action::Lose));
-            return;
+            return self.losses(state, actions);
         }
         let limits = Limits {
-            crashes: self.bounds.crashes,
+            may_crash: self.may_crash(state),
             duplications: self.bounds.duplications,
             events: true,
         };
         self.all_actions(state, limits, actions);
+        if self.protocol.loses_messages() {
+            self.losses(state, actions);
+        }
+    }
+
+    /// Adds the loss of each message that could arrive next, unless the links lose none.
+    pub(crate) fn losses(&self, state: &State<P>, actions: &mut Vec<Action<P::Machine>>) {
+        if self.can_lose() {
+            let next = state.deliverable(self.protocol());
+            actions.extend(next.cloned().map(Action::Lose));
+        }
+    }
+
+    pub(crate) fn can_lose(&self) -> bool {
+        !self.protocol.is_ordered() || self.protocol.loses_messages()
+    }
+
+    /// Whether the bounds of a safety check allow a crash.
+    pub(crate) fn may_crash(&self, state: &State<P>) -> bool {
+        let counted = match self.protocol.repeats_crashes() {
+            true => state.nodes().filter(|node| node.up().is_none()).count(),
+            false => state.spent.crashes.into(),
+        };
+        counted < self.bounds.crashes.into()
     }
 
     /// Counts `state` as expanded, and the actions that the bounds have left out of `offered`.
@@ -244,7 +270,8 @@ impl<P: Protocol> System<P> {
                 let mut requests = Vec::new();
                 self.protocol.requests(state, &mut requests);
                 let requests = requests.iter().filter(|request| request.node == *id);
-                let messages = state.distinct_network().filter(|one| one.to == *id);
+                let messages = state.deliverable(self.protocol());
+                let messages = messages.filter(|one| one.to == *id);
                 held.by(BUSY, requests.count() + messages.count() + up.timers.len());
                 continue;
             }
@@ -255,7 +282,7 @@ impl<P: Protocol> System<P> {
                 }
             }
         }
-        if state.spent.crashes >= self.bounds.crashes {
+        if !self.may_crash(state) {
             held.by(CRASHES, running);
         }
         if state.spent.duplications >= self.bounds.duplications {
@@ -274,7 +301,7 @@ impl<P: Protocol> System<P> {
     ) {
         if !state.nodes().any(Node::has_failed) {
             self.all_actions(state, Limits::NONE, actions);
-            actions.extend(state.distinct_network().cloned().map(Action::Lose));
+            self.losses(state, actions);
         }
     }
 
@@ -282,7 +309,7 @@ impl<P: Protocol> System<P> {
     pub(crate) fn leaves_out(&self, before: &State<P>, action: &Action<P::Machine>) -> bool {
         let bounds = &self.bounds;
         match action {
-            Action::Crash(_) => before.spent.crashes >= bounds.crashes,
+            Action::Crash(_) => !self.may_crash(before),
             Action::Duplicate(envelope) => {
                 before.spent.duplications >= bounds.duplications
                     || !self.takes_events(before, envelope.to)
@@ -342,7 +369,7 @@ impl<P: Protocol> System<P> {
                 if !up.unsynced.is_empty() {
                     actions.push(Action::Sync(index));
                 }
-                if state.spent.crashes < limits.crashes {
+                if limits.may_crash {
                     actions.push(Action::Crash(index));
                 }
                 if state.spent.lost_disks < self.protocol.lost_disks() {
@@ -389,8 +416,9 @@ impl<P: Protocol> System<P> {
         limits: Limits,
         actions: &mut Vec<Action<P::Machine>>,
     ) {
-        let duplicate = state.spent.duplications < limits.duplications;
-        for envelope in state.distinct_network() {
+        let duplicate =
+            state.spent.duplications < limits.duplications && !self.protocol.keeps_delivered();
+        for envelope in state.deliverable(self.protocol()) {
             // A message to a node that is down waits: the node may recover, or never get it.
             if self.is_open(state, limits, envelope.to) {
                 if duplicate {

@@ -120,6 +120,12 @@ pub trait Subject {
         false
     }
 
+    /// Whether the messages from one node to another arrive in the order in which they were sent. The faults that repeat
+    /// messages break that order, so [`Subject::tolerates`] should exclude them. False by default.
+    fn has_ordered_links(&self) -> bool {
+        false
+    }
+
     /// Whether the protocol is meant to survive faults of this kind. Others are left out of the run. True by default.
     fn tolerates(&self, kind: Kind) -> bool {
         let _ = kind;

@@ -47,6 +47,8 @@ pub(crate) struct World<S: Subject> {
     kept: Vec<Delivery<S::Machine>>,
     /// When each link with limited bandwidth has sent what is queued on it, by sender and receiver.
     busy_until: BTreeMap<(usize, usize), Time>,
+    /// For each ordered link, the time at which its latest message arrives.
+    latest_arrivals: BTreeMap<(usize, usize), Time>,
     random: Streams,
     pub(crate) counts: Counts,
     pub(crate) journal: Journal,
@@ -86,6 +88,7 @@ impl<S: Subject> World<S> {
             failed: BTreeSet::new(),
             kept: Vec::new(),
             busy_until: BTreeMap::new(),
+            latest_arrivals: BTreeMap::new(),
             random,
             counts: Counts::default(),
             journal,

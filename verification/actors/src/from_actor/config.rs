@@ -19,6 +19,7 @@ pub struct ActorConfig<A> {
     nodes: Vec<(Id, NodeId)>,
     tick: Duration,
     model_timeout: Range<Duration>,
+    pub(super) is_ordered: bool,
 }
 
 impl<A> ActorConfig<A> {
@@ -55,6 +56,7 @@ impl<A> ActorConfig<A> {
             nodes,
             tick: TICK,
             model_timeout: MODEL_TIMEOUT,
+            is_ordered: false,
         }
     }
 
@@ -75,6 +77,15 @@ impl<A> ActorConfig<A> {
     pub fn model_timeout(self, model_timeout: Range<Duration>) -> Self {
         ActorConfig {
             model_timeout,
+            ..self
+        }
+    }
+
+    /// Makes the actor receive its own messages in the order in which it sent them, as on stateright's ordered network.
+    #[must_use]
+    pub fn ordered(self) -> Self {
+        ActorConfig {
+            is_ordered: true,
             ..self
         }
     }

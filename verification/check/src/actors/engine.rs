@@ -5,7 +5,7 @@
 
 use crate::{CheckError, Checks, Engine, Run, Settings, Task};
 use quorate_model::actors::ActorNetwork;
-use quorate_model::{Bound, Category, Stop, Verdict};
+use quorate_model::{Bound, Category, DUPLICATING, ORDERED, Stop, Verdict};
 
 /// Separates the name of a configuration from that of its network.
 pub(crate) const MARK: &str = " (actors, ";
@@ -49,6 +49,8 @@ struct Candidate {
     allows_duplicates: bool,
     /// Whether it must be refuted. That may depend on reordering, so it uses only the unordered network.
     must_fail: bool,
+    /// The network that the protocol requires, if it is not the unordered one.
+    required: Option<ActorNetwork>,
 }
 
 /// A safety or liveness task that searches the actor model.
@@ -164,10 +166,14 @@ impl Candidate {
             size: run.count("states").unwrap_or(0),
             allows_duplicates: run.within.iter().any(is_duplications),
             must_fail: verdicts.any(|verdict| verdict == Verdict::Refuted),
+            required: required_network(run),
         }
     }
 
     fn networks(&self, selection: &ActorSelection, smallest: Option<usize>) -> Vec<ActorNetwork> {
+        if let Some(network) = self.required {
+            return vec![network];
+        }
         let mut networks = selection.networks.clone();
         if networks.is_empty() {
             networks.push(ActorNetwork::Unordered);
@@ -179,6 +185,13 @@ impl Candidate {
         }
         networks
     }
+}
+
+fn required_network(run: &Run) -> Option<ActorNetwork> {
+    run.assumed.iter().find_map(|note| match note.as_str() {
+        DUPLICATING => Some(ActorNetwork::Duplicating),
+        note => note.starts_with(ORDERED).then_some(ActorNetwork::Ordered),
+    })
 }
 
 impl ActorTask {
@@ -225,7 +238,7 @@ impl Task for ActorTask {
         let mut run = self.task.run(settings)?;
         run.part = self.part;
         run.within = Self::applicable(self.network, run.within);
-        if self.network == ActorNetwork::Ordered {
+        if self.network == ActorNetwork::Ordered && required_network(&run).is_none() {
             // Some states can be reached only by reordering or duplicating messages.
             run.findings
                 .retain(|finding| finding.verdict != Verdict::NotFound);

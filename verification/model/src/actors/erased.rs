@@ -194,7 +194,7 @@ impl<P: Protocol> Typed for ActorSystem<P> {
     fn example(&self, slot: usize, path: Steps, shortens: bool) -> (&'static str, Example) {
         let views = typed::<P>(&path).map(|(at, by)| (at.view().clone(), by));
         // Shortening takes steps of Quorate's model, which the other networks may not allow.
-        let shortens = shortens && self.network() == ActorNetwork::Unordered;
+        let shortens = shortens && self.network() == ActorNetwork::of(self.system.protocol());
         self.system.example(slot, views.collect(), shortens)
     }
 

@@ -69,6 +69,11 @@ impl<P: Protocol> Deref for NodeConfig<P> {
 
 impl<P: Protocol> Actors<P> {
     pub(crate) fn new(protocol: &Arc<P>, network: ActorNetwork) -> Self {
+        let own = ActorNetwork::of(&**protocol);
+        let network = match own {
+            ActorNetwork::Unordered => network,
+            _ => own,
+        };
         let clients = Id::from(protocol.nodes().len());
         let nodes = protocol.nodes().iter().map(|me| {
             let config = NodeConfig(Arc::clone(protocol), *me);
@@ -84,7 +89,8 @@ impl<P: Protocol> Actors<P> {
                 ActorNetwork::Ordered => Network::new_ordered([]),
             })
             .lossy_network(match network {
-                ActorNetwork::Ordered => LossyNetwork::Yes,
+                _ if protocol.loses_messages() => LossyNetwork::Yes,
+                ActorNetwork::Ordered if network != own => LossyNetwork::Yes,
                 // A message that is never delivered is lost, and here it blocks no other.
                 _ => LossyNetwork::No,
             })
@@ -95,6 +101,11 @@ impl<P: Protocol> Actors<P> {
 
     pub(super) fn protocol(&self) -> &P {
         &self.model.cfg
+    }
+
+    /// Whether the model takes the same steps as [`System`].
+    pub(super) fn is_on_own_network(&self) -> bool {
+        self.network == ActorNetwork::of(self.protocol())
     }
 
     /// The id of the actor that stands for the clients.

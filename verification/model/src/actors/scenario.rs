@@ -1,5 +1,6 @@
 //! A stateright `ActorModel` as a [`Protocol`].
 
+use crate::protocol::CRASHES;
 use crate::{Bounds, Fairness, Liveness, Node, Pattern, Property, Protocol, Request, State, Up};
 use quorate_actors::{ActorConfig, Observed, Saved, SharedActor, Traffic};
 use quorate_machine::{NodeId, Promise};
@@ -15,6 +16,9 @@ use std::sync::Arc;
 
 /// The default bound on messages in flight. An `ActorModel` has none, so this is more than a finite model reaches.
 const IN_FLIGHT: usize = 64;
+
+/// The bound on duplications with which a duplicating network repeats messages without limit.
+const UNLIMITED: u8 = u8::MAX;
 
 /// An actor of an [`ActorScenario`]: a [`SharedActor`] with the bounds that `ActorModel` adds.
 pub trait ModelActor: SharedActor + Actor<Msg: Ord, Timer: Ord> + Clone {}
@@ -32,13 +36,12 @@ impl<H: Clone + Debug + PartialEq + Hash + Send + Sync + 'static> ModelHistory f
 ///
 /// | in the `ActorModel` | the default here |
 /// |---|---|
-/// | `max_crashes` at the same time | that many crashes in a whole run |
-/// | a duplicating network | one duplication in a run |
-/// | a lossy network | unlimited losses in the liveness check; in the safety check, a lost message stays in flight |
-/// | messages in the initial network | requests of a client, each made once |
+/// | `max_crashes` at the same time | the same in the safety check; that many in a whole run in the liveness check |
+/// | a duplicating, ordered or lossy network | the same |
+/// | messages in the initial network | requests of a client, never lost |
 /// | the state of a crashed actor | the state with which it will restart |
 ///
-/// [`ActorScenario::bounds`] changes the numbers.
+/// [`ActorScenario::bounds`] limits the faults of a run instead. The result then says that the model was narrowed.
 pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelHistory = ()> {
     name: String,
     model: ActorModel<A, C, H>,
@@ -47,14 +50,18 @@ pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelH
     bounds: Bounds,
     liveness: Liveness<Self>,
     omitted: Vec<&'static str>,
+    /// Whether `bounds` are the user's.
+    is_bounded: bool,
+    repeats_crashes: bool,
 }
 
 /// The reason why an `ActorModel` cannot be converted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ActorScenarioError {
-    /// The model relies on the order of messages, which Quorate's engines do not keep.
-    #[error("Quorate's engines reorder messages: give the model an unordered network")]
+    /// The model's initial network is ordered, and has a message from an actor. That message would become a client's
+    /// request, which later messages of the actor could overtake.
+    #[error("an ordered network must begin without messages from actors: send them in `on_start`")]
     OrderedNetwork,
     /// The model is empty.
     #[error("the model has no actors")]
@@ -65,7 +72,8 @@ pub enum ActorScenarioError {
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub struct ActorHistory<T, H> {
     history: H,
-    /// The sorted messages that are not between nodes: those of the initial network, and those to ids without an actor.
+    /// The messages that are not between nodes: those of the initial network, and those to ids without an actor. They are
+    /// sorted, but those of an ordered link are oldest first.
     external: Vec<Envelope<T>>,
 }
 
@@ -91,7 +99,9 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
         name: impl Into<String>,
         model: ActorModel<A, C, H>,
     ) -> Result<Self, ActorScenarioError> {
-        if matches!(model.init_network, Network::Ordered(_)) {
+        let is_ordered = is_ordered(&model.init_network);
+        let mut initial = super::envelopes(&model.init_network).into_iter();
+        if is_ordered && initial.any(|sent| usize::from(sent.src) < model.actors.len()) {
             return Err(ActorScenarioError::OrderedNetwork);
         }
         if model.actors.is_empty() {
@@ -100,10 +110,15 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
         let nodes: Vec<NodeId> = (1..).map(NodeId).take(model.actors.len()).collect();
         let configs = (model.actors.iter().zip(&nodes))
             .map(|(actor, me)| ActorConfig::new(actor.clone(), *me, &nodes))
+            .map(|config| if is_ordered { config.ordered() } else { config })
             .collect();
         let bounds = Bounds {
             crashes: u8::try_from(model.max_crashes).unwrap_or(u8::MAX),
-            duplications: duplicates(&model.init_network).into(),
+            duplications: if duplicates(&model.init_network) {
+                UNLIMITED
+            } else {
+                0
+            },
             in_flight: IN_FLIGHT,
             ..Bounds::default()
         };
@@ -115,6 +130,8 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
             configs,
             bounds,
             omitted: Vec::new(),
+            is_bounded: false,
+            repeats_crashes: true,
         })
     }
 
@@ -131,10 +148,16 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
         liveness
     }
 
-    /// Sets the bounds of the search.
+    /// Replaces all bounds of the search. Crashes and duplications are then counted over a whole run, and a lost message
+    /// of an unordered network stays in flight. The result lists each limit that the `ActorModel` does not have.
     #[must_use]
     pub fn bounds(self, bounds: Bounds) -> Self {
-        ActorScenario { bounds, ..self }
+        ActorScenario {
+            bounds,
+            is_bounded: true,
+            repeats_crashes: false,
+            ..self
+        }
     }
 
     /// Declares a kind of step that the model's boundary excludes on purpose; see [`Protocol::omitted`].
@@ -203,9 +226,12 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
         let nodes = self.configs.iter().zip(state.nodes());
         ActorModelState {
             actor_states: nodes.map(|(config, node)| state_of(config, node)).collect(),
-            network: match duplicates(&self.model.init_network) {
-                true => Network::new_unordered_duplicating(network),
-                false => Network::new_unordered_nonduplicating(network),
+            network: match self.model.init_network {
+                Network::UnorderedDuplicating(..) => Network::new_unordered_duplicating(network),
+                Network::UnorderedNonDuplicating(_) => {
+                    Network::new_unordered_nonduplicating(network)
+                }
+                Network::Ordered(_) => Network::new_ordered(network),
             },
             timers_set: state.nodes().map(timers_of).collect(),
             random_choices: state.nodes().map(choices_of).collect(),
@@ -250,6 +276,51 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
         &self.bounds
     }
 
+    fn set_bound(&mut self, name: &str, limit: u64) -> bool {
+        let is_set = self.bounds.set(name, limit);
+        self.repeats_crashes &= !(is_set && name == CRASHES);
+        is_set
+    }
+
+    fn is_ordered(&self) -> bool {
+        is_ordered(&self.model.init_network)
+    }
+
+    /// The model's properties and its boundary can read the network, so they can tell a lost message from a late one.
+    fn loses_messages(&self) -> bool {
+        self.is_lossy() && (self.is_ordered() || !self.is_bounded)
+    }
+
+    fn keeps_delivered(&self) -> bool {
+        duplicates(&self.model.init_network) && self.bounds.duplications == UNLIMITED
+    }
+
+    fn repeats_crashes(&self) -> bool {
+        self.repeats_crashes
+    }
+
+    fn narrowed(&self) -> Option<String> {
+        let (bounds, mut limits) = (&self.bounds, Vec::new());
+        if duplicates(&self.model.init_network) && !self.keeps_delivered() {
+            limits.push(format!("duplications in a run {}", bounds.duplications));
+        }
+        if self.model.max_crashes > 0 && !self.repeats_crashes {
+            limits.push(format!("crashes in a run {}", bounds.crashes));
+        }
+        if bounds.in_flight < IN_FLIGHT {
+            limits.push(format!("messages in flight {}", bounds.in_flight));
+        }
+        if self.is_lossy() && !self.loses_messages() {
+            limits.push("properties see lost messages as in flight".to_owned());
+        }
+        (!limits.is_empty()).then(|| limits.join(", "))
+    }
+
+    /// A trace already shows the delivery of a message, and the sending of one to another node.
+    fn shows_output(&self, traffic: &Traffic<A::Msg>) -> bool {
+        matches!(traffic, Traffic::Sent(sent) if sent.src == sent.dst || self.node_of(sent.dst).is_none())
+    }
+
     /// `ActorModel` removes a message whenever its handler calls `to_mut`, even if the state stays equal.
     fn is_consumed(&self, state: &State<Self>, sent: &crate::Envelope<Observed<A>>) -> bool {
         let (src, dst) = (id_of(sent.from), id_of(sent.to));
@@ -264,7 +335,9 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
 
     fn clients(&self) -> Self::Clients {
         let mut external = super::envelopes(&self.model.init_network);
-        external.sort();
+        if !self.is_ordered() {
+            external.sort();
+        }
         ActorHistory {
             history: self.model.init_history.clone(),
             external: external.iter().map(Envelope::to_cloned_msg).collect(),
@@ -272,7 +345,10 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
     }
 
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Observed<A>>>) {
-        let distinct = state.clients().external.chunk_by(|one, other| one == other);
+        let distinct = (state.clients().external).chunk_by(|one, other| match self.is_ordered() {
+            true => link(one) == link(other),
+            false => one == other,
+        });
         out.extend(distinct.filter_map(|equal| {
             Some(Request {
                 client: u8::try_from(usize::from(equal[0].src)).unwrap_or(u8::MAX),
@@ -283,7 +359,11 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
     }
 
     fn requested(&self, clients: &mut Self::Clients, request: &Request<Observed<A>>) {
-        if let Ok(place) = clients.external.binary_search(&request.command) {
+        let place = clients
+            .external
+            .iter()
+            .position(|sent| *sent == request.command);
+        if let Some(place) = place.filter(|_| !self.keeps_delivered()) {
             clients.external.remove(place);
         }
     }
@@ -302,7 +382,12 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
             clients.history = history;
         }
         if let (Traffic::Sent(sent), None) = (traffic, self.node_of(dst)) {
-            match clients.external.binary_search(sent) {
+            let external = &clients.external;
+            let place = match self.is_ordered() {
+                true => Err(external.partition_point(|other| link(other) <= link(sent))),
+                false => external.binary_search(sent),
+            };
+            match place {
                 Ok(_) if duplicates(&self.model.init_network) => {}
                 Ok(place) | Err(place) => clients.external.insert(place, sent.clone()),
             }
@@ -362,6 +447,14 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
 
 fn duplicates<T: Eq + Hash>(network: &Network<T>) -> bool {
     matches!(network, Network::UnorderedDuplicating(..))
+}
+
+fn is_ordered<T: Eq + Hash>(network: &Network<T>) -> bool {
+    matches!(network, Network::Ordered(_))
+}
+
+fn link<T>(sent: &Envelope<T>) -> (Id, Id) {
+    (sent.src, sent.dst)
 }
 
 fn id_of(node: NodeId) -> Id {

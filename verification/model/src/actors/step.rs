@@ -6,7 +6,8 @@
 use super::clients::Chosen;
 use super::model::{Actors, ActorsAction, ActorsState};
 use super::{ActorNetwork, envelopes, view};
-use crate::step::node_index;
+use crate::pool::Parts;
+use crate::step::{Observer, crashes_after, node_index, play};
 use crate::{Action, Cached, Protocol, State};
 use quorate_actors::{NodeMessage, NodeState, NodeTimer, Role};
 use quorate_machine::{Machine, NodeId};
@@ -32,6 +33,15 @@ pub(super) struct Taken<P: Protocol> {
     pub(super) view: State<P>,
     /// The messages that the action has added to the network, including those that were dropped at once.
     pub(super) sent: Vec<Cached<crate::Envelope<P::Machine>>>,
+}
+
+/// The outputs of a step, in the order in which the node made them.
+struct Outputs<M: Machine>(Vec<NodeMessage<M>>);
+
+impl<M: Machine> Observer<M> for Outputs<M> {
+    fn told(&mut self, output: &M::Output) {
+        self.0.push(NodeMessage::Output(output.clone()));
+    }
 }
 
 impl<'a, P: Protocol> Step<'a, P> {
@@ -60,7 +70,7 @@ impl<'a, P: Protocol> Step<'a, P> {
         };
         for (index, _) in (nodes.iter().enumerate()).filter(|(_, node)| protocol.is_up(**node)) {
             step.apply(ActorModelAction::Recover(index.into()));
-            step.settle();
+            step.settle(&[]);
         }
         let view = view::initial(protocol, &step.state);
         (step.state, view)
@@ -88,14 +98,20 @@ impl<'a, P: Protocol> Step<'a, P> {
             return None;
         }
         let (protocol, mut old) = (actors.protocol(), view_before.network.clone());
-        if let Action::Deliver(delivered) = action {
+        if let Action::Deliver(delivered) = action
+            && !protocol.keeps_delivered()
+        {
             remove(&mut old, delivered);
         }
         let mut sent = view::network(protocol, &view, &step.state);
         sent.retain(|envelope| !remove(&mut old, envelope));
         // The view lends its envelopes to the next one.
         view.network.extend(sent.iter().cloned());
-        step.settle();
+        let mut made = Outputs(Vec::new());
+        if step.log.is_some() {
+            play(protocol, &Parts::default(), view_before, action, &mut made);
+        }
+        step.settle(&made.0);
         view::update(protocol, &mut view, before, &step.state);
         let state = step.state;
         Some(Taken { state, view, sent })
@@ -142,18 +158,25 @@ impl<'a, P: Protocol> Step<'a, P> {
                 });
                 (dst.into(), self.consume(Envelope { src, dst, msg }))
             }
-            Action::Deliver(envelope) => {
+            Action::Deliver(envelope) if !protocol.keeps_delivered() => {
                 let sent = self.sent(envelope)?;
                 (sent.dst.into(), self.consume(sent))
             }
-            Action::Duplicate(envelope) => {
+            Action::Deliver(envelope) | Action::Duplicate(envelope) => {
                 let sent = self.sent(envelope)?;
                 let has_effect = self.deliver(sent.clone());
                 let node = sent.dst.into();
-                if let Network::UnorderedNonDuplicating(network) = &mut self.state.network {
-                    view.spent.duplications += 1;
-                    *network.entry(sent).or_default() += usize::from(has_effect);
+                match &mut self.state.network {
+                    Network::UnorderedNonDuplicating(network) => {
+                        *network.entry(sent).or_default() += usize::from(has_effect);
+                    }
+                    Network::Ordered(links) => {
+                        let link = links.entry((sent.src, sent.dst)).or_default();
+                        link.push_front(sent.msg);
+                    }
+                    Network::UnorderedDuplicating(..) => return Some((node, has_effect)),
                 }
+                view.spent.duplications += 1;
                 (node, has_effect)
             }
             Action::Lose(envelope) => {
@@ -163,7 +186,7 @@ impl<'a, P: Protocol> Step<'a, P> {
             Action::Timeout(node, timer) => (*node, self.fire(*node, NodeTimer::Machine(*timer))),
             Action::Sync(node) => (*node, self.fire(*node, NodeTimer::Sync)),
             Action::Crash(node) => {
-                view.spent.crashes = view.spent.crashes.saturating_add(1);
+                view.spent.crashes = crashes_after(protocol, view.spent.crashes);
                 self.apply(ActorModelAction::Crash((*node).into()));
                 // `ActorModel` keeps the state of a crashed actor, which would multiply the states.
                 self.replace(*node, NodeState::Down);
@@ -191,7 +214,9 @@ impl<'a, P: Protocol> Step<'a, P> {
     }
 
     /// Delivers the outputs to the clients, and drops the messages that the protocol's bounds exclude.
-    fn settle(&mut self) {
+    ///
+    /// An unordered network does not remember the order of the outputs, which a diagram shows. `order` supplies it.
+    fn settle(&mut self, order: &[NodeMessage<P::Machine>]) {
         let protocol = self.actors.protocol();
         let (mut outputs, mut dropped) = (Vec::new(), Vec::new());
         let all = envelopes(&self.state.network);
@@ -202,12 +227,18 @@ impl<'a, P: Protocol> Step<'a, P> {
             };
             let disk = view::disk::<P>(&self.state, sent.dst.into());
             let copies = all[..place].iter().filter(|other| *other == sent).count();
-            if copies >= protocol.copies() || protocol.is_dead(message, disk) {
+            let is_surplus = copies >= protocol.copies() && !protocol.is_ordered();
+            if is_surplus || protocol.is_dead(message, disk) {
                 dropped.push(sent.to_cloned_msg());
             }
         }
         if self.actors.network != ActorNetwork::Ordered {
             outputs.sort();
+            for made in order {
+                if let Some(place) = outputs.iter().position(|output| output.msg == *made) {
+                    self.consume(outputs.remove(place));
+                }
+            }
         }
         for output in outputs {
             self.consume(output);

@@ -66,13 +66,15 @@ impl<P: Protocol> ActorSystem<P> {
             ActorModelAction::Deliver { src, dst, msg } => {
                 let envelope = view::find(state, node(src)?, node(dst)?, &msg)?;
                 if self.system.takes_events(state, envelope.to) {
-                    if self.actors.network == ActorNetwork::Unordered
+                    let is_own = self.actors.is_on_own_network();
+                    if is_own
+                        && !protocol.keeps_delivered()
                         && state.spent.duplications < bounds.duplications
                     {
                         actions.push(Action::Duplicate(envelope.clone()));
                     }
                     actions.push(match self.actors.network {
-                        ActorNetwork::Duplicating => Action::Duplicate(envelope),
+                        ActorNetwork::Duplicating if !is_own => Action::Duplicate(envelope),
                         _ => Action::Deliver(envelope),
                     });
                 }
@@ -93,7 +95,7 @@ impl<P: Protocol> ActorSystem<P> {
             }
             ActorModelAction::Timeout(id, _) => actions.push(Action::Sync(id.into())),
             ActorModelAction::Crash(id) => {
-                if node(id).is_some() && state.spent.crashes < bounds.crashes {
+                if node(id).is_some() && self.system.may_crash(state) {
                     actions.push(Action::Crash(id.into()));
                 }
             }
@@ -144,7 +146,7 @@ impl<P: Protocol> Model for ActorSystem<P> {
             return;
         }
         if view.network.len() > self.system.bounds.in_flight {
-            actions.extend(view.distinct_network().cloned().map(Action::Lose));
+            self.system.losses(view, actions);
         } else {
             let mut requests = Vec::new();
             self.system.protocol().requests(view, &mut requests);

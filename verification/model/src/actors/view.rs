@@ -53,7 +53,7 @@ pub(super) fn network<P: Protocol>(
         }))
     });
     let mut network: Vec<_> = network.collect();
-    network.sort_by_key(Cached::order);
+    crate::links::sort(&mut network, protocol.is_ordered());
     network
 }
 

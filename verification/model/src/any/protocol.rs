@@ -75,6 +75,12 @@ forwarded! {
     fn is_consumed(state: &Any, sent: &Envelope<AnyMachine>) -> bool {
         P::is_consumed(p, &typed(state), &envelope(sent))
     }
+    fn is_ordered() -> bool { P::is_ordered(p) }
+    fn loses_messages() -> bool { P::loses_messages(p) }
+    fn keeps_delivered() -> bool { P::keeps_delivered(p) }
+    fn repeats_crashes() -> bool { P::repeats_crashes(p) }
+    fn narrowed() -> Option<String> { P::narrowed(p) }
+    fn shows_output(output: &AnyValue) -> bool { P::shows_output(p, output.get()) }
     fn clients() -> AnyValue { AnyValue::new(P::clients(p)) }
     fn requests(state: &Any, out: &mut Vec<Request<AnyMachine>>) -> () {
         let mut own = Vec::new();

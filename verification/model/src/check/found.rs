@@ -129,11 +129,13 @@ impl<P: Protocol> Watched for System<P> {
         let slots = self.slots.iter();
         let unapplied = slots.filter(|slot| !slot.has_applied.load(Ordering::Relaxed));
         let mirror = self.mirror.as_ref();
+        let mut notes = crate::links::notes(self.protocol());
+        notes.extend(mirror.map(|mirror| mirror.described()));
         Outcome {
             observed: self.observed(Scrutiny::Kinds),
             unapplied: unapplied.map(|slot| slot.property.name).collect(),
             asymmetry: mirror.and_then(|mirror| Some(mirror.asymmetry()?.to_owned())),
-            notes: Vec::from_iter(mirror.map(|mirror| mirror.described())),
+            notes,
         }
     }
 }

@@ -157,7 +157,19 @@ impl<P: Protocol> System<P> {
         };
         actions.retain(|action| order(action).is_some());
         actions.sort_by_key(order);
+        // On an ordered link, a message waits for the one before it, even if the two are equal.
+        let mut link = None;
         let choices = actions.into_iter().map(|action| {
+            if let Action::Deliver(sent) = &action
+                && link.replace((sent.from, sent.to)) == Some((sent.from, sent.to))
+                && self.protocol().is_ordered()
+            {
+                return Choice {
+                    step: self.step(&action),
+                    faults: Vec::new(),
+                    not: Some("behind an earlier message".to_owned()),
+                };
+            }
             let not = self.obstacle(state, &action);
             Choice {
                 step: self.step(&action),
@@ -184,9 +196,12 @@ impl<P: Protocol> System<P> {
         let Action::Deliver(envelope) = action else {
             return Vec::new();
         };
-        let twice = arrives.then(|| ("duplicate", Action::Duplicate(envelope.clone())));
-        let lost = ("lose", Action::Lose(envelope.clone()));
-        self.faults(twice.into_iter().chain([lost]))
+        let twice = (arrives && !self.protocol().keeps_delivered())
+            .then(|| ("duplicate", Action::Duplicate(envelope.clone())));
+        let lost = self
+            .can_lose()
+            .then(|| ("lose", Action::Lose(envelope.clone())));
+        self.faults(twice.into_iter().chain(lost))
     }
 
     fn node_faults(&self, node: usize, state: &State<P>) -> Vec<Fault> {

@@ -141,6 +141,7 @@ fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
         });
     }
     let mut assumptions = liveness.described();
+    assumptions.extend(crate::links::notes(protocol));
     if protocol.lost_disks() > 0 {
         assumptions.push("no disk is lost".to_owned());
     }

@@ -147,7 +147,7 @@ impl<P: Protocol> Live<P> {
                 for request in requests.into_iter().filter(|request| request.node == *id) {
                     hold(Action::Request(request), false);
                 }
-                for envelope in whole.distinct_network().filter(|one| one.to == *id) {
+                for envelope in whole.deliverable(protocol).filter(|one| one.to == *id) {
                     hold(Action::Deliver(envelope.clone()), false);
                 }
             }
@@ -178,7 +178,9 @@ impl<P: Protocol> Live<P> {
         // it may stay, but here it would be something that is for ever about to happen.
         let (mut next, shape) = match (advanced, action) {
             (Some((next, shape)), _) => (next, Some(shape)),
-            (None, Action::Deliver(envelope)) => (crate::step::lose(&last.whole, envelope), None),
+            (None, Action::Deliver(envelope)) if !self.protocol().keeps_delivered() => {
+                (crate::step::lose(&last.whole, envelope), None)
+            }
             (None, _) => return None,
         };
         self.limit_queues(&last.whole, &mut next);
@@ -246,15 +248,19 @@ impl<P: Protocol> Live<P> {
     }
 
     fn network_actions(&self, state: &LiveState<P>, actions: &mut Vec<Action<P::Machine>>) {
-        let duplicates = self.system.bounds.duplications;
-        for envelope in state.whole.distinct_network() {
+        let duplicates = match self.protocol().keeps_delivered() {
+            true => 0,
+            false => self.system.bounds.duplications,
+        };
+        for envelope in state.whole.deliverable(self.protocol()) {
             if self.system.takes_events(&state.whole, envelope.to) {
                 if state.whole.spent.duplications < duplicates {
                     actions.push(Action::Duplicate(envelope.clone()));
                 }
                 actions.push(Action::Deliver(envelope.clone()));
             }
-            if state.spent.losses < self.liveness.losses || self.is_lossy(envelope) {
+            let may_lose = state.spent.losses < self.liveness.losses || self.is_lossy(envelope);
+            if may_lose && self.system.can_lose() {
                 actions.push(Action::Lose(envelope.clone()));
             }
         }
@@ -276,9 +282,9 @@ impl<P: Protocol> Live<P> {
     }
 
     /// The queue of messages to a node that is down has room for one of each kind, the latest: who goes
-    /// on sending to it would have no end of states.
+    /// on sending to it would have no end of states. An ordered link keeps all, up to the bound on messages in flight.
     fn limit_queues(&self, before: &State<P>, after: &mut State<P>) {
-        if after.nodes.iter().all(|node| node.up().is_some()) {
+        if self.protocol().is_ordered() || after.nodes.iter().all(|node| node.up().is_some()) {
             return;
         }
         let new: Vec<_> = (after.network.iter())

@@ -30,6 +30,7 @@ type Sent<P> = Cached<Envelope<<P as Protocol>::Machine>>;
 pub(crate) struct Mirror<P: Protocol> {
     symmetry: Symmetry<P::Machine>,
     ids: Vec<NodeId>,
+    is_ordered: bool,
     permutations: Vec<Vec<usize>>,
     /// See [`Orbits::record`].
     products: Vec<Vec<usize>>,
@@ -70,6 +71,7 @@ impl<P: Protocol> Mirror<P> {
         let mirror = Mirror {
             symmetry,
             ids: protocol.nodes().to_vec(),
+            is_ordered: protocol.is_ordered(),
             products: products.collect(),
             permutations,
             nodes: Orbits::default(),
@@ -115,8 +117,19 @@ impl<P: Protocol> Mirror<P> {
         for (index, node) in state.nodes.iter().enumerate() {
             add(&self.nodes, node_label(index, node), sums)?;
         }
-        for envelope in &state.network {
-            add(&self.envelopes, envelope.cached_hash(), sums)?;
+        if self.is_ordered {
+            // A permutation moves a message to another link, but not to another position in its link.
+            for (position, envelope) in state.queued() {
+                self.envelopes.with(envelope.cached_hash(), |images| {
+                    for (sum, (label, _)) in sums.iter_mut().zip(images) {
+                        *sum = sum.wrapping_add(fixed_hash(&(position, label)));
+                    }
+                })?;
+            }
+        } else {
+            for envelope in &state.network {
+                add(&self.envelopes, envelope.cached_hash(), sums)?;
+            }
         }
         add(&self.clients, state.clients.cached_hash(), sums)?;
         NonZeroU64::new(fixed_hash(&(sums.iter().min(), state.spent)))
@@ -136,7 +149,7 @@ impl<P: Protocol> Mirror<P> {
         for envelope in &mut image.network {
             *envelope = self.envelope(permutation, envelope)?;
         }
-        image.network.sort_by_key(Cached::order);
+        crate::links::sort(&mut image.network, self.is_ordered);
         let clients = state.clients.cached_hash();
         image.clients = self.clients.image(clients, permutation)?;
         Some(image)

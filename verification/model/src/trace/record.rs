@@ -174,7 +174,7 @@ fn tell<P: Protocol>(
                 from: envelope.from.to_string(),
                 message: format!("{:?}", envelope.message),
                 sent_in: 0,
-                stays: matches!(action, Action::Duplicate(_)),
+                stays: matches!(action, Action::Duplicate(_)) || protocol.keeps_delivered(),
             },
         ),
         Action::Lose(envelope) => (
@@ -337,6 +337,9 @@ impl<P: Protocol> Observer<P::Machine> for Recorder<'_, P> {
     fn told(&mut self, output: &<P::Machine as Machine>::Output) {
         let before = self.clients.clone();
         self.protocol.output(&mut self.clients, self.node, output);
+        if !self.protocol.shows_output(output) {
+            return;
+        }
         if self.clients == before {
             self.notices.push(self.effects.len());
         }

@@ -59,6 +59,12 @@ impl<S: Subject> World<S> {
                 _ => {}
             }
         }
+        if self.subject.has_ordered_links() {
+            // The queue keeps the order of events that have the same time.
+            let latest = self.latest_arrivals.entry((from, to)).or_default();
+            arrival = arrival.max(*latest);
+            *latest = arrival;
+        }
         if let Some(later) = again {
             self.counts.duplicated += 1;
             let copy = What::Deliver(delivery.clone());

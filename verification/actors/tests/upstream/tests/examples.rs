@@ -1,6 +1,6 @@
 //! stateright's examples give the same results under Quorate as under stateright, and one runs as three processes.
 
-use quorate::model::actors::{ActorScenarioError, ModelActor, ModelHistory};
+use quorate::model::actors::{ModelActor, ModelHistory};
 use quorate::model::check_liveness;
 use quorate::{ActorScenario, Checks, Options, Settings, Table, Verdict, check, passed};
 use quorate_actors_upstream::{abd, lww, paxos, single_copy};
@@ -13,7 +13,7 @@ use std::process::Command;
 fn scenario<A: ModelActor, C: Send + Sync, H: ModelHistory>(
     model: ActorModel<A, C, H>,
 ) -> ActorScenario<A, C, H> {
-    ActorScenario::new("example", model).expect("the network is unordered")
+    ActorScenario::new("example", model).expect("the model has actors")
 }
 
 /// Checks that both checkers visit the same number of states, which is returned, and that all properties are satisfied.
@@ -108,10 +108,12 @@ fn the_simulator_leaves_out_the_faults_that_a_model_excludes() {
 }
 
 #[test]
-fn a_model_with_an_ordered_network_is_refused() {
-    let model = abd::model(1, 2).init_network(Network::new_ordered([]));
-    let refusal = ActorScenario::new("ordered", model).err();
-    assert_eq!(refusal, Some(ActorScenarioError::OrderedNetwork));
+fn abd_on_an_ordered_network_has_the_states_of_stateright() {
+    let model = || abd::model(2, 2).init_network(Network::new_ordered([]));
+    let theirs = model().checker().spawn_bfs().join();
+    let ours = check(scenario(model()), Options::default()).unwrap();
+    assert!(ours.passed());
+    assert_eq!(ours.unique, theirs.unique_state_count());
 }
 
 #[test]

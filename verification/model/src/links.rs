@@ -1,0 +1,62 @@
+//! The links between nodes: which messages can arrive next, and what a report says about the network.
+//!
+//! An unordered network is a multiset. Two reductions apply to it: a message is lost by never arriving, and a message
+//! whose delivery changes nothing stays in flight. On an ordered link either message would block those behind it, so
+//! there a loss is a step, and every delivery removes its message.
+
+use crate::{Cached, Envelope, Protocol, State};
+use quorate_machine::Machine;
+
+/// The beginning of the [note](crate::Covered::notes) of a search on ordered links.
+pub const ORDERED: &str = "ordered links";
+/// The [note](crate::Covered::notes) of a search in which delivered messages stay in flight.
+#[doc(hidden)]
+pub const DUPLICATING: &str = "every message can arrive any number of times";
+/// The beginning of the [note](crate::Covered::notes) of a search that covers less than the model that it was converted
+/// from.
+pub const NARROWED: &str = "narrower than the stateright model";
+
+type Sent<M> = Cached<Envelope<M>>;
+
+fn is_same_link<M: Machine>(one: &Sent<M>, other: &Sent<M>) -> bool {
+    (one.from, one.to) == (other.from, other.to)
+}
+
+impl<P: Protocol> State<P> {
+    /// The messages that can arrive next: the oldest of each ordered link, or else all, equal ones once.
+    pub(crate) fn deliverable(&self, protocol: &P) -> impl Iterator<Item = &Sent<P::Machine>> {
+        let is_ordered = protocol.is_ordered();
+        let groups = self.network.chunk_by(move |one, other| match is_ordered {
+            true => is_same_link(one, other),
+            false => one == other,
+        });
+        groups.filter_map(<[_]>::first)
+    }
+
+    /// The messages in flight, each with the number of older messages on its link.
+    pub(crate) fn queued(&self) -> impl Iterator<Item = (usize, &Sent<P::Machine>)> {
+        let links = self.network.chunk_by(is_same_link);
+        links.flat_map(|link| link.iter().enumerate())
+    }
+}
+
+/// Brings messages into the order of a state's network. Those of an ordered link keep their order.
+pub(crate) fn sort<M: Machine>(network: &mut [Sent<M>], is_ordered: bool) {
+    match is_ordered {
+        true => network.sort_by_key(|sent| (sent.from, sent.to)),
+        false => network.sort_by_key(Cached::order),
+    }
+}
+
+/// The ways in which the network of `protocol` differs from the default, for reports.
+pub(crate) fn notes<P: Protocol>(protocol: &P) -> Vec<String> {
+    let ordered = protocol
+        .is_ordered()
+        .then(|| match protocol.loses_messages() {
+            true => ORDERED.to_owned(),
+            false => format!("{ORDERED} without losses"),
+        });
+    let duplicating = protocol.keeps_delivered().then(|| DUPLICATING.to_owned());
+    let narrowed = protocol.narrowed().map(|how| format!("{NARROWED}: {how}"));
+    Vec::from_iter([ordered, duplicating, narrowed].into_iter().flatten())
+}
