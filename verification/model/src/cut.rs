@@ -50,7 +50,8 @@ impl<P: Protocol> System<P> {
     }
 
     pub(crate) fn violates_invariant(&self, state: &State<P>) -> bool {
-        let mut properties = self.slots.iter().map(|slot| &slot.property);
+        let slots = self.slots.iter().filter(|slot| !slot.is_of_steps);
+        let mut properties = slots.map(|slot| &slot.property);
         properties.any(|property| {
             property.expectation == Expectation::Always && !property.holds(state, self.protocol())
         })

@@ -24,6 +24,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) struct Slot<P: Protocol> {
     pub(crate) property: Property<P>,
     pub(crate) decided: AtomicBool,
+    /// Whether this is a property of steps. A state that violates one also violates [`NO_FAILURE`], so a search that
+    /// only asks whether some invariant is violated can skip it.
+    pub(crate) is_of_steps: bool,
     /// Whether the property has no premise, or a state has satisfied it.
     pub(crate) has_applied: AtomicBool,
 }
@@ -48,8 +51,10 @@ pub(crate) fn slots<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Slot<P>> 
     if let Some(reason) = refusal(&Vec::from_iter(all.iter().map(|property| property.name))) {
         panic!("{reason}");
     }
+    let of_steps = protocol.step_properties();
     all.into_iter()
         .map(|property| Slot {
+            is_of_steps: of_steps.contains(&property.name),
             has_applied: AtomicBool::new(property.premise.is_none()),
             property,
             decided: AtomicBool::new(false),
@@ -190,7 +195,11 @@ impl<P: Protocol> System<P> {
             property,
             decided,
             has_applied,
+            is_of_steps,
         } = &self.slots[slot];
+        if *is_of_steps && self.stops_at_violation {
+            return true;
+        }
         let quiet = property.expectation == Expectation::Always;
         if decided.load(Ordering::Relaxed) || self.is_stopped() {
             return quiet;

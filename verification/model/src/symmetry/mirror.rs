@@ -325,7 +325,7 @@ impl<P: Protocol> Mirror<P> {
 
     /// A property that is still open, and of which `image` would be a counterexample or an example.
     fn reporting(system: &System<P>, image: &State<P>) -> Option<&'static str> {
-        let open = system.slots.iter();
+        let open = system.slots.iter().filter(|slot| !slot.is_of_steps);
         let mut open = open.filter(|slot| !slot.decided.load(Ordering::Relaxed));
         let slot = open.find(|slot| {
             let is_invariant = slot.property.expectation == Expectation::Always;

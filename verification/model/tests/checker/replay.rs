@@ -100,11 +100,11 @@ fn a_counterexample_of_something_else_is_refused() {
         "{mismatch}"
     );
     let renamed = Counterexample {
-        violates: "answered".to_owned(), // one that must be reached
+        violates: "renamed".to_owned(),
         ..kept()
     };
     let mismatch = replay(takeover::<false>(), &renamed).unwrap_err();
-    assert_eq!(mismatch, ReplayMismatch::Property("answered".to_owned()));
+    assert_eq!(mismatch, ReplayMismatch::Property("renamed".to_owned()));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_crash_is_taken_whatever_the_bounds_are() {
             })]
         })
     };
-    assert!(checked(toy()).passed());
+    assert_eq!(checked(toy()).violations().count(), 0);
     assert!(!replay(toy(), &crash).unwrap().passed());
 }
 

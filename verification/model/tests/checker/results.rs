@@ -182,7 +182,7 @@ fn a_search_cut_short_decides_nothing() {
 }
 
 #[test]
-fn a_panicking_property_is_an_error() {
+fn a_panicking_property_is_violated() {
     for threads in [1, 2] {
         let toy = Toy::<Inert>::new(1)
             .properties(|| vec![Property::always("broken", |_, _| panic!("cannot judge"))]);
@@ -190,10 +190,9 @@ fn a_panicking_property_is_an_error() {
             threads,
             ..Options::default()
         };
-        assert_eq!(
-            check(toy, options),
-            Err(CheckError::Worker("cannot judge".into()))
-        );
+        let report = check(toy, options).unwrap();
+        let broken = report.violations().next().unwrap();
+        assert_eq!(broken.reason(), Some("the property panicked: cannot judge"));
     }
 }
 

@@ -29,7 +29,9 @@ pub const DELIVERED: &str = "every member delivers every message";
 
 /// What is promised of any number of messages.
 pub(crate) fn promise() -> Liveness<BroadcastModel> {
-    Liveness::default().leads_to(
+    // The configuration says which members repair, so that rule is an assumption and not a bound.
+    let repairs = Liveness::default().assume_held_back(Pattern::timers_of("Repair"));
+    repairs.leads_to(
         DELIVERED,
         |state, _: &BroadcastModel| !state.clients().all_told(),
         |state, _| state.clients().all_told(),

@@ -94,10 +94,10 @@ pub fn liveness_scenarios(scope: Scope) -> Vec<Scenario<Node>> {
         ("a barrier that is used again", twice(barrier(2, 2)), 0),
         ("a double barrier whose party dies", expiring(double(2)), 0),
         ("a counter and a duplicate", counter(&[1, 1]), 1),
+        ("an election whose leader dies", election(), 0),
     ];
     if scope != Scope::Quick {
         systems.extend([
-            ("an election whose leader dies", election(), 0),
             ("a lock and a duplicate", lock(&[ALONE; 2]), 1),
             ("a double barrier and a duplicate", double(2), 1),
             ("a double barrier and an extra party", double(3), 0),

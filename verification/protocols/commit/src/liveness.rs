@@ -76,9 +76,10 @@ fn is_unfinished(state: &Found) -> bool {
     votes.any(|joined| joined.decision == Some(Decision::Commit))
 }
 
-/// What is promised if everybody who crashes comes back.
+/// The properties that hold if every crashed node restarts. The model's rules for timers are assumptions about time.
 pub(super) fn promises() -> Liveness<CommitModel> {
     Liveness::default()
+        .assume_held_back(Pattern::timers())
         .leads_to(DECIDES, |s, _| is_uncertain(s), |s, _| !is_uncertain(s))
         .leads_to(ENDS, |s, _| is_unfinished(s), |s, _| !is_unfinished(s))
 }
@@ -135,6 +136,7 @@ fn abandoned(name: String, limits: Limits, bad: u8) -> (CommitModel, Liveness<Co
     // Timers take their time: no decision is reached by consensus as long as proposers come too early, again and
     // again.
     let liveness = Liveness::default()
+        .assume_held_back(Pattern::timers())
         .fair(Pattern::requests(), Fairness::Weak)
         .fair(Pattern::recoveries().at(NodeId(1)), Fairness::None)
         .timely(

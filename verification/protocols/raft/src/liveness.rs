@@ -153,7 +153,7 @@ impl Progress for Limits {
                 .lossy(Pattern::deliveries_of("HandOver"))
                 .fair(Pattern::timers_of("HandOver"), Fairness::Strong);
         }
-        liveness
+        liveness.assume_held_back(Pattern::timers_of("Lease"))
     }
 
     fn bounds(&self) -> Bounds {
