@@ -261,7 +261,7 @@ fn bounds_are_changed_by_name() {
         ),
         "{told}"
     );
-    assert!(junit(&tight).contains("skipped message=\"undecided: the bound"));
+    assert!(junit(&tight).contains("error message=\"undecided: the bound"));
     let wide = runs_of(
         &[
             "--bound",

@@ -153,6 +153,11 @@ impl Progress for Limits {
                 .lossy(Pattern::deliveries_of("HandOver"))
                 .fair(Pattern::timers_of("HandOver"), Fairness::Strong);
         }
+        if self.leases || !self.change.is_empty() {
+            // Each repeated change or election adds a log entry, and each renewal of a lease is numbered, so some runs
+            // reach a bound before their goal.
+            liveness = liveness.continue_beyond_bounds();
+        }
         liveness.assume_held_back(Pattern::timers_of("Lease"))
     }
 

@@ -54,7 +54,7 @@ pub(crate) fn python(package: &str) -> Option<PathBuf> {
         .arg(environment)
         .status()
     else {
-        println!("SKIPPED: there is no python3 to run {package} with");
+        eprintln!("SKIPPED: there is no python3 to run {package} with");
         return None;
     };
     assert!(made.success(), "python3 -m venv");
