@@ -30,7 +30,7 @@ fn run(arguments: &[&str], all: Vec<Scenario<Echo>>, interrupted: bool) -> (Outc
     let line = Line::parse_from([&["check"], arguments].concat());
     let all = all.into_iter().fold(Checks::new("echo"), Checks::safety);
     let interrupt = Arc::new(AtomicBool::new(interrupted));
-    let results = line.check.look(vec![all], &interrupt).unwrap();
+    let results = line.check.look(vec![all], &interrupt);
     (
         line.check.tell(&results, interrupted).unwrap(),
         results.runs,
@@ -239,7 +239,7 @@ fn runs_of(arguments: &[&str], protocols: Protocols<'_>) -> Result<Vec<Run>, Fai
     let line = Line::parse_from([&["check"], arguments].concat());
     Ok(line
         .check
-        .look(line.check.wanted(protocols)?, &Arc::default())?
+        .look(line.check.wanted(protocols)?, &Arc::default())
         .runs)
 }
 

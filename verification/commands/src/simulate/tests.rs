@@ -103,7 +103,7 @@ fn few_requests_take_more_runs_and_idle_clients_are_reported() {
     let text = |line: &str| {
         let args = parse(line);
         let chosen = args.chosen(args.simulations(&all)).unwrap();
-        let found = args.many(&chosen[0], &AtomicBool::new(false));
+        let found = args.many(&chosen[0], &Arc::default());
         (found.campaign.runs, args.to_text(&found))
     };
     let (runs, told) = text("simulate --seconds 1");
@@ -123,7 +123,7 @@ fn a_failure_is_told_small() {
     let args = parse("simulate once --runs 20 --seconds 10 --threads 1");
     let all = protocols(Scope::Quick);
     let chosen = args.chosen(args.simulations(&all)).unwrap();
-    let found = args.many(&chosen[0], &AtomicBool::new(false));
+    let found = args.many(&chosen[0], &Arc::default());
     let text = args.to_text(&found);
     assert!(text.contains("FAILED: seed"), "{text}");
     assert!(text.contains("again: "), "{text}");
@@ -134,6 +134,6 @@ fn a_failure_is_told_small() {
     assert_eq!(json["failures"][0]["seed"], first.seed);
     let log = json["minimal"]["log"].as_array();
     assert!(log.is_some_and(|log| !log.is_empty()));
-    let stopped = args.many(&chosen[0], &AtomicBool::new(true));
+    let stopped = args.many(&chosen[0], &Arc::new(AtomicBool::new(true)));
     assert_eq!(stopped.campaign.runs, 0);
 }

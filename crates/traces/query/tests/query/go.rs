@@ -26,7 +26,7 @@ fn ask_go(questions: impl Iterator<Item = Value>) -> Option<Vec<Value>> {
         .stdin(input)
         .output()
     else {
-        println!("SKIPPED: there is no go to compare with");
+        eprintln!("SKIPPED: there is no go to compare with");
         return None;
     };
     let errors = String::from_utf8_lossy(&output.stderr);
