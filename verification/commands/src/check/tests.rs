@@ -93,10 +93,11 @@ fn what_is_never_reached_fails() {
 }
 
 #[test]
-fn an_interrupt_ends_the_list() {
+fn an_interrupt_leaves_the_remaining_checks_undecided() {
     let (outcome, runs) = run(&[], vec![echo("one"), echo("two")], true);
     assert_eq!(outcome, Outcome::Interrupted);
-    assert!(runs.len() < 2);
+    assert_eq!(runs.len(), 2);
+    assert!(!runs.iter().any(Run::passed));
 }
 
 #[test]
