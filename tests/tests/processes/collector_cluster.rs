@@ -1,8 +1,11 @@
 //! A collector cluster: routing, copies, hand-overs and repair.
 
+mod addresses;
 mod ap_mode;
 mod chaos;
 mod conform;
+mod copies;
+mod impaired;
 mod joining;
 
 use std::collections::BTreeSet;
@@ -58,6 +61,23 @@ async fn all_have(
 
 fn said(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+/// The entry of a node in a status; null if there is none.
+fn node_with(status: &Value, id: u64) -> &Value {
+    let mut nodes = status["nodes"].as_array().into_iter().flatten();
+    nodes.find(|node| node["id"] == id).unwrap_or(&Value::Null)
+}
+
+fn has_warning(cluster: &CollectorCluster, node: usize, text: &str) -> bool {
+    let status = cluster.status(node).unwrap_or_default();
+    status["warnings"].to_string().contains(text)
+}
+
+fn metric(cluster: &CollectorCluster, node: usize, name: &str) -> Option<u64> {
+    let (_, text) = cluster.nodes[node].get("/metrics").ok()?;
+    let mut lines = text.lines();
+    lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 #[tokio::test]
@@ -162,7 +182,9 @@ async fn more_copies_are_made_of_stored_traces_on_request() {
     let mut cluster = CollectorCluster::start(3, 1).await;
     cluster.send(0, &spans(TRACES, 1)).await;
     cluster.all_sealed().await;
-    assert!(cluster.command(1, &["copies", "3"]).status.success());
+    let raised = cluster.command(1, &["copies", "3"]);
+    assert!(raised.status.success());
+    assert!(said(&raised).contains("while any node is stopped"));
     cluster
         .until("there are three copies", |status| status["copies"] == 3)
         .await;

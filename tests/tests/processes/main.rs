@@ -36,6 +36,7 @@ mod local;
 mod lost_writes;
 mod membership;
 mod monitoring;
+mod packaging;
 mod process;
 mod python_client;
 mod rebuilt;

@@ -16,7 +16,7 @@ use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 /// A cluster and a collector that have done some work, and the addresses of their metrics.
-async fn servers() -> (Cluster, Collector, [String; 2]) {
+pub(crate) async fn servers() -> (Cluster, Collector, [String; 2]) {
     let mut cluster = Cluster::create(Setup::default());
     let [[metrics, _]] = cluster.more_addresses();
     cluster.write_config(1, |config| format!("metrics = \"{metrics}\"\n{config}"));

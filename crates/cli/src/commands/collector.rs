@@ -4,6 +4,7 @@ mod cluster;
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -54,7 +55,8 @@ pub(crate) struct CollectorArgs {
     #[arg(long, value_name = "ADDRESS", help_heading = "Cluster")]
     peer_listen: Option<SocketAddr>,
 
-    /// The peer address of a node of the cluster to join; overrides `cluster.join`. May repeat.
+    /// Peer addresses of nodes of the cluster, or one name for all; overrides `cluster.join`. May repeat, and may include
+    /// this node.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -62,6 +64,19 @@ pub(crate) struct CollectorArgs {
         help_heading = "Cluster"
     )]
     join: Vec<String>,
+
+    /// The name of the cluster; overrides `cluster.name`. The node joins no cluster with another name.
+    #[arg(long, value_name = "NAME", help_heading = "Cluster")]
+    cluster: Option<String>,
+
+    /// How many new nodes found a cluster together; overrides `cluster.initial_nodes`. By default the number of
+    /// addresses in --join, or 3 if that is one name.
+    #[arg(long, value_name = "NUMBER", help_heading = "Cluster")]
+    initial_nodes: Option<usize>,
+
+    /// The zone of this node; overrides `cluster.zone`. The copies of a span are in different zones if possible.
+    #[arg(long, value_name = "NAME", help_heading = "Cluster")]
+    zone: Option<String>,
 
     /// The number of copies of each span in a new cluster, 1 to 3; overrides `cluster.copies`. 2 by default.
     #[arg(long, value_name = "NUMBER", help_heading = "Cluster")]
@@ -169,6 +184,9 @@ impl CollectorArgs {
         let cluster = &mut settings.cluster;
         cluster.peer = self.peer.or(cluster.peer.take());
         cluster.listen = self.peer_listen.or(cluster.listen);
+        cluster.name = self.cluster.or(cluster.name.take());
+        cluster.initial_nodes = self.initial_nodes.or(cluster.initial_nodes);
+        cluster.zone = self.zone.or(cluster.zone.take());
         cluster.copies = self.copies.or(cluster.copies);
         cluster.repair_delay = self.repair_delay.unwrap_or(cluster.repair_delay);
         if !self.join.is_empty() {
@@ -219,7 +237,7 @@ async fn serve(settings: Settings) -> Result<Outcome, Failure> {
     let scheme = |is_secured: bool| if is_secured { "https" } else { "http" };
     let spans = scheme(config.tls.clients.is_some());
     let queries = scheme(config.tls.query.is_some());
-    // A node may wait a minute for the cluster that it joins.
+    // A node may wait for the cluster that it joins.
     let is_interruptible = settings.cluster.peer.is_some();
     let mut collector = tokio::select! {
         started = Collector::start_with(settings) => started.map_err(refusal)?,
@@ -269,13 +287,15 @@ async fn serve(settings: Settings) -> Result<Outcome, Failure> {
     tokio::select! {
         () = signals.stop_requested(reload) => {}
         () = report_readiness => {}
-        why = collector.ended() => match collector.is_removed() {
+        why = collector.ended() => match collector.is_removed() || collector.must_restart() {
             true => eprintln!("quorate: {why}"),
             false => return Err(Failure::fault(why)),
         },
     }
+    let must_restart = collector.must_restart();
     tokio::select! {
         saved = collector.stop() => match saved {
+            Ok(_) if must_restart => return Err(restart()),
             Ok(open) if open > 0 => eprintln!(
                 "quorate: the collector has stopped; {open} open traces go on after the next start"
             ),
@@ -285,6 +305,16 @@ async fn serve(settings: Settings) -> Result<Outcome, Failure> {
         () = signals.stop_requested(reload) => eprintln!("quorate: the collector stops at once"),
     }
     Ok(Outcome::Holds)
+}
+
+/// Replaces this process by a new one with the same arguments. Returns only if that fails.
+fn restart() -> Failure {
+    let arguments = std::env::args_os().skip(1);
+    let error = match std::env::current_exe() {
+        Ok(program) => std::process::Command::new(program).args(arguments).exec(),
+        Err(error) => error,
+    };
+    Failure::local("starting again")(error)
 }
 
 fn usage(error: ConfigError) -> Failure {

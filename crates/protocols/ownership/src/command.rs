@@ -47,6 +47,8 @@ pub enum Command {
     Copies(u8),
     /// A member reports to the barrier of the archive.
     Archive(crate::ArchiveReport),
+    /// Sets the zone of a member. Release 0.3 cannot decode this command, nor a snapshot with zones.
+    Zone(NodeId, Option<String>),
 }
 
 /// The result of [`Table::plan`](crate::Table::plan).

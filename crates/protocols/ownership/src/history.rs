@@ -1,10 +1,10 @@
 //! Which members have the sealed traces of each slot, and what a member still has to copy.
 
+use crate::copies::Shortfall;
 use crate::{Gap, Health, Refusal, Response, Slot, Slots, Table};
 use quorate_ledger::{Kind, LedgerId};
 use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// A history with more periods is shortened, at the price of copying some traces again.
 const PERIODS_MAX: usize = 32;
@@ -190,22 +190,12 @@ impl Table {
         node: NodeId,
         is_usable: impl Fn(NodeId) -> bool,
     ) -> Option<(NodeId, Vec<Gap>)> {
-        let mut by_source = BTreeMap::<NodeId, Vec<Gap>>::new();
-        for (gap, holders) in self.gaps(node) {
-            for source in holders.iter().filter(|holder| is_usable(**holder)) {
-                by_source.entry(*source).or_default().push(gap);
-            }
-        }
-        by_source.into_iter().max_by_key(|(_, gaps)| gaps.len())
+        self.measured_backfill(node, &Shortfall::default(), is_usable)
     }
 
     /// The slots for which the cluster still relies on `node`, as a holder of a ledger or of stored traces.
     pub fn needed_for(&self, node: NodeId) -> Slots {
-        let has_traces = |slot: &Slot| {
-            let mut periods = self.history(*slot).iter();
-            periods.any(|period| period.holders.contains(&node))
-        };
-        let stored: Slots = self.slots().filter(has_traces).collect();
+        let stored = self.stored_at(node);
         let ledgers = self.view.ledgers.values();
         let held = ledgers.filter(|ledger| ledger.holders.contains(&node));
         held.fold(stored, |slots, ledger| slots | ledger.slots)

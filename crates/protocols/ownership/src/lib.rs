@@ -14,7 +14,8 @@
 //! The *targets* of a slot are its home and the members that follow it in the order of their ids, as many as there are
 //! copies. While a target is down, the next member that is up takes its place in the slot's ledger. The first of the
 //! holders is the owner. The leader computes this with [`Table::plan`] and submits the result as a command. The table
-//! is safe with any plan; a plan only has to be good.
+//! is safe with any plan; a plan only has to be good. If members have [zones](Table::zone), the order alternates
+//! between the zones, and a member of a further zone is preferred.
 //!
 //! # Moving stored traces
 //!
@@ -27,10 +28,15 @@
 
 mod barrier;
 mod command;
+#[doc(hidden)]
+pub mod copies;
+#[doc(hidden)]
+pub mod founding;
 mod history;
 mod invariants;
 mod plan;
 mod table;
+mod zones;
 
 pub use barrier::{ArchiveReport, Barrier, Hour};
 pub use command::{Arrangement, Command, Gap, Refusal, Response};
@@ -40,7 +46,7 @@ pub use quorate_ledger::{Slot, Slots};
 pub use table::{COPIES_MAX, Health, Member, Table};
 
 #[cfg(feature = "wire")]
-quorate_wire::wire_by_serde!(Table, Command, Response);
+quorate_wire::wire_by_serde!(Command, Response);
 
 #[cfg(test)]
 mod tests;

@@ -46,7 +46,7 @@ impl Table {
         };
         let present = self.ring(home);
         let present = present.filter(|node| self.health(*node) != Some(Health::Lost));
-        present.take(self.copies.into()).collect()
+        self.spread(present).take(self.copies.into()).collect()
     }
 
     /// The health of a member.
@@ -54,17 +54,12 @@ impl Table {
         self.members.get(&node).map(|member| member.health)
     }
 
-    /// The staying members, beginning with `home`.
-    fn ring(&self, home: NodeId) -> impl Iterator<Item = NodeId> {
-        let later = self.staying().filter(move |node| *node >= home);
-        later.chain(self.staying().take_while(move |node| *node < home))
-    }
-
     /// The owner and the sorted holders for a slot; `None` if fewer members are up than there are copies.
     fn placement(&self, slot: Slot, home: NodeId) -> Option<(NodeId, Vec<NodeId>)> {
         let leaving = self.members.iter().filter(|(_, member)| member.is_leaving);
-        let candidates = self.ring(home).chain(leaving.map(|(node, _)| *node));
-        let mut up = candidates.filter(|node| self.health(*node) == Some(Health::Up));
+        let is_up = |node: &NodeId| self.health(*node) == Some(Health::Up);
+        let leaving = leaving.map(|(node, _)| *node).filter(is_up);
+        let mut up = self.spread(self.ring(home).filter(is_up)).chain(leaving);
         let mut holders: Vec<NodeId> = up.by_ref().take(self.copies.into()).collect();
         if holders.len() < usize::from(self.copies) {
             return None;

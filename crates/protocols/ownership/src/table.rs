@@ -52,6 +52,9 @@ pub struct Table {
     pub(crate) histories: Vec<History>,
     pub(crate) view: View,
     pub(crate) barrier: Option<crate::Barrier>,
+    /// Encoded apart from the rest: see `zones.rs`.
+    #[serde(skip)]
+    pub(crate) zones: BTreeMap<NodeId, String>,
 }
 
 impl StateMachine for Table {
@@ -124,6 +127,7 @@ impl Table {
             Command::Remove { node, accept_loss } => self.remove(*node, *accept_loss),
             Command::Copies(copies) => self.set_copies(*copies),
             Command::Archive(report) => self.report_archive(*report),
+            Command::Zone(node, zone) => self.set_zone(*node, zone.as_deref()),
         };
         if result.is_ok() {
             self.view.version += 1;
@@ -336,6 +340,7 @@ impl Table {
         for history in &mut self.histories {
             history.remove(node);
         }
+        self.zones.remove(&node);
         Ok(Response::Done)
     }
 

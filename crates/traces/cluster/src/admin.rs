@@ -1,7 +1,8 @@
 //! The changes that an operator asks for.
 
-use crate::Cluster;
+use crate::{Cluster, Shared, Table};
 use quorate::{NodeId, RequestError};
+use quorate_ownership::copies::{Claim, Obstacle};
 use quorate_ownership::{Command, Refusal, Response};
 
 /// Why a change was not made.
@@ -26,6 +27,51 @@ pub enum AdminError {
     /// The Raft group has no leader.
     #[error(transparent)]
     Unavailable(#[from] RequestError),
+    /// The node is down, and may have acknowledged spans that it has not passed on.
+    #[error(
+        "node {} is down, and in AP mode its outbox may have the only copy of acknowledged spans. Start it, or remove it \
+         with --force",
+        .0.0
+    )]
+    Outbox(NodeId),
+}
+
+impl Shared {
+    /// The guard of every removal that is not forced.
+    pub(crate) fn check_removal(&self, table: &Table, node: NodeId) -> Result<(), AdminError> {
+        let details = self.monitor.details(node);
+        let has_outbox = self.options.has_outbox || details.is_some_and(|it| it.has_outbox);
+        // A node that runs reports what its outbox has, and is removed when that is empty.
+        let may_have_outbox = has_outbox && !self.monitor.is_reachable(node);
+        match table.removal_obstacle(node, &self.shortfall(table), may_have_outbox) {
+            None => Ok(()),
+            Some(Obstacle::OnlyCopy(slots)) => Err(AdminError::OnlyCopy {
+                node,
+                slots: slots.len(),
+            }),
+            Some(_) => Err(AdminError::Outbox(node)),
+        }
+    }
+
+    /// How often a member is known to have started.
+    pub(crate) fn starts(&self, node: NodeId) -> Option<u32> {
+        let roster = self.replica.node().transport().roster()?;
+        Some(roster.seats.get(&node)?.start.number)
+    }
+
+    /// Whether another member has joined to replace `node`.
+    pub(crate) fn is_replaced(&self, table: &Table, node: NodeId) -> bool {
+        let holds = |claim: &Claim| {
+            let answers = self.monitor.answers(node);
+            claim.member == node
+                && self
+                    .starts(node)
+                    .is_some_and(|starts| claim.holds(starts, answers))
+        };
+        let members = table.members().keys();
+        let mut details = members.filter_map(|member| self.monitor.details(*member));
+        details.any(|details| details.replaces.iter().any(holds))
+    }
 }
 
 impl Cluster {
@@ -52,9 +98,8 @@ impl Cluster {
             return self.change(remove).await;
         }
         let is_down = !self.is_reachable(node);
-        let slots = table.only_copies(node).len();
-        if is_down && slots > 0 {
-            return Err(AdminError::OnlyCopy { node, slots });
+        if is_down && table.members().contains_key(&node) {
+            self.0.check_removal(&table, node)?;
         }
         self.change(Command::Leave(node)).await?;
         match is_down {

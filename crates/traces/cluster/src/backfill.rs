@@ -4,6 +4,7 @@
 //! whole periods of the slots that it should have, in the background and at a limited rate.
 
 use crate::call::{Fetched, Listing, Request, Revision};
+use crate::inventory::before_now;
 use crate::monitor::Stage;
 use crate::peers::CallError;
 use crate::{Cluster, Shared, blocking, slot_of};
@@ -62,7 +63,10 @@ impl Shared {
         let mut tables = self.table.subscribe();
         let _ = tables.wait_for(|table| table.view().next > ledger).await;
         let table = self.table();
-        let is_complete = |(trace, _): &(TraceId, u32)| table.is_complete(slot_of(*trace), self.id);
+        let short = self.shortfall(&table).of(self.id);
+        let is_complete = |(trace, _): &(TraceId, u32)| {
+            table.is_complete(slot_of(*trace), self.id) && !short.contains(slot_of(*trace))
+        };
         if amended.iter().all(is_complete) {
             return Ok(());
         }
@@ -94,19 +98,29 @@ impl Shared {
                 sources.entry(node).or_default().insert(slot);
             }
         }
+        let required: Slots = sources.values().fold(Slots::default(), |all, it| all | *it);
+        // A store that is short may have deleted the earlier revisions. Sealing does not wait for these: they may be
+        // gone everywhere.
+        let shortfall = self.shortfall(&table);
+        for slot in ((slots & shortfall.of(self.id)) - unavailable).iter() {
+            let is_usable = |node| node != self.id && self.monitor.is_reachable(node);
+            for node in table.measured_cover(slot, &shortfall, is_usable).nodes {
+                sources.entry(node).or_default().insert(slot);
+            }
+        }
         for (source, slots) in sources {
             let wanted = traces.iter().filter(|it| slots.contains(slot_of(**it)));
             let wanted = wanted.map(|trace| (*trace, u32::MAX)).collect();
             if let Err(error) = self.fetch(source, wanted, None).await {
                 tracing::debug!(source = source.0, %error, "cannot pull traces");
-                unavailable = unavailable | slots;
+                unavailable = unavailable | (slots & required);
             }
         }
         unavailable
     }
 
     /// See [`Traces::lacking`](crate::traces::Traces::lacking).
-    async fn lacking(
+    pub(crate) async fn lacking(
         self: &Arc<Self>,
         traces: Vec<(TraceId, u32)>,
         epoch: Option<LedgerId>,
@@ -119,7 +133,7 @@ impl Shared {
     /// Copies the traces from `source` of which the store lacks the given revision.
     ///
     /// A backfill gives the last ledger of its gaps as `filled`. It is throttled, and counts in the progress.
-    async fn fetch(
+    pub(crate) async fn fetch(
         self: &Arc<Self>,
         source: NodeId,
         traces: Vec<(TraceId, u32)>,
@@ -176,6 +190,7 @@ impl Shared {
         loop {
             let request = Request::List { slots, since, rest };
             match self.fill_page(source, &request, last).await {
+                Ok(None) if since == LedgerId(0) => return self.inherit_horizon(source).await,
                 Ok(None) => return Ok(()),
                 Ok(Some((next, end))) => {
                     let first = *first.get_or_insert(next);
@@ -200,6 +215,16 @@ impl Shared {
         }
     }
 
+    /// A copy is no more complete than its source, so a store that copies the oldest traces takes over an early horizon.
+    async fn inherit_horizon(self: &Arc<Self>, source: NodeId) -> Result<(), CallError> {
+        let stock = self.monitor.details(source).map(|details| details.stock);
+        let is_early = |age: &u64| *age < self.options.max_age.as_secs();
+        let age = stock.and_then(|stock| stock.horizon_secs).filter(is_early);
+        let own = Arc::clone(self);
+        let inherited = blocking(move || own.inventory.inherit(age.map(before_now))).await;
+        inherited.map_err(CallError::new)
+    }
+
     /// Copies one page of a listing. Returns the rest of the listing.
     async fn fill_page(
         self: &Arc<Self>,
@@ -208,19 +233,7 @@ impl Shared {
         last: LedgerId,
     ) -> Result<Option<(u64, u64)>, CallError> {
         let (listing, _): (Listing, _) = self.peers.call(source, request, Vec::new()).await?;
-        // In the order of the source's store, so that it reads each block once. A trace is listed once per revision.
-        let mut traces = Vec::<(TraceId, u32)>::new();
-        let mut places = BTreeMap::new();
-        for (trace, revision) in listing.traces {
-            let Some(trace) = TraceId::new(trace) else {
-                continue;
-            };
-            let at = *places.entry(trace).or_insert(traces.len());
-            match traces.get_mut(at) {
-                Some((_, highest)) => *highest = revision.max(*highest),
-                None => traces.push((trace, revision)),
-            }
-        }
+        let traces = listing.highest_revisions();
         self.fetch(source, traces, Some(last)).await?;
         Ok(listing.rest)
     }
@@ -238,7 +251,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let table = shared.table();
         let avoided = failed.take();
         let is_usable = |node| shared.monitor.is_reachable(node) && Some(node) != avoided;
-        let Some((source, gaps)) = table.backfill(shared.id, is_usable) else {
+        let shortfall = shared.shortfall(&table);
+        let Some((source, gaps)) = table.measured_backfill(shared.id, &shortfall, is_usable) else {
             continue;
         };
         let filled = shared.fill(source, &gaps).await;

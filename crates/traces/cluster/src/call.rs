@@ -5,8 +5,9 @@
 
 use quorate::NodeId;
 use quorate_ledger::{Excerpt, LedgerId, Position, Slots};
+use quorate_trace::TraceId;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest envelope. The store takes no trace of more than 1 GiB, so every stored trace can be copied.
 pub(crate) const ENVELOPE_BYTES_MAX: usize = (1 << 30) + (256 << 20);
@@ -20,14 +21,16 @@ pub(crate) type Revision = ([u8; 16], u32);
 /// A request. Each variant names its reply.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Asks for an id. The reply is [`Joined`].
+    /// Asks for an id. The reply is [`Joined`], and its attachment has the claims on the members that the node replaces. A
+    /// node that answers [`Request::Introduce`] at its address sends an empty attachment.
     Join {
         token: u64,
         /// The peer address of the new node.
         address: String,
         copies: Option<u8>,
     },
-    /// Asks whether the node is alive. The reply is a [`Report`](crate::monitor::Report).
+    /// Asks whether the node is alive. The reply is a [`Report`](crate::monitor::Report), with the node's
+    /// [`Details`](crate::details::Details) as its attachment.
     Probe {
         /// The peer address of the sender.
         address: String,
@@ -49,6 +52,31 @@ pub(crate) enum Request {
     Fetch(Vec<Revision>),
     /// The attachment is a question for the collector, and that of the empty reply is its answer.
     Ask,
+    /// Asks who is at an address. The reply is an [`Introduction`].
+    Introduce,
+    /// Asks which traces of some slots were stored recently. The reply is a [`Listing`]. Only for nodes that send details.
+    ListRecent {
+        slots: Slots,
+        within_secs: u64,
+        rest: Option<(u64, u64)>,
+    },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Introduction {
+    /// A node with a new data directory.
+    New {
+        token: u64,
+        address: String,
+        /// The new nodes among its seeds.
+        seen: BTreeSet<String>,
+    },
+    Member {
+        cluster: String,
+        node: NodeId,
+    },
+    /// A member of release 0.3, which refuses the request.
+    EarlierRelease,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -64,6 +92,25 @@ pub(crate) struct Listing {
     pub(crate) traces: Vec<Revision>,
     /// The range of the store's positions that is not listed yet.
     pub(crate) rest: Option<(u64, u64)>,
+}
+
+impl Listing {
+    /// Each trace once, with its highest revision. The order is that of the source's store, which then reads each block once.
+    pub(crate) fn highest_revisions(&self) -> Vec<(TraceId, u32)> {
+        let mut traces = Vec::<(TraceId, u32)>::new();
+        let mut places = BTreeMap::new();
+        for (trace, revision) in self.traces.iter().copied() {
+            let Some(trace) = TraceId::new(trace) else {
+                continue;
+            };
+            let at = *places.entry(trace).or_insert(traces.len());
+            match traces.get_mut(at) {
+                Some((_, highest)) => *highest = revision.max(*highest),
+                None => traces.push((trace, revision)),
+            }
+        }
+        traces
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -4,14 +4,16 @@
 //! each has a file `node` with the same random token as `cluster.json`.
 
 use crate::StartError;
+use crate::call::Joined;
 use quorate::NodeId;
+use quorate_ownership::copies::Claim;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-const FILE: &str = "cluster.json";
+pub(crate) const FILE: &str = "cluster.json";
 const FORMAT: u32 = 1;
 
 /// The folders that hold this node's copies, and the file that marks each.
@@ -37,23 +39,30 @@ pub(crate) struct Identity {
     pub(crate) seeds: BTreeMap<u32, String>,
     /// Whether the Raft node has been created. From then on its folder must not be missing.
     has_member: bool,
+    /// The members that had this node's address when it joined.
+    #[serde(default)]
+    pub(crate) replaces: Vec<Claim>,
+    /// Set if the node has given up the empty cluster that it founded: a member of the cluster to join instead.
+    #[serde(default)]
+    pub(crate) superseded_by: Option<String>,
 }
 
 impl Identity {
     /// Binds `dir` to a node.
     pub(crate) fn create(
         dir: &Path,
-        cluster: String,
-        node: NodeId,
-        seeds: BTreeMap<u32, String>,
+        joined: Joined,
+        replaces: Vec<Claim>,
     ) -> Result<Self, StartError> {
         let identity = Identity {
             format: FORMAT,
-            cluster,
-            node,
+            cluster: joined.cluster,
+            node: joined.node,
             token: rand::random(),
-            seeds,
+            seeds: joined.members,
             has_member: false,
+            replaces,
+            superseded_by: None,
         };
         for folder in MARKED {
             replace(&dir.join(folder).join(MARK), identity.mark().as_bytes())?;
@@ -90,6 +99,9 @@ impl Identity {
                 path.display()
             )));
         }
+        if identity.superseded_by.is_some() {
+            return Ok(Some(identity));
+        }
         let node = identity.node.0;
         let is_marked = |folder: &&str| {
             let mark = fs::read_to_string(dir.join(folder).join(MARK));
@@ -105,11 +117,44 @@ impl Identity {
         }
     }
 
+    /// The cluster that `dir` belongs to, even if some of its folders are missing.
+    pub(crate) fn cluster_of(dir: &Path) -> Result<String, StartError> {
+        if !is_member(dir) {
+            return Err(StartError::directory(format!(
+                "{} is not the data directory of a node of a cluster, or has been recovered already",
+                dir.display()
+            )));
+        }
+        let path = dir.join(FILE);
+        let read =
+            fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Identity>(&bytes)?));
+        let identity = read.map_err(StartError::io(format!("reading {}", path.display())))?;
+        Ok(identity.cluster)
+    }
+
     /// Records that the Raft node exists.
     pub(crate) fn note_member(&mut self, dir: &Path) -> Result<(), StartError> {
         match std::mem::replace(&mut self.has_member, true) {
             true => Ok(()),
             false => self.write(dir),
+        }
+    }
+
+    /// Records that the next start is to join the cluster of the member at `address`.
+    pub(crate) fn supersede(mut self, dir: &Path, address: String) -> Result<(), StartError> {
+        self.superseded_by = Some(address);
+        self.write(dir)
+    }
+
+    /// Deletes the Raft node of a cluster that is given up.
+    pub(crate) fn delete_member(dir: &Path) -> Result<(), StartError> {
+        let member = dir.join(MEMBER);
+        match fs::remove_dir_all(&member) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(StartError::io(format!(
+                "deleting {}",
+                member.display()
+            ))(error)),
+            _ => Ok(()),
         }
     }
 
@@ -141,7 +186,12 @@ mod tests {
                 fs::create_dir(dir.path().join(folder)).unwrap();
             }
             assert!(Identity::read(dir.path()).unwrap().is_none());
-            Identity::create(dir.path(), "c".to_owned(), NodeId(2), BTreeMap::new()).unwrap();
+            let joined = Joined {
+                cluster: "c".to_owned(),
+                node: NodeId(2),
+                members: BTreeMap::new(),
+            };
+            Identity::create(dir.path(), joined, Vec::new()).unwrap();
             assert_eq!(Identity::read(dir.path()).unwrap().unwrap().node, NodeId(2));
             fs::remove_dir_all(dir.path().join(emptied)).unwrap();
             let error = Identity::read(dir.path()).unwrap_err().to_string();

@@ -7,7 +7,7 @@ use quorate_ledger::LedgerId;
 use std::io;
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "epochs.json";
+pub(crate) const FILE: &str = "epochs.json";
 
 /// Beyond this many entries the oldest are merged, which only makes listings longer.
 const ENTRIES_MAX: usize = 1024;

@@ -139,6 +139,11 @@ impl Journal {
         self.log.release(GROUP, up_to);
     }
 
+    /// The places of all entries that are not released, in the order of their ledgers.
+    pub(crate) fn locations(&self) -> impl Iterator<Item = &Location> {
+        self.entries.values().flatten()
+    }
+
     /// The place of an entry that is not released.
     pub(crate) fn locate(&self, ledger: LedgerId, position: Position) -> Option<Location> {
         let entries = self.entries.get(&ledger)?;

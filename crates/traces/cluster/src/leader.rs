@@ -4,7 +4,7 @@
 //! still acts does no harm.
 
 use crate::Shared;
-use crate::monitor::Silence;
+use crate::impairment::Impairment;
 use quorate::{MembersChange, NodeId, RoleName};
 use quorate_ownership::{Command, Health, Member, Table};
 use std::collections::BTreeMap;
@@ -13,10 +13,6 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const INTERVAL: Duration = Duration::from_millis(50);
-
-/// How long a node is left out of ledgers after an owner has reported that it does not answer. This keeps a broken
-/// link between two nodes, which the leader cannot see, from breaking each new ledger at once.
-const SUSPENSION: Duration = Duration::from_secs(3);
 
 /// A node that has got an id and has not come up within this time is deleted from the table.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -29,25 +25,18 @@ impl Shared {
 
 /// Keeps the table's health and ledgers in line with this node's observations.
 pub(crate) async fn arrange(shared: Arc<Shared>) {
-    let mut suspicions = Suspicions::default();
     let mut planned = None;
     loop {
         sleep(INTERVAL).await;
         let table = shared.table();
-        suspicions.follow(&table);
+        let is_fit = |node| shared.monitor.is_fit(node);
+        shared.suspensions.lock().follow(&table, is_fit);
         if !shared.leads() {
             continue;
         }
-        let fit = table
-            .members()
-            .keys()
-            .filter(|it| shared.monitor.is_fit(**it));
-        let mut spare = fit.count().saturating_sub(table.copies().into());
+        let left_out = shared.impaired(&table).left_out;
         for (node, member) in table.members() {
-            let is_suspended =
-                spare > 0 && shared.monitor.is_fit(*node) && suspicions.is_recent(*node);
-            spare -= usize::from(is_suspended);
-            let health = health(&shared, *node, member, is_suspended);
+            let health = health(&shared, *node, member, left_out.get(node).copied());
             if health != member.health {
                 tracing::info!(node = node.0, ?health, "the health of a node has changed");
                 // After an error the next round tries again.
@@ -66,37 +55,18 @@ pub(crate) async fn arrange(shared: Arc<Shared>) {
 }
 
 /// The health that a member should have.
-fn health(shared: &Shared, node: NodeId, member: &Member, is_suspended: bool) -> Health {
+fn health(shared: &Shared, node: NodeId, member: &Member, left_out: Option<Impairment>) -> Health {
     let Some(observation) = shared.monitor.observation(node) else {
         return member.health;
     };
     match (observation.unfit_since, member.health) {
-        (None, _) if !is_suspended => Health::Up,
+        (None, _) if left_out.is_none() => Health::Up,
         (_, Health::Joining | Health::Lost) => member.health,
+        // The others re-create its copies at once.
+        _ if left_out == Some(Impairment::Damaged) => Health::Lost,
         _ if observation.may_be_alive_elsewhere() => Health::Down,
         (Some(since), _) if since.elapsed() >= shared.options.repair_delay => Health::Lost,
         _ => Health::Down,
-    }
-}
-
-/// For each member, its count of suspicions and when that last grew.
-#[derive(Default)]
-struct Suspicions(BTreeMap<NodeId, (u32, Option<Instant>)>);
-
-impl Suspicions {
-    fn follow(&mut self, table: &Table) {
-        self.0.retain(|node, _| table.members().contains_key(node));
-        for (node, member) in table.members() {
-            let known = self.0.entry(*node).or_insert((member.suspicions, None));
-            if known.0 != member.suspicions {
-                *known = (member.suspicions, Some(Instant::now()));
-            }
-        }
-    }
-
-    fn is_recent(&self, node: NodeId) -> bool {
-        let latest = self.0.get(&node).and_then(|(_, latest)| *latest);
-        latest.is_some_and(|latest| latest.elapsed() < SUSPENSION)
     }
 }
 
@@ -141,13 +111,14 @@ pub(crate) async fn change_members(shared: Arc<Shared>) {
     }
 }
 
-/// Whether a member has finished leaving, or has been replaced by a new node at its address and had no only copy.
+/// Whether a member has finished leaving or has been replaced, and passes the guards of a removal.
 fn can_go(shared: &Shared, table: &Table, node: NodeId, member: &Member) -> bool {
-    let answer = shared.monitor.observation(node).map(|it| it.answer);
-    match answer {
-        Some(Err(Silence::Replaced(new))) if new > node => table.only_copies(node).is_empty(),
-        Some(Ok(report)) if report.load.export_bytes > 0 => false,
-        Some(Ok(_)) if !table.has_finished_archive(node) => false,
-        _ => member.is_leaving && table.needed_for(node).is_empty(),
-    }
+    let has_left = || member.is_leaving && table.needed_for(node).is_empty();
+    let is_done = match shared.monitor.observation(node).map(|it| it.answer) {
+        Some(Ok(report)) => {
+            report.load.export_bytes == 0 && table.has_finished_archive(node) && has_left()
+        }
+        Some(Err(_)) | None => has_left() || shared.is_replaced(table, node),
+    };
+    is_done && shared.check_removal(table, node).is_ok()
 }

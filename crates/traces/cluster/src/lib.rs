@@ -16,29 +16,40 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `start.rs`, `directory.rs` | founding or joining a cluster, and the files that bind a data directory to it |
+//! | `start.rs`, `directory.rs` | starting and stopping, and the files that bind a data directory to its cluster |
+//! | `admission.rs`, `seeds.rs`, `announce.rs` | founding or joining a cluster, and finding it again |
 //! | `call.rs`, `peers.rs`, `serve.rs` | calls between nodes |
 //! | `route.rs` | splitting a request by owner |
 //! | `engine.rs`, `journal.rs`, `writer.rs` | the ledger machine with its log, and the owner's handle |
 //! | `tasks.rs`, `takeover.rs` | the machine's outputs that take time; reading closed ledgers |
 //! | `traces.rs`, `epochs.rs`, `backfill.rs` | writing to the store; copying traces from other nodes |
-//! | `monitor.rs`, `leader.rs` | failure detection; the changes that the Raft leader makes |
+//! | `inventory.rs`, `compare.rs` | what the store really has; comparing it with other holders |
+//! | `monitor.rs`, `details.rs`, `syncs.rs` | failure detection, and what a node measures about itself |
+//! | `impairment.rs`, `leader.rs` | nodes that are left out; the changes that the Raft leader makes |
 //! | `reads.rs`, `archive.rs` | what queries and the shared archive need from the cluster |
-//! | `status.rs`, `admin.rs` | what an operator sees and asks for |
+//! | `status.rs`, `warnings.rs`, `admin.rs` | what an operator sees and asks for |
+//! | `recover.rs` | a new cluster from the survivors of a lost majority |
+//! | `zone.rs` | recording the node's zone |
 //! | `hand_over_trace.rs` | traces of the cluster's own hand-overs |
 //! | `recording.rs` | the event log of the ledger machine |
 
 #![warn(missing_docs)]
 
 mod admin;
+mod admission;
+mod announce;
 mod archive;
 mod backfill;
 mod call;
+mod compare;
 mod deliver;
+mod details;
 mod directory;
 mod engine;
 mod epochs;
 mod hand_over_trace;
+mod impairment;
+mod inventory;
 mod journal;
 mod leader;
 mod monitor;
@@ -46,14 +57,19 @@ mod options;
 mod peers;
 mod reads;
 mod recording;
+mod recover;
 mod route;
+mod seeds;
 mod serve;
 mod start;
 mod status;
+mod syncs;
 mod takeover;
 mod tasks;
 mod traces;
+mod warnings;
 mod writer;
+mod zone;
 
 #[allow(unreachable_pub, missing_docs, clippy::all)]
 mod proto {
@@ -68,7 +84,10 @@ pub use options::{Options, StartError};
 pub use peers::CallError;
 pub use quorate::NodeId;
 pub use quorate_ledger::{Kind, LedgerId, Phase, Slot, Slots};
+#[doc(hidden)]
+pub use quorate_ownership::copies::Shortfall;
 pub use quorate_ownership::{ArchiveReport, Barrier, Health, Hour, Table};
+pub use recover::{Recovered, recover};
 pub use route::Refusal;
 pub use start::Ending;
 pub use status::{LedgerStatus, MoveStatus, NodeStatus, NotReady, Status};
@@ -84,6 +103,7 @@ use quorate_trace::wire::Batch;
 use quorate_trace_store::{Fragment, StoreError};
 use std::error::Error;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -127,6 +147,16 @@ pub trait Collector: Send + Sync + 'static {
     /// The present load of this node. It is asked for several times a second, and must not block.
     fn load(&self) -> Load;
 
+    /// The size that the store may have now, given its limit and the free space on the disk. Must not block.
+    fn store_bytes_max(&self) -> u64 {
+        u64::MAX
+    }
+
+    /// Called with the reason while [`Cluster::start`] waits for other nodes.
+    fn waiting(&self, reason: &str) {
+        let _ = reason;
+    }
+
     /// Answers what another node has sent with [`Cluster::ask`]. Blocks.
     ///
     /// # Errors
@@ -154,6 +184,15 @@ struct Shared {
     traces: traces::Traces,
     peers: peers::Peers,
     monitor: monitor::Monitor,
+    inventory: inventory::Inventory,
+    syncs: syncs::Syncs,
+    suspensions: Mutex<impairment::Suspensions>,
+    /// The members whose address this node had when it joined.
+    replaces: Vec<quorate_ownership::copies::Claim>,
+    /// Whether this node has passed on all its data, in order to leave.
+    has_left: AtomicBool,
+    /// A member of the cluster that this node should have joined instead of founding one.
+    superseded_by: watch::Sender<Option<String>>,
     /// The copy that this node is making, for the status.
     copying: Mutex<Option<backfill::Progress>>,
     tasks: tokio::sync::Mutex<JoinSet<()>>,
@@ -165,7 +204,7 @@ impl Cluster {
         self.0.id
     }
 
-    /// The name of the cluster, which the first node has chosen at random.
+    /// The name of the cluster, followed by a random number that the first node has chosen.
     pub fn name(&self) -> &str {
         &self.0.replica.node().options().cluster
     }

@@ -10,6 +10,7 @@
 use crate::Shared;
 use crate::backfill::Progress;
 use crate::call::Request;
+use crate::details::{Details, Received};
 use parking_lot::Mutex;
 use quorate::{GroupId, NodeId, PeerState};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,9 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A node that does not answer for so long is down. A process that has ended refuses at once.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Probes must fail for so long before other nodes learn of a broken link.
+const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The stage of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,18 +67,15 @@ pub(crate) struct Report {
     pub(crate) conflicts: u64,
 }
 
-/// Why a node's answer is missing.
-#[derive(Clone, Debug)]
-pub(crate) enum Silence {
-    Failed(String),
-    /// Another node of the cluster answers at its address.
-    Replaced(NodeId),
-}
-
 /// The result of the latest probe of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Observation {
-    pub(crate) answer: Result<Report, Silence>,
+    /// The report, or why there is none.
+    pub(crate) answer: Result<Report, String>,
+    /// Since when the probes fail.
+    silent_since: Option<Instant>,
+    /// `None` if the node has not answered since this one started.
+    received: Option<Received>,
     /// Since when the node cannot hold ledgers; `None` while it can.
     pub(crate) unfit_since: Option<Instant>,
     /// SWIM's verdict; `None` for this node, and for one that has only just been added.
@@ -82,10 +83,15 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
+    /// Whether the node has not answered this one for longer than SWIM takes to suspect a node that is down.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        let is_long = |since: Instant| since.elapsed() >= PROBE_TIMEOUT;
+        self.state == Some(PeerState::Alive) && self.silent_since.is_some_and(is_long)
+    }
+
     /// Whether the node does not answer this one, but other nodes may still reach it.
     pub(crate) fn may_be_alive_elsewhere(&self) -> bool {
-        matches!(self.answer, Err(Silence::Failed(_)))
-            && matches!(self.state, Some(PeerState::Alive | PeerState::Suspected))
+        self.answer.is_err() && matches!(self.state, Some(PeerState::Alive | PeerState::Suspected))
     }
 }
 
@@ -97,6 +103,30 @@ impl Monitor {
     /// `None` before the first probe has ended.
     pub(crate) fn observation(&self, node: NodeId) -> Option<Observation> {
         self.0.lock().get(&node).cloned()
+    }
+
+    /// Whether the latest probe of the node has succeeded.
+    pub(crate) fn answers(&self, node: NodeId) -> bool {
+        self.0.lock().get(&node).is_some_and(|it| it.answer.is_ok())
+    }
+
+    pub(crate) fn received(&self, node: NodeId) -> Option<Received> {
+        self.0.lock().get(&node)?.received.clone()
+    }
+
+    /// The latest details of a node, even if it no longer answers.
+    pub(crate) fn details(&self, node: NodeId) -> Option<Arc<Details>> {
+        self.received(node)?.details
+    }
+
+    /// The nodes whose probes keep failing.
+    pub(crate) fn silent_nodes(&self) -> Vec<NodeId> {
+        let observations = self.0.lock();
+        let is_long = |since: Instant| since.elapsed() >= SILENCE_MIN;
+        let silent = observations
+            .iter()
+            .filter(|(_, it)| it.silent_since.is_some_and(is_long));
+        silent.map(|(node, _)| *node).collect()
     }
 
     /// Whether the node answers requests for its data.
@@ -116,17 +146,35 @@ impl Monitor {
             .is_some_and(|it| it.unfit_since.is_none())
     }
 
-    fn record(&self, node: NodeId, answer: Result<Report, Silence>, state: Option<PeerState>) {
+    fn record(
+        &self,
+        node: NodeId,
+        answer: Result<(Report, Option<Details>), String>,
+        state: Option<PeerState>,
+    ) {
+        let now = Instant::now();
+        let (answer, received) = match answer {
+            Ok((report, details)) => {
+                let details = details.map(Arc::new);
+                (Ok(report), Some(Received { details, at: now }))
+            }
+            Err(reason) => (Err(reason), None),
+        };
         // SWIM shares its connections with Raft, so a dead node that answers probes would not learn of its ledgers.
         let is_fit = state != Some(PeerState::Dead)
             && matches!(&answer, Ok(it) if it.stage == Stage::Running && !it.load.is_disk_full);
         let mut observations = self.0.lock();
-        let earlier = observations.get(&node).and_then(|it| it.unfit_since);
-        let unfit_since = (!is_fit).then(|| earlier.unwrap_or_else(Instant::now));
+        let earlier = observations.get(&node);
+        let unfit_since = (!is_fit).then(|| earlier.and_then(|it| it.unfit_since).unwrap_or(now));
+        let silent_since = earlier.and_then(|it| it.silent_since).unwrap_or(now);
+        let silent_since = answer.is_err().then_some(silent_since);
+        let received = received.or_else(|| earlier?.received.clone());
         observations.insert(
             node,
             Observation {
                 answer,
+                silent_since,
+                received,
                 unfit_since,
                 state,
             },
@@ -147,7 +195,12 @@ impl Shared {
 
     pub(crate) fn set_stage(&self, stage: Stage) {
         self.stage.send_replace(stage);
-        self.monitor.record(self.id, Ok(self.report()), None);
+        self.observe_self();
+    }
+
+    fn observe_self(&self) {
+        let answer = (self.report(), Some(self.details()));
+        self.monitor.record(self.id, Ok(answer), None);
     }
 }
 
@@ -156,7 +209,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut tasks = JoinSet::new();
     let mut probing = BTreeMap::<NodeId, AbortHandle>::new();
     loop {
-        shared.monitor.record(shared.id, Ok(shared.report()), None);
+        shared.observe_self();
         let peers = shared.peers.refresh();
         for (node, task) in probing.extract_if(.., |node, _| !peers.contains(node)) {
             task.abort();
@@ -177,10 +230,19 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
     loop {
         let probe = shared.peers.call::<Report>(node, &request, Vec::new());
         let answer = match timeout(PROBE_TIMEOUT, probe).await {
-            Ok(Ok((report, _))) if report.node == node => Ok(report),
-            Ok(Ok((report, _))) => Err(Silence::Replaced(report.node)),
-            Ok(Err(error)) => Err(Silence::Failed(error.to_string())),
-            Err(_) => Err(Silence::Failed("it does not answer".to_owned())),
+            Ok(Ok((report, attachments))) if report.node == node => {
+                let details = attachments.first();
+                Ok((
+                    report,
+                    details.and_then(|json| serde_json::from_slice(json).ok()),
+                ))
+            }
+            Ok(Ok((report, _))) => Err(format!(
+                "node {} answers at its address. Start it at another address, or remove it if its disk is lost",
+                report.node.0
+            )),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("it does not answer".to_owned()),
         };
         let state = shared.replica.node().peer_states().remove(&node);
         shared.monitor.record(node, answer, state);

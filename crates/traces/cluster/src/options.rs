@@ -1,6 +1,7 @@
 //! The settings of a node, and why it may fail to start.
 
 use quorate_tls::Tls;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,10 +16,24 @@ pub struct Options {
     pub peer: String,
     /// The address to listen on, if it differs from `peer`.
     pub listen: Option<String>,
-    /// Peer addresses of nodes of the cluster to join. Without any, a new directory founds a cluster.
+    /// The seeds: peer addresses of nodes of the cluster, or names with several such addresses. Without any, a new
+    /// directory founds a cluster. Nodes that are all new and all among their common seeds found one together.
     pub join: Vec<String>,
-    /// The number of copies of a new cluster; 2 by default. A node that joins may state it, and is refused if the
-    /// cluster has another.
+    /// The name of the cluster. A node with a name joins no cluster with another one.
+    pub name: Option<String>,
+    /// How many new nodes found a cluster together. By default the number of seeds, or 3 if that is one name.
+    pub initial_nodes: Option<usize>,
+    /// The group of nodes that may fail together with this one. The copies of a slot are in different zones if possible.
+    pub zone: Option<String>,
+    /// The age at which the store deletes traces.
+    pub max_age: Duration,
+    /// The pause between comparisons of the store with the other holders.
+    pub compare_interval: Duration,
+    /// Whether the node acknowledges spans that are only in its own outbox.
+    pub has_outbox: bool,
+    /// The values of the settings that all nodes should share, by their keys. The status reports differences.
+    pub shared_settings: BTreeMap<String, String>,
+    /// The number of copies of a new cluster; 2 by default.
     pub copies: Option<u8>,
     /// How long a node may be down before others copy its traces. The value of the Raft leader applies.
     pub repair_delay: Duration,
@@ -40,6 +55,13 @@ impl Options {
             peer,
             listen: None,
             join: Vec::new(),
+            name: None,
+            zone: None,
+            initial_nodes: None,
+            max_age: Duration::from_secs(7 * 24 * 3600),
+            compare_interval: Duration::from_secs(600),
+            has_outbox: false,
+            shared_settings: BTreeMap::new(),
             copies: None,
             repair_delay: Duration::from_secs(600),
             repair_bytes_per_second: 32 << 20,

@@ -33,8 +33,8 @@ pub struct CallError {
     reason: String,
     /// Whether the same call will fail again until somebody changes a setting.
     pub(crate) is_lasting: bool,
-    /// Whether a collector has understood the request and refused it.
-    pub(crate) is_refusal: bool,
+    /// Whether the node could not decode the request.
+    pub(crate) is_unknown_request: bool,
 }
 
 impl CallError {
@@ -42,7 +42,7 @@ impl CallError {
         CallError {
             reason: reason.to_string(),
             is_lasting: false,
-            is_refusal: false,
+            is_unknown_request: false,
         }
     }
 }
@@ -58,7 +58,7 @@ impl From<tonic::Status> for CallError {
         );
         CallError {
             is_lasting: is_refused || handshake.map_or(tls.is_some(), HandshakeError::is_lasting),
-            is_refusal: status.code() == Code::FailedPrecondition,
+            is_unknown_request: status.code() == Code::InvalidArgument,
             reason: match (tls, root, status.code()) {
                 (Some(reason), ..) => reason,
                 (_, _, Code::Unimplemented) => {

@@ -1,14 +1,15 @@
 //! Answering other nodes.
 
-use crate::call::{ENVELOPE_BYTES_MAX, Joined, Request};
+use crate::call::{ENVELOPE_BYTES_MAX, Introduction, Joined, Request};
 use crate::monitor::Stage;
 use crate::peers::{decode, encode};
 use crate::proto::Envelope;
 use crate::proto::node_server::{Node, NodeServer};
-use crate::{Shared, blocking};
+use crate::{Shared, blocking, seeds};
 use bytes::Bytes;
 use quorate::NodeId;
 use quorate_ledger::Message;
+use quorate_ownership::copies::Claim;
 use quorate_ownership::{Command, Response};
 use quorate_tls::{CertificateDer, check_name, host};
 use std::collections::BTreeMap;
@@ -37,8 +38,19 @@ impl Node for Service {
         let envelope = request.into_inner();
         let from = NodeId(envelope.from);
         let request: Request = decode(&envelope.body).map_err(invalid)?;
+        let cluster = &shared.replica.node().options().cluster;
+        let is_foreign = envelope.cluster != *cluster;
         let address = match &request {
+            Request::Introduce => {
+                let (cluster, node) = (cluster.clone(), shared.id);
+                let body = encode(&Introduction::Member { cluster, node });
+                let reply = shared.peers.envelope(from, body, Vec::new());
+                return Ok(tonic::Response::new(reply));
+            }
             Request::Join { address, .. } => address.clone(),
+            Request::Probe { address } if is_foreign && shared.should_yield_to(&envelope) => {
+                address.clone()
+            }
             Request::Probe { .. } => shared.check_caller(&envelope, true)?,
             _ => shared.check_caller(&envelope, false)?,
         };
@@ -47,10 +59,11 @@ impl Node for Service {
         }
         shared.peers.clock.merge(&envelope.clock);
         let (body, attachments) = match request {
-            Request::Join { token, copies, .. } => {
-                shared
-                    .join(&envelope.cluster, token, &address, copies)
-                    .await?
+            Request::Join { token, .. } => shared.join(&envelope, token, &address).await?,
+            Request::Probe { .. } if is_foreign => {
+                shared.set_stage(Stage::Stopping);
+                shared.superseded_by.send_replace(Some(address));
+                return Err(still_starting());
             }
             request => answer(&shared, request, envelope.attachments).await?,
         };
@@ -97,6 +110,12 @@ pub(crate) fn check_certificate(
 }
 
 impl Shared {
+    /// Whether a probe of another cluster shows that this node should have joined it instead of founding one.
+    fn should_yield_to(&self, probe: &Envelope) -> bool {
+        let is_running = *self.stage.borrow() == Stage::Running;
+        is_running && seeds::is_own_cluster(&self.options, probe) && self.is_unused()
+    }
+
     /// Checks that the caller is a member and means this node. Returns the caller's peer address.
     fn check_caller(&self, envelope: &Envelope, is_probe: bool) -> Result<String, Status> {
         let cluster = &self.replica.node().options().cluster;
@@ -106,7 +125,7 @@ impl Shared {
                 envelope.cluster
             )));
         }
-        // A probe is answered with this node's id, from which the caller learns that its peer was replaced.
+        // A probe is answered with this node's id, from which the caller learns who has its peer's address.
         if !is_probe {
             if envelope.to != self.id.0 {
                 return Err(Status::unavailable(format!(
@@ -116,7 +135,9 @@ impl Shared {
             }
             self.check_started()?;
         }
-        let address = self.peers.address(NodeId(envelope.from));
+        // A node that has taken over the address of another one probes itself.
+        let own = (envelope.from == self.id.0).then(|| self.options.peer.clone());
+        let address = own.or_else(|| self.peers.address(NodeId(envelope.from)));
         address.ok_or_else(|| Status::unavailable(format!("node {} is not known", envelope.from)))
     }
 
@@ -149,9 +170,9 @@ impl Shared {
         }
     }
 
-    /// Registers a new node. A node that is a member already names its cluster, and only has that name checked.
-    async fn join(&self, theirs: &str, token: u64, address: &str, copies: Option<u8>) -> Reply {
-        let node = self.replica.node();
+    /// Registers a new node. A member of release 0.3 names its cluster at each start, and only has that name checked.
+    async fn join(&self, request: &Envelope, token: u64, address: &str) -> Reply {
+        let (node, theirs) = (self.replica.node(), request.cluster.as_str());
         let cluster = node.options().cluster.clone();
         if theirs == cluster {
             return Ok(Default::default());
@@ -163,12 +184,8 @@ impl Shared {
             )));
         }
         self.check_started()?;
-        let configured = self.table().copies();
-        if let Some(copies) = copies.filter(|copies| *copies != configured) {
-            return Err(Status::failed_precondition(format!(
-                "the cluster keeps {configured} copies, not {copies}; leave --copies out, or change the cluster's number \
-                 with `quorate collector copies {copies}`"
-            )));
+        if self.superseded_by.borrow().is_some() {
+            return Err(still_starting());
         }
         let members = node.members().into_iter();
         let mut members: BTreeMap<u32, String> = members.map(|(id, it)| (id.0, it.peer)).collect();
@@ -178,7 +195,16 @@ impl Shared {
                 self.id.0
             )));
         }
-        // A member with the same address has lost its disk, and is being replaced.
+        if !request.attachments.is_empty() {
+            self.call_back(address, token).await?;
+        } else if self.options.zone.is_some() || self.table().has_zones() {
+            let problem = "the cluster has zones, which need release 0.4 or later";
+            return Err(Status::failed_precondition(problem));
+        }
+        // A member with the same address has lost its disk, unless it starts again elsewhere.
+        let replaced = members.iter().filter(|(_, peer)| *peer == address);
+        let claim = |id: NodeId| Some(Claim::new(id, self.starts(id)?));
+        let claims = Vec::from_iter(replaced.filter_map(|(id, _)| claim(NodeId(*id))));
         members.retain(|_, peer| peer != address);
         match self.submit(Command::Register { token }).await {
             Ok(Response::Registered(node)) => {
@@ -188,19 +214,43 @@ impl Shared {
                     node,
                     members,
                 };
-                Ok((encode(&joined), Vec::new()))
+                Ok((encode(&joined), vec![encode(&claims)]))
             }
             Ok(other) => Err(Status::internal(format!("unexpected answer {other:?}"))),
             Err(error) => Err(unavailable(error)),
         }
+    }
+
+    /// Checks that the node that asks to join can be reached at the address that it gives.
+    async fn call_back(&self, address: &str, token: u64) -> Result<(), Status> {
+        let problem = match seeds::ask(address, self.options.tls.as_ref()).await {
+            Ok(Introduction::New { token: theirs, .. }) if theirs == token => return Ok(()),
+            Ok(_) => "another node answers there".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(Status::unavailable(format!(
+            "node {} cannot reach this node at its --peer address {address}: {problem}",
+            self.id.0
+        )))
     }
 }
 
 async fn answer(shared: &Arc<Shared>, request: Request, mut attachments: Vec<Bytes>) -> Reply {
     let own = Arc::clone(shared);
     match request {
-        Request::Join { .. } => Err(Status::invalid_argument("a member cannot join")),
-        Request::Probe { .. } => Ok((encode(&shared.report()), Vec::new())),
+        Request::Join { .. } | Request::Introduce => Err(Status::internal("answered before")),
+        Request::Probe { .. } => {
+            let details = serde_json::to_vec(&shared.details()).map_err(unavailable)?;
+            Ok((encode(&shared.report()), vec![details.into()]))
+        }
+        Request::ListRecent {
+            slots,
+            within_secs,
+            rest,
+        } => {
+            let listing = blocking(move || own.traces.list_recent(slots, within_secs, rest)).await;
+            Ok((encode(&listing.map_err(unavailable)?), Vec::new()))
+        }
         Request::Spans(ledger) => {
             let spans = attachments.pop().unwrap_or_default();
             let accepted = shared.accept_part(ledger, spans).await;

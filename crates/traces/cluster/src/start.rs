@@ -1,17 +1,17 @@
-//! Starting and stopping a node: founding a cluster, joining one, and handing over before the process ends.
+//! Starting a node, and handing over before its process ends.
 
-use crate::call::{Joined, Request};
+use crate::admission::identify;
 use crate::directory::{Identity, MEMBER};
 use crate::engine::Engine;
+use crate::inventory::Inventory;
 use crate::monitor::Stage;
-use crate::peers::{CallError, Connection, Peers, decode, encode, peer_tls};
-use crate::proto::Envelope;
-use crate::proto::node_server::{self, NodeServer};
+use crate::peers::{Peers, peer_tls};
 use crate::recording::Recording;
+use crate::seeds::is_named;
 use crate::traces::Traces;
 use crate::{
-    Cluster, Collector, Options, Shared, StartError, backfill, blocking, leader, monitor, serve,
-    tasks,
+    Cluster, Collector, LedgerId, Options, Shared, StartError, announce, backfill, blocking,
+    compare, leader, monitor, serve, syncs, tasks, zone,
 };
 use quorate::storage::{RecordLog, StorageError};
 use quorate::{
@@ -19,27 +19,24 @@ use quorate::{
 };
 use quorate_ownership::{Command, Response, Table};
 use quorate_trace_store::TraceStore;
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::sleep;
 use tokio_stream::StreamExt;
 
 /// The Raft group of the table, in the node's own log.
 const TABLE: GroupId = GroupId(1);
 
-const FIRST: NodeId = NodeId(1);
+pub(crate) const FIRST: NodeId = NodeId(1);
 const COPIES: u8 = 2;
 
-/// How long a new node tries to reach the cluster.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a node listens for probes before it founds a cluster.
-const FOUNDING_DELAY: Duration = Duration::from_secs(1);
+const KEEP_DIRECTORY: &str = "Its directory may have the only copy of some spans: keep it until you know that no traces are missing";
 
 /// How long a stopping node waits for others to take its ledgers over.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -48,12 +45,21 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Ending {
-    /// The node was removed from the cluster, as an operator asked.
+    /// The node has passed on all its data and has left the cluster, as an operator asked.
     #[error("this node was removed from the cluster; its data directory can be deleted")]
     Removed,
     /// The cluster refuses the data directory, or a task has failed.
     #[error("{0}")]
     Failed(String),
+    /// The node was removed before it had passed on all its data.
+    #[error("this node was removed from the cluster. {KEEP_DIRECTORY}")]
+    Evicted,
+    /// The node has founded a cluster while its own could not be reached. That one is still empty, and the next start
+    /// joins the right one.
+    #[error(
+        "this node has founded a cluster, but its own cluster exists already; it must start again to join that one"
+    )]
+    Superseded,
 }
 
 impl Cluster {
@@ -77,10 +83,18 @@ impl Cluster {
 
         let known = Identity::read(&options.dir)?;
         let has_traces = store.figures().traces > 0;
+        let inventory = Inventory::open(&options.dir, Arc::clone(&store));
         let traces = Traces::open(&options.dir, store)?;
-        let mut identity = match known {
-            Some(identity) => check_cluster(&options, identity).await?,
-            None => identify(&options, has_traces, listen().map_err(listening())?).await?,
+        let prober = known.as_ref().and_then(|it| it.superseded_by.clone());
+        if prober.is_some() {
+            Identity::delete_member(&options.dir)?;
+        }
+        let mut identity = match known.filter(|_| prober.is_none()) {
+            Some(identity) => check_name(&options, identity)?,
+            None => {
+                let listener = listen().map_err(listening())?;
+                identify(&options, has_traces, prober, listener, &*collector).await?
+            }
         };
         let id = identity.node;
         let folder = options.event_log.as_deref();
@@ -105,6 +119,12 @@ impl Cluster {
             traces,
             peers: Peers::new(node.clone(), &options),
             monitor: Default::default(),
+            inventory,
+            syncs: Default::default(),
+            suspensions: Default::default(),
+            replaces: identity.replaces,
+            has_left: Default::default(),
+            superseded_by: Default::default(),
             copying: Default::default(),
             tasks: Default::default(),
             options,
@@ -120,6 +140,11 @@ impl Cluster {
         running.spawn(leader::arrange(own()));
         running.spawn(leader::change_members(own()));
         running.spawn(backfill::run(own()));
+        running.spawn(announce::run(own()));
+        running.spawn(compare::run(own()));
+        running.spawn(compare::repair(own()));
+        running.spawn(syncs::run(own()));
+        running.spawn(zone::run(own()));
         drop(running);
         Ok(Cluster(shared))
     }
@@ -135,9 +160,12 @@ impl Cluster {
         };
         let failed = async { shared.tasks.lock().await.join_next().await };
         let remedy = "move the data directory away and start the node with --join";
+        let mut superseded = shared.superseded_by.subscribe();
+        let superseded = async { drop(superseded.wait_for(Option::is_some).await) };
         tokio::select! {
+            () = superseded => Ending::Superseded,
             status = refused => match status {
-                Ok(MembershipStatus::Refused(FoundingError::Removed { .. })) => Ending::Removed,
+                Ok(MembershipStatus::Refused(FoundingError::Removed { .. })) => shared.ending_after_removal(),
                 Ok(status) => Ending::Failed(format!("{status}; {remedy}")),
                 Err(_) => Ending::Failed("the Raft node has stopped".to_owned()),
             },
@@ -183,148 +211,58 @@ impl Cluster {
     pub async fn stop(&self) -> Result<(), StorageError> {
         self.0.engine.stop();
         self.0.tasks.lock().await.shutdown().await;
-        self.0.replica.node().clone().shutdown().await
-    }
-}
-
-/// Gives a directory that belongs to no cluster its identity.
-async fn identify(
-    options: &Options,
-    has_traces: bool,
-    listener: TcpListener,
-) -> Result<Identity, StartError> {
-    let mut seeds = options.join.clone();
-    seeds.retain(|seed| *seed != options.peer);
-    if has_traces && !seeds.is_empty() {
-        return Err(StartError::directory(format!(
-            "{} has traces, which a cluster would not find. Start this node without --join, as the first node of a \
-             cluster, or join with a new directory",
-            options.dir.display()
-        )));
-    }
-    if seeds.is_empty() && !has_traces {
-        seeds.extend(prober(options, listener).await);
-    }
-    let joined = match seeds.is_empty() {
-        true => Joined {
-            cluster: format!("collector-{:08x}", rand::random::<u32>()),
-            node: FIRST,
-            members: BTreeMap::new(),
-        },
-        false => join(options, &seeds).await?,
-    };
-    Identity::create(&options.dir, joined.cluster, joined.node, joined.members)
-}
-
-/// The address of a node that probes this one's address, if there is one. The first node of a cluster has no `--join`,
-/// so after the loss of its disk it would found a second cluster.
-async fn prober(options: &Options, listener: TcpListener) -> Option<String> {
-    let (heard, mut probers) = mpsc::channel(1);
-    let service = Listening {
-        heard: heard.clone(),
-        has_tls: options.tls.is_some(),
-    };
-    let router = quorate::transport::server().add_service(NodeServer::new(service));
-    let incoming = quorate::transport::incoming_peers(listener);
-    let stop = async move { heard.closed().await };
-    let tls = options.tls.clone();
-    tokio::spawn(quorate::transport::serve(router, incoming, tls, stop));
-    let address = timeout(FOUNDING_DELAY, probers.recv()).await.ok()??;
-    tracing::warn!(
-        address,
-        "the data directory is new, but a cluster knows this address; joining it"
-    );
-    Some(address)
-}
-
-struct Listening {
-    heard: mpsc::Sender<String>,
-    has_tls: bool,
-}
-
-#[tonic::async_trait]
-impl node_server::Node for Listening {
-    async fn call(
-        &self,
-        request: tonic::Request<Envelope>,
-    ) -> Result<tonic::Response<Envelope>, tonic::Status> {
-        if let Ok(Request::Probe { address }) = decode(&request.get_ref().body) {
-            if self.has_tls {
-                let certificates = request.peer_certs();
-                serve::check_certificate(certificates.as_deref().map(Vec::as_slice), &address)?;
-            }
-            // An error means that another node was first.
-            let _ = self.heard.try_send(address);
-        }
-        Err(serve::still_starting())
-    }
-
-    async fn deliver(
-        &self,
-        _: tonic::Request<tonic::Streaming<Envelope>>,
-    ) -> Result<tonic::Response<Envelope>, tonic::Status> {
-        Err(serve::still_starting())
-    }
-}
-
-async fn join(options: &Options, seeds: &[String]) -> Result<Joined, StartError> {
-    let (token, begun, mut has_warned) = (rand::random(), Instant::now(), false);
-    loop {
-        for address in seeds {
-            let answer = ask_to_join(options, address, String::new(), token).await;
-            let error = match answer.and_then(|reply| decode(&reply.body)) {
-                Ok(joined) => return Ok(joined),
-                Err(error) => error,
-            };
-            if error.is_lasting || begun.elapsed() > JOIN_TIMEOUT {
-                let (address, reason) = (address.clone(), error.to_string());
-                return Err(StartError::Join { address, reason });
-            }
-            if begun.elapsed() > FOUNDING_DELAY * 3 && !std::mem::replace(&mut has_warned, true) {
-                tracing::warn!(address, %error, "cannot join the cluster yet; trying for a minute");
+        self.0.replica.node().clone().shutdown().await?;
+        let superseded_by = self.0.superseded_by.borrow().clone();
+        if let Some(address) = superseded_by.filter(|_| self.0.is_unused()) {
+            let dir = &self.0.options.dir;
+            let supersede =
+                |it: Option<Identity>| it.map_or(Ok(()), |it| it.supersede(dir, address));
+            if let Err(error) = Identity::read(dir).and_then(supersede) {
+                tracing::error!(%error, "cannot give up the empty cluster");
             }
         }
-        sleep(RETRY_PAUSE).await;
+        Ok(())
     }
 }
 
-/// Refuses a directory if the nodes that it is told to join belong to another cluster. Nodes that do not answer at
-/// once prove nothing, and one node of the right cluster is enough.
-async fn check_cluster(options: &Options, identity: Identity) -> Result<Identity, StartError> {
-    let mut refusal = None;
-    for address in options.join.iter().filter(|seed| **seed != options.peer) {
-        let asked = ask_to_join(options, address, identity.cluster.clone(), 0);
-        match timeout(FOUNDING_DELAY, asked).await {
-            Ok(Ok(_)) => return Ok(identity),
-            Ok(Err(error)) if error.is_refusal => {
-                let (address, reason) = (address.clone(), error.to_string());
-                refusal = Some(StartError::Join { address, reason });
-            }
-            Ok(Err(_)) | Err(_) => {}
+impl Shared {
+    /// Whether this node has founded a cluster that no other node has joined, and that has never taken a span.
+    pub(crate) fn is_unused(&self) -> bool {
+        let table = self.table();
+        table.members().keys().eq([&FIRST])
+            && self.id == FIRST
+            && table.view().next <= LedgerId(1)
+            && self
+                .inventory
+                .store
+                .reach()
+                .is_ok_and(|it| it.oldest.is_none())
+    }
+
+    fn ending_after_removal(&self) -> Ending {
+        if *self.stage.borrow() == Stage::Starting {
+            return Ending::Failed(format!(
+                "this node was removed from the cluster, and cannot take part with its data directory. Stop starting it, \
+                 or give it a new directory to add it again. {KEEP_DIRECTORY}"
+            ));
+        }
+        match self.has_left.load(Ordering::Relaxed) && self.collector.load().export_bytes == 0 {
+            true => Ending::Removed,
+            false => Ending::Evicted,
         }
     }
-    refusal.map_or(Ok(identity), Err)
 }
 
-async fn ask_to_join(
-    options: &Options,
-    address: &str,
-    cluster: String,
-    token: u64,
-) -> Result<Envelope, CallError> {
-    let request = Request::Join {
-        token,
-        address: options.peer.clone(),
-        copies: options.copies,
-    };
-    let envelope = Envelope {
-        cluster,
-        body: encode(&request),
-        ..Envelope::default()
-    };
-    let mut connection = Connection::new(address, options.tls.as_ref())?;
-    let answer = timeout(ANSWER_TIMEOUT, connection.call(envelope)).await;
-    answer.map_err(|_| CallError::new("the node does not answer"))?
+/// Refuses a directory of a cluster with another name than the configured one.
+fn check_name(options: &Options, identity: Identity) -> Result<Identity, StartError> {
+    match &options.name {
+        Some(name) if !is_named(&identity.cluster, name) => Err(StartError::directory(format!(
+            "{} belongs to the cluster {1}, not to {name}. To keep its data, start with --cluster {1}",
+            options.dir.display(),
+            identity.cluster
+        ))),
+        _ => Ok(identity),
+    }
 }
 
 fn open_node(
@@ -353,6 +291,13 @@ async fn follow_table(shared: Arc<Shared>) {
     shared.refresh_table().await;
     while changes.next().await.is_some() {
         shared.refresh_table().await;
+        let table = shared.table();
+        if let Some(own) = table.members().get(&shared.id) {
+            let has_left = own.is_leaving
+                && table.needed_for(shared.id).is_empty()
+                && shared.check_removal(&table, shared.id).is_ok();
+            shared.has_left.store(has_left, Ordering::Relaxed);
+        }
     }
 }
 

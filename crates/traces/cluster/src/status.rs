@@ -1,7 +1,8 @@
 //! The state of the cluster as one node sees it, for readiness, the command line and the page.
 
-use crate::monitor::{Silence, Stage};
-use crate::{Cluster, Health, Slots, Table};
+use crate::impairment::Impaired;
+use crate::monitor::Stage;
+use crate::{Cluster, Health, Shortfall, Slot, Slots, Table};
 use quorate::{NodeId, PeerState};
 use quorate_ledger::Kind;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,9 @@ pub enum NotReady {
     /// Some slots are getting a new owner or holder.
     #[error("{0} of 256 slots are being handed over")]
     HandOver(usize),
+    /// A node that holds ledgers does not answer this one, although it is alive.
+    #[error("this node cannot reach node {}, which holds ledgers and answers other nodes", .0.0)]
+    BrokenLink(NodeId),
 }
 
 /// The state of the cluster. In JSON with names in camelCase.
@@ -56,7 +60,8 @@ pub struct Status {
     pub slots_under_replicated: usize,
     /// The number of slots in which some stored trace has no reachable copy.
     pub slots_unavailable: usize,
-    /// For each slot, the fewest reachable copies of any of its stored traces.
+    /// For each slot, the fewest reachable copies of any of its stored traces. A store that is known to lack traces of
+    /// the slot does not count.
     pub slot_copies: Vec<usize>,
     /// The members.
     pub nodes: Vec<NodeStatus>,
@@ -64,6 +69,13 @@ pub struct Status {
     pub ledgers: Vec<LedgerStatus>,
     /// The nodes that have stored traces to copy.
     pub moves: Vec<MoveStatus>,
+    /// For each slot, the seconds since all its complete holders last compared their copies; `None` if one has not since
+    /// its start.
+    #[serde(default)]
+    pub slot_compared_secs: Vec<Option<u64>>,
+    /// The conditions that need an operator, such as differing settings or a damaged store.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// One member.
@@ -97,6 +109,18 @@ pub struct NodeStatus {
     pub delayed_bytes: u64,
     /// Revisions that arrived with other spans than its store had for their number, since its start.
     pub conflicts: u64,
+    /// `slow_disk`, `broken_link`, `suspended` or `damaged_store`, if it answers but should hold no ledgers.
+    #[serde(default)]
+    pub impairment: Option<String>,
+    /// Its zone, if it has one.
+    #[serde(default)]
+    pub zone: Option<String>,
+    /// The number of slots in which its store lacks traces that it was given.
+    #[serde(default)]
+    pub short_slots: usize,
+    /// Traces that it has found missing and has copied again, since its start.
+    #[serde(default)]
+    pub repaired_traces: u64,
 }
 
 /// One ledger.
@@ -178,7 +202,17 @@ impl Cluster {
         match (missing.len(), self.0.replica.status().leader) {
             (0, _) => Ok(()),
             (_, None) => Err(NotReady::Raft(self.0.replica.why_no_leader())),
-            (slots, Some(_)) => Err(NotReady::HandOver(slots)),
+            (slots, Some(_)) => {
+                let is_cut_off = |node: &&NodeId| {
+                    let observation = self.0.monitor.observation(**node);
+                    observation.is_some_and(|it| it.is_cut_off())
+                };
+                let mut holders = table.view().open().flat_map(|(_, it)| &it.holders);
+                let cut_off = holders.find(is_cut_off);
+                Err(cut_off.map_or(NotReady::HandOver(slots), |node| {
+                    NotReady::BrokenLink(*node)
+                }))
+            }
         }
     }
 
@@ -203,10 +237,18 @@ impl Cluster {
     /// The state of the cluster.
     pub fn status(&self) -> Status {
         let table = self.table();
-        let copies = |slot| table.redundancy(slot, |node| self.is_reachable(node));
+        let (shortfall, impaired) = (self.shortfall(&table), self.0.impaired(&table));
+        let copies = |slot| {
+            table.redundancy(slot, |node| {
+                self.is_reachable(node) && shortfall.counts(node, slot)
+            })
+        };
         let slot_copies: Vec<usize> = table.slots().map(copies).collect();
         let below = |least: usize| slot_copies.iter().filter(|it| **it < least).count();
-        let (nodes, moves) = (self.nodes(&table), self.moves(&table));
+        let (nodes, moves) = (
+            self.nodes(&table, &shortfall, &impaired),
+            self.moves(&table),
+        );
         let not_ready = self.readiness().err().map(|reason| reason.to_string());
         let is_well =
             |it: &NodeStatus| it.health == Health::Up && !it.leaving && it.problem.is_none();
@@ -218,6 +260,8 @@ impl Cluster {
             settled: not_ready.is_none()
                 && nodes.iter().all(is_well)
                 && moves.is_empty()
+                && !self.0.is_zone_pending(&table)
+                && below(table.copies().into()) == 0
                 && table.view().pending(Kind::Spans).is_empty()
                 && self.0.replica.voters().iter().eq(table.members().keys())
                 && table.plan().is_none(),
@@ -228,10 +272,34 @@ impl Cluster {
             nodes,
             ledgers: ledgers(&table),
             moves,
+            slot_compared_secs: table
+                .slots()
+                .map(|slot| self.compared_secs(&table, slot))
+                .collect(),
+            warnings: self.0.warnings(&table, &shortfall, &impaired),
         }
     }
 
-    fn nodes(&self, table: &Table) -> Vec<NodeStatus> {
+    fn compared_secs(&self, table: &Table, slot: Slot) -> Option<u64> {
+        let age = |node: &NodeId| {
+            let received = self.0.monitor.received(*node)?;
+            let details = received.details?;
+            let (_, secs) = details
+                .compared
+                .iter()
+                .find(|(slots, _)| slots.contains(slot))?;
+            Some(secs.saturating_add(received.at.elapsed().as_secs()))
+        };
+        let holders = table.history(slot).last()?.holders.iter();
+        let complete = holders.filter(|node| table.is_complete(slot, **node));
+        complete
+            .map(age)
+            .collect::<Option<Vec<u64>>>()?
+            .into_iter()
+            .max()
+    }
+
+    fn nodes(&self, table: &Table, shortfall: &Shortfall, impaired: &Impaired) -> Vec<NodeStatus> {
         let addresses: BTreeMap<NodeId, _> = self.0.replica.node().members();
         let mut states = self.0.replica.node().peer_states();
         states.insert(self.id(), PeerState::Alive);
@@ -252,26 +320,28 @@ impl Cluster {
             let ledgers = table.view().open().map(|(_, ledger)| ledger);
             let held: Vec<_> = ledgers.filter(|it| it.holders.contains(node)).collect();
             let owned = held.iter().filter(|ledger| ledger.owner == *node);
+            let left_out = impaired.left_out.get(node);
+            let impairment = left_out.or(impaired.needed.get(node));
             NodeStatus {
                 id: node.0,
-                peer: addresses.get(node).map(|it| it.peer.clone()).unwrap_or_default(),
+                peer: addresses
+                    .get(node)
+                    .map(|it| it.peer.clone())
+                    .unwrap_or_default(),
                 health: *health,
                 state: states.get(node).map(PeerState::to_string),
                 leaving: *is_leaving,
                 problem: match answer {
                     None => Some("it has not been reached yet".to_owned()),
-                    Some(Err(Silence::Failed(reason))) => Some(reason),
-                    Some(Err(Silence::Replaced(new))) => Some(format!(
-                        "node {} answers at its address; if its disk is lost, remove it with --force",
-                        new.0
-                    )),
+                    Some(Err(reason)) => Some(reason),
                     Some(Ok(report)) => match report.stage {
                         Stage::Starting => Some("it is starting".to_owned()),
                         Stage::Stopping => Some("it is stopping".to_owned()),
                         Stage::Running if states.get(node) == Some(&PeerState::Dead) => {
                             Some("it answers probes, but its Raft connections are down".to_owned())
                         }
-                        Stage::Running => load.is_disk_full.then(|| "its disk is full".to_owned()),
+                        Stage::Running if load.is_disk_full => Some("its disk is full".to_owned()),
+                        Stage::Running => left_out.map(ToString::to_string),
                     },
                 },
                 owned_slots: owned.map(|ledger| ledger.slots.len()).sum(),
@@ -280,6 +350,10 @@ impl Cluster {
                 open_bytes: load.open_bytes,
                 delayed_bytes: load.delayed_bytes,
                 conflicts: report.map_or(0, |report| report.conflicts),
+                impairment: impairment.map(|it| it.name().to_owned()),
+                zone: table.zone(*node).map(str::to_owned),
+                short_slots: shortfall.of(*node).len(),
+                repaired_traces: self.0.monitor.details(*node).map_or(0, |it| it.repaired),
             }
         });
         status.collect()

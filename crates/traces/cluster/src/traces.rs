@@ -5,19 +5,20 @@
 
 use crate::call::{Fetched, Listing, PAGE_BYTES, Revision};
 use crate::epochs::Epochs;
+use crate::inventory::before_now;
 use crate::{StartError, slot_of};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_ledger::{LedgerId, Slots};
 use quorate_trace::wire::{Batch, Limits, Span, encode};
 use quorate_trace::{SpanKey, TraceId};
-use quorate_trace_store::{Fragment, Known, StoreError, TraceStore, encode_fragments};
+use quorate_trace_store::{Changes, Fragment, Known, StoreError, TraceStore, encode_fragments};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The store with its epochs.
 pub(crate) struct Traces {
@@ -156,13 +157,21 @@ impl Traces {
         });
         let is_wanted = |trace| slots.contains(slot_of(trace));
         let changes = self.store.changes(from..end, &is_wanted)?;
-        let traces = changes.traces.into_iter();
-        Ok(Listing {
-            traces: traces
-                .map(|(id, revision)| (*id.bytes(), revision))
-                .collect(),
-            rest: changes.next.map(|next| (next, end)),
-        })
+        Ok(listing(changes, end))
+    }
+
+    /// One page of the traces of `slots` that were stored within so many seconds; blocks.
+    pub(crate) fn list_recent(
+        &self,
+        slots: Slots,
+        within_secs: u64,
+        rest: Option<(u64, u64)>,
+    ) -> Result<Listing, StoreError> {
+        let (from, end) = rest.unwrap_or_else(|| (0, self.store.position()));
+        let since = UNIX_EPOCH + Duration::from_secs(before_now(within_secs));
+        let is_wanted = |trace| slots.contains(slot_of(trace));
+        let changes = self.store.changes_since(since, from..end, &is_wanted)?;
+        Ok(listing(changes, end))
     }
 
     /// Whole copies of the first traces of `wanted` that have a higher revision here; blocks.
@@ -197,5 +206,13 @@ impl Traces {
             stored_at,
         };
         Ok((fetched, copies))
+    }
+}
+
+fn listing(changes: Changes, end: u64) -> Listing {
+    let traces = changes.traces.into_iter();
+    Listing {
+        traces: Vec::from_iter(traces.map(|(id, revision)| (*id.bytes(), revision))),
+        rest: changes.next.map(|next| (next, end)),
     }
 }

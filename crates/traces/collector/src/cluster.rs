@@ -19,7 +19,7 @@ use quorate_cluster::{Cluster, Load, NodeId, Options, Origin, Refusal, Writer};
 use quorate_process::metrics::Metrics;
 use quorate_trace::wire::{Batch, Limits};
 use quorate_trace_store::{Fragment, StoreError};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::StartError;
 use crate::pipeline::{Pipeline, REQUESTS};
@@ -38,10 +38,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The time that a node gets for a question about regions.
 const REGION_WORK: Duration = Duration::from_secs(15);
 
-/// Founds or joins the cluster.
-pub(crate) async fn start(pipeline: &Arc<Pipeline>, options: Options) -> Result<(), StartError> {
+/// Founds or joins the cluster. `waiting` gets the reason for a delay.
+pub(crate) async fn start(
+    pipeline: &Arc<Pipeline>,
+    options: Options,
+    waiting: watch::Sender<String>,
+) -> Result<(), StartError> {
     let (log, store) = (pipeline.log.clone(), Arc::clone(&pipeline.store));
-    let node = Box::new(Node(Arc::downgrade(pipeline)));
+    let node = Box::new(Node(Arc::downgrade(pipeline), waiting));
     let cluster = Cluster::start(options, log, store, node).await;
     let cluster = cluster.map_err(|error| match error {
         quorate_cluster::StartError::Io { attempt, source } => StartError::Io { attempt, source },
@@ -70,7 +74,7 @@ pub(crate) async fn ask_about_regions(
 }
 
 /// The pipeline owns the cluster, so this reference is weak.
-struct Node(Weak<Pipeline>);
+struct Node(Weak<Pipeline>, watch::Sender<String>);
 
 impl quorate_cluster::Collector for Node {
     fn accept(
@@ -128,6 +132,15 @@ impl quorate_cluster::Collector for Node {
             }
         }
         load
+    }
+
+    fn store_bytes_max(&self) -> u64 {
+        let pipeline = self.0.upgrade();
+        pipeline.map_or(0, |pipeline| pipeline.disk.store_bytes_max())
+    }
+
+    fn waiting(&self, reason: &str) {
+        self.1.send_replace(reason.to_owned());
     }
 
     fn answer(&self, question: Bytes) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
@@ -219,9 +232,55 @@ pub(crate) fn metrics(cluster: &Cluster, metrics: &mut Metrics) {
             "Slots in which a stored trace has no reachable copy",
             status.slots_unavailable,
         ),
+        (
+            "short_slots",
+            "Slots in which this node's store lacks traces that it was given",
+            own.map_or(0, |own| own.short_slots),
+        ),
+        (
+            "slots_not_compared",
+            "Slots whose copies have not been compared since one of their holders started",
+            status
+                .slot_compared_secs
+                .iter()
+                .filter(|it| it.is_none())
+                .count(),
+        ),
+        (
+            "comparison_age_seconds",
+            "The longest time since the copies of a slot were compared",
+            status
+                .slot_compared_secs
+                .iter()
+                .flatten()
+                .max()
+                .map_or(0, |secs| *secs as usize),
+        ),
+        (
+            "warnings",
+            "Conditions that need an operator, which `quorate collector status` lists",
+            status.warnings.len(),
+        ),
     ] {
         metrics.gauge(&format!("quorate_cluster_{name}"), help, value);
     }
+    let impaired = |reason: &'static str| {
+        let nodes = status.nodes.iter();
+        let count = nodes
+            .filter(|node| node.impairment.as_deref() == Some(reason))
+            .count();
+        ([("reason", reason.to_owned())], count as u64)
+    };
+    metrics.gauges(
+        "quorate_cluster_nodes_impaired",
+        "Nodes that answer, but should hold no ledgers",
+        ["slow_disk", "broken_link", "suspended", "damaged_store"].map(impaired),
+    );
+    metrics.counter(
+        "quorate_cluster_repaired_traces",
+        "Traces that this node has found missing and has copied again",
+        own.map_or(0, |own| own.repaired_traces),
+    );
     metrics.counter(
         "quorate_cluster_revision_conflicts",
         "Revisions that arrived with other spans than this node's store had for their number",

@@ -28,6 +28,8 @@ pub(crate) struct DiskSpace {
     reserve: u64,
     is_short: AtomicBool,
     left: AtomicU64,
+    /// The latest result of [`DiskSpace::room`].
+    room: AtomicU64,
     /// Removed data that may still be on the disk.
     leaving: Mutex<Option<Leaving>>,
 }
@@ -48,6 +50,7 @@ impl DiskSpace {
             reserve,
             is_short: AtomicBool::new(false),
             left: AtomicU64::new(u64::MAX),
+            room: AtomicU64::new(0),
             leaving: Mutex::new(None),
         };
         space.look();
@@ -80,7 +83,14 @@ impl DiskSpace {
     pub(crate) fn room(&self, stored: u64, most: u64) -> u64 {
         let left = self.left.load(Ordering::Relaxed);
         let leaving = self.leaving(left);
-        room(self.reserve, left.saturating_add(leaving), stored).min(most)
+        let room = room(self.reserve, left.saturating_add(leaving), stored).min(most);
+        self.room.store(room, Ordering::Relaxed);
+        room
+    }
+
+    /// How much the store may have, as of the latest expiry.
+    pub(crate) fn store_bytes_max(&self) -> u64 {
+        self.room.load(Ordering::Relaxed)
     }
 
     /// Traces were removed; their files follow.

@@ -66,6 +66,7 @@ mod sample;
 mod seal;
 mod server;
 mod source;
+mod starting;
 mod summary;
 mod telemetry;
 
@@ -78,5 +79,6 @@ pub use config::{
     ForwardProtocol, Intake, Listen, Sampling, ServerTls, Store, Telemetry, Tls,
 };
 pub use http_port::serve_http;
+pub use quorate_cluster::{Recovered, recover as recover_cluster};
 pub use region::{RegionPeer, RegionSettings};
 pub use server::{Addresses, Collector, StartError, Starting};

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsFd;
 
 use tokio::net::TcpListener;
 
@@ -82,6 +83,14 @@ impl Port {
                 tracing::debug!(%address, %error, "cannot listen on the IPv6 loopback address")
             }
         }
+    }
+
+    /// Further handles of the same sockets.
+    pub(crate) fn duplicates(&self) -> io::Result<Vec<std::net::TcpListener>> {
+        let listeners = [&self.listener].into_iter().chain(&self.ipv6);
+        listeners
+            .map(|it| Ok(it.as_fd().try_clone_to_owned()?.into()))
+            .collect()
     }
 
     pub(crate) fn into_listeners(self) -> impl Iterator<Item = TcpListener> {

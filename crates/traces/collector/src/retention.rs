@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_cluster::Cluster;
 use quorate_trace_store::Retention;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -59,14 +60,23 @@ fn forget(pipeline: &Pipeline) {
         pipeline.store.figures().stored_bytes,
         store.max_size.as_u64(),
     );
+    let max_bytes = disk.room(stored, most);
+    let cluster = pipeline.cluster.get();
+    // A node whose clock is ahead of the others would delete traces early, so it counts ages by their clocks.
+    let lead = match cluster.map(Cluster::clock_lead) {
+        Some(None) if stored > 0 && stored <= max_bytes => return,
+        lead => lead.flatten().unwrap_or_default(),
+    };
     let retention = Retention {
-        max_age: store.max_age,
-        max_bytes: disk.room(stored, most),
+        // The store begins a new partition after an eighth of this age. That must not happen by the wrong clock either.
+        max_age: store.max_age.saturating_add(lead.saturating_mul(8)),
+        max_bytes,
     };
     match pipeline.store.expire(&retention) {
         Ok(expired) if expired.traces > 0 => {
             pipeline.metrics.traces_expired.inc_by(expired.traces);
             disk.removed(&expired);
+            cluster.into_iter().for_each(Cluster::note_expiry);
             if retention.max_bytes < most.min(stored) {
                 let traces = expired.traces;
                 tracing::warn!(

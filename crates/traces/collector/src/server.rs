@@ -19,7 +19,7 @@ use quorate_intake::{Cors, Intake, Limits, Options};
 use quorate_storage::{Disk, RecordLog};
 use quorate_tls::Tls;
 use quorate_trace::wire;
-use quorate_trace_store::{EmbeddedStore, TraceStore};
+use quorate_trace_store::{EmbeddedStore, StoreError, TraceStore};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ use crate::pipeline::{Ingest, Parts, Pipeline, Stage};
 use crate::prepare::{PortTls, Prepared};
 use crate::region::{Region, RegionSettings};
 use crate::serve_http;
-use crate::{calls, cluster, disk, monitoring, recover, region, retention, seal};
+use crate::{calls, cluster, disk, monitoring, recover, region, retention, seal, starting};
 
 /// Space of a gRPC or HTTP body within a record of the log, in bytes.
 const RECORD_OVERHEAD: u64 = 1024;
@@ -110,6 +110,7 @@ pub struct Collector {
     others: JoinSet<()>,
     sealers: Sealers,
     is_removed: bool,
+    must_restart: bool,
 }
 
 impl Collector {
@@ -151,6 +152,9 @@ impl Collector {
         // First, so that a port that is taken is known before anything is written.
         let listeners = Listeners::bind(&config.listen).await?;
         let addresses = listeners.addresses();
+        let (waiting, reason) = watch::channel("opening the data directory".to_owned());
+        let mut starting = starting::serve(&listeners.query, prepared.tls.query.as_ref(), reason)
+            .map_err(StartError::io("listening for health probes"))?;
         let history = config.data.dir.join("history.json");
         let opening = {
             let (config, runtime) = (config.clone(), Handle::current());
@@ -169,8 +173,9 @@ impl Collector {
                 let address = node.listen.as_ref().unwrap_or(&node.peer);
                 warn_if_plain_text(address);
             }
-            cluster::start(&pipeline, node).await?;
+            cluster::start(&pipeline, node, waiting).await?;
         }
+        starting.shutdown().await;
         let sealers = Sealers::start(&pipeline)?;
         match access.clone() {
             Some(access) => drop(others.spawn(async move { match access.watch().await {} })),
@@ -237,6 +242,7 @@ impl Collector {
             others,
             sealers,
             is_removed: false,
+            must_restart: false,
         })
     }
 
@@ -265,6 +271,11 @@ impl Collector {
         self.is_removed
     }
 
+    /// Whether [`Collector::ended`] has returned because this node must be stopped and started again to join its cluster.
+    pub fn must_restart(&self) -> bool {
+        self.must_restart
+    }
+
     /// Waits until one of the collector's tasks ends, which should never happen, or until it is removed from its cluster.
     /// Returns a message that describes it.
     pub async fn ended(&mut self) -> String {
@@ -276,7 +287,8 @@ impl Collector {
         };
         tokio::select! {
             ending = left => {
-                self.is_removed = matches!(ending, Ending::Removed);
+                self.is_removed = matches!(ending, Ending::Removed | Ending::Evicted);
+                self.must_restart = matches!(ending, Ending::Superseded);
                 ending.to_string()
             }
             Some(ended) = self.intake.join_next() => {
@@ -394,10 +406,14 @@ fn open(
         commit_interval: config.intake.commit_interval,
         ..quorate_storage::Options::default()
     };
-    let log = RecordLog::open(&dir.join("log"), options, Disk::real())
-        .map_err(StartError::data("the log of accepted spans"))?;
-    let store =
-        EmbeddedStore::open(&dir.join("store")).map_err(StartError::data("the store of traces"))?;
+    let log = RecordLog::open(&dir.join("log"), options, Disk::real()).map_err(|error| {
+        let is_damaged = matches!(error, quorate_storage::OpenError::Damaged { .. });
+        unusable(dir, "the log of accepted spans", &error, is_damaged)
+    })?;
+    let store = EmbeddedStore::open(&dir.join("store")).map_err(|error| {
+        let is_damaged = matches!(error, StoreError::Damaged { .. });
+        unusable(dir, "the store of traces", &error, is_damaged)
+    })?;
     let store: Arc<dyn TraceStore> = Arc::new(store);
     let region = Region::open(config, region, &store, runtime)
         .map_err(StartError::data("the outbox for other regions"))?;
@@ -419,6 +435,21 @@ fn open(
         history: read_history(&dir.join("history.json")),
     };
     Ok((parts, prepared.cors, prepared.tls))
+}
+
+/// The error for a part of the data directory that cannot be opened. The remedy for damage is another one in a cluster:
+/// restored files would be an older copy than the other nodes count on.
+fn unusable(dir: &Path, part: &str, error: &dyn Display, is_damaged: bool) -> StartError {
+    let error = error.to_string();
+    if !is_damaged || !quorate_cluster::is_member(dir) {
+        return StartError::data(part)(error);
+    }
+    let problem = error.split("; restore ").next().unwrap_or_default();
+    StartError::Data(format!(
+        "{part}: {problem}. This is a node of a cluster, so do not restore single files: move {} away and start the node \
+         with --join. It then copies its traces from the other nodes",
+        dir.display()
+    ))
 }
 
 #[cfg_attr(not(feature = "parquet"), allow(unused_variables))]

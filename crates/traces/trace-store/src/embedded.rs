@@ -32,6 +32,7 @@
 //! A revision goes into the partition of its trace's first one, so that a trace expires whole. What a late span costs does
 //! not depend on the size of its trace: see `members.rs` and `merge.rs`.
 
+mod audit;
 mod block;
 mod changes;
 mod encoding;
@@ -338,7 +339,7 @@ impl TraceStore for Tree {
     }
 
     fn changes(&self, range: Range<u64>, filter: TraceFilter<'_>) -> Result<Changes, StoreError> {
-        self.read_changes(range, filter)
+        self.read_changes(SystemTime::UNIX_EPOCH, range, filter)
     }
 
     fn latest(&self, trace: TraceId) -> Result<Option<(u32, u64)>, StoreError> {

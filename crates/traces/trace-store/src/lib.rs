@@ -21,6 +21,7 @@
 //! ```
 
 mod attributes;
+mod audit;
 mod columns;
 mod condition;
 mod copy;
@@ -37,6 +38,7 @@ mod summarise;
 mod summary;
 
 pub use attributes::is_shown_as;
+pub use audit::{Bookmark, Reach};
 pub use columns::{ColumnTrace, Columns, SpanClass};
 pub use condition::{Condition, Scopes, Test, Text};
 pub use copy::{Changes, Listed};

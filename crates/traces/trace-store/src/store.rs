@@ -9,8 +9,8 @@ use quorate_trace::{SpanId, SpanKey, TraceId};
 use serde::Serialize;
 
 use crate::{
-    Base, Changes, Columns, Found, Fragment, Known, Listed, Next, Query, Scan, Scanned, Scopes,
-    StoreError, Stored, TagKeys, TraceFilter, TraceVisitor, plain,
+    Base, Bookmark, Changes, Columns, Found, Fragment, Known, Listed, Next, Query, Reach, Scan,
+    Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceVisitor, plain,
 };
 
 /// Keeps sealed traces.
@@ -186,6 +186,42 @@ pub trait TraceStore: Send + Sync + 'static {
         let _ = (range, filter);
         let operation = "listing its changes";
         Err(StoreError::Unsupported { operation })
+    }
+
+    /// As [`changes`](TraceStore::changes), but only for traces that were certainly stored at `since` or later.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or the stored data is corrupt. The default implementation returns [`StoreError::Unsupported`].
+    fn changes_since(
+        &self,
+        since: SystemTime,
+        range: Range<u64>,
+        filter: TraceFilter<'_>,
+    ) -> Result<Changes, StoreError> {
+        let _ = (since, range, filter);
+        let operation = "listing its recent changes";
+        Err(StoreError::Unsupported { operation })
+    }
+
+    /// How far back the store reaches. The default implementation reports that nothing was deleted.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or the stored data is corrupt.
+    fn reach(&self) -> Result<Reach, StoreError> {
+        Ok(Reach::default())
+    }
+
+    /// Reads about a megabyte of stored data to check it. Returns where to continue, or `None` at the end. The default
+    /// implementation checks nothing.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or the stored data is corrupt.
+    fn verify(&self, from: &Bookmark) -> Result<Option<Bookmark>, StoreError> {
+        let _ = from;
+        Ok(None)
     }
 
     /// The latest revision of a trace, and the [position](TraceStore::position) at which it was put. This reads no spans.

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::{TRACES, all_have, sealed_with, spans};
 
 /// Starts a node that must exit with an error that contains `reason`.
-async fn is_refused(collector: &mut Collector, reason: &str) {
+pub(super) async fn is_refused(collector: &mut Collector, reason: &str) {
     collector.launch();
     let ended = collector.ended().await;
     let log = collector.log_text().unwrap();
@@ -83,18 +83,23 @@ async fn the_first_node_joins_again_after_losing_its_disk() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster_or_with_other_copies_cannot_join() {
+async fn other_copies_and_a_seed_of_another_cluster_are_only_warned_of() {
     let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n", None);
-    cluster.launch(0);
-    cluster.settled().await;
     cluster.configure(1, |text| text.replace("copies = 1", "copies = 2"));
-    is_refused(&mut cluster.nodes[1], "keeps 1 copies, not 2").await;
+    (0..2).for_each(|node| cluster.launch(node));
+    cluster.settled().await;
+    let says = |node: &Collector, text| node.log_text().unwrap().contains(text);
+    let warns = || says(&cluster.nodes[1], "keeps 1 copies, not 2");
+    until("the node warns of its setting", warns).await;
 
     let mut other = CollectorCluster::start(1, 1).await;
     other.stop(0).await;
     let join = format!("join = [{:?}]", cluster.peers[0]);
     other.configure(0, |text| text.replace("join = []", &join));
-    is_refused(&mut other.nodes[0], "belongs to the cluster collector-").await;
+    other.launch(0);
+    let warns = || says(&other.nodes[0], "belongs to the cluster collector-");
+    until("the node warns of its seed", warns).await;
+    other.settled().await;
     cluster.settled().await;
 }
 

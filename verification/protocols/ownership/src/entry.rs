@@ -1,5 +1,6 @@
 //! The protocol's entry in the table of protocols. Its engines are compiled here.
 
+use crate::operations::{Addresses, Founders, Stores, configurations};
 use crate::simulation;
 use quorate_check::Entry;
 use quorate_model::boxed;
@@ -10,7 +11,13 @@ pub static ENTRY: Entry = Entry {
     name: "ownership",
     promise: "every slot has one owner, only necessary slots move, and lost copies are re-created, while members fail, join and leave",
     tour: "a member is lost",
-    configurations: |scope| boxed(crate::scope(scope)),
+    configurations: |scope| {
+        let mut all = boxed(crate::scope(scope));
+        all.extend(boxed(configurations::<Addresses>()));
+        all.extend(boxed(configurations::<Founders>()));
+        all.extend(boxed(configurations::<Stores>()));
+        all
+    },
     liveness: crate::liveness,
     simulations: &[Simulated {
         name: "ownership",

@@ -3,10 +3,12 @@
 //! The model runs the production [`Table`](quorate_ownership::Table) and its planner. Plans, reports and backfills are
 //! computed from one state of the table and applied to a later one. The model has no spans: it records which stores
 //! have the revisions of which ledgers ([`Cluster`]). The [`simulation`] runs the table with real ledgers and payloads.
+//! [`operations`] has models of founding, replacing and removing.
 
 mod cluster;
 #[cfg(feature = "entry")]
 mod entry;
+pub mod operations;
 mod properties;
 #[cfg(feature = "refinement")]
 mod refinement;

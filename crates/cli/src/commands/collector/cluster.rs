@@ -1,5 +1,7 @@
-//! `quorate collector status`, `remove`, `copies` and `regions`: the commands for several collectors.
+//! `quorate collector status`, `remove`, `copies`, `recover` and `regions`: the commands for several collectors.
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -9,11 +11,15 @@ use quorate_trace_client::{Collector, activity, describe_cluster};
 
 use crate::commands::trace::{credentials_for, failure};
 
+/// A node computes its status from memory, so one that takes longer is paused or cut off.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterAction {
     /// Show the nodes of a cluster, their slots, and the traces that are moving.
     #[command(after_help = "\
-Exit status 0 if the node that was asked can accept spans and every trace can be read, and 3 otherwise.")]
+Exit status 0 if the node that was asked can accept spans, every trace has all its copies, and there is no warning;
+otherwise 3.")]
     Status {
         #[command(flatten)]
         at: AnyNode,
@@ -41,6 +47,18 @@ others restore the number of copies. If this command is interrupted, the removal
         copies: u8,
         #[command(flatten)]
         at: AnyNode,
+    },
+    /// Make the first node of a new cluster from the survivors of one that has lost its majority for good.
+    #[command(after_help = "\
+Stop all surviving nodes first. The command keeps their sealed and open traces, and names the slots that may lack some.
+Then start the node in --data, and the other nodes with new directories. If it is interrupted, run it again.")]
+    Recover {
+        /// The data directory of a survivor.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+        /// The data directory of another survivor, or a copy of it, whose traces are added. May repeat.
+        #[arg(long, value_name = "DIR")]
+        add: Vec<PathBuf>,
     },
     /// Show how far a region has come in replicating its traces to the others.
     #[command(after_help = "\
@@ -84,20 +102,24 @@ impl ClusterAction {
     pub(super) fn run(self) -> Result<Outcome, Failure> {
         runtime()?.block_on(async {
             match self {
-                ClusterAction::Status { at, json } => status(&at.connect().await?, json).await,
+                ClusterAction::Status { at, json } => status(&at, json).await,
                 ClusterAction::Remove { node, force, at } => {
                     remove(&at.connect().await?, node, force).await
                 }
+                ClusterAction::Recover { data, add } => recover(&data, &add),
                 ClusterAction::Regions { compare, at, json } => {
                     regions(&at.connect().await?, compare, json).await
                 }
                 ClusterAction::Copies { copies, at } => {
-                    at.connect()
-                        .await?
-                        .set_copies(copies)
-                        .await
-                        .map_err(failure)?;
+                    let collector = at.connect().await?;
+                    let status = collector.set_copies(copies).await.map_err(failure)?;
                     eprintln!("quorate: the number of copies is now {copies}");
+                    if status.nodes.len() <= copies.into() {
+                        eprintln!(
+                            "quorate: a span is acknowledged only with all its copies, so in CP mode the cluster now refuses \
+                             spans while any node is stopped. Add a node to avoid that"
+                        );
+                    }
                     Ok(Outcome::Holds)
                 }
             }
@@ -105,18 +127,83 @@ impl ClusterAction {
     }
 }
 
-async fn status(collector: &Collector, json: bool) -> Result<Outcome, Failure> {
-    let status = collector.cluster().await.map_err(failure)?;
+async fn status(at: &AnyNode, json: bool) -> Result<Outcome, Failure> {
+    let asked = async { at.connect().await?.cluster().await.map_err(failure) };
+    let status = tokio::time::timeout(STATUS_TIMEOUT, asked).await;
+    let status = status.map_err(|_| {
+        let (from, secs) = (&at.from, STATUS_TIMEOUT.as_secs());
+        Failure::Cluster(format!(
+            "{from} has not answered within {secs} s; ask another node with --from"
+        ))
+    })??;
+    let mut lines = vec![describe_cluster(&status)];
+    for zone in BTreeSet::from_iter(status.nodes.iter().flat_map(|node| &node.zone)) {
+        let nodes = status
+            .nodes
+            .iter()
+            .filter(|node| node.zone.as_ref() == Some(zone));
+        let ids = Vec::from_iter(nodes.map(|node| node.id.to_string())).join(", ");
+        lines.push(format!("nodes in zone {}: {ids}", zone.escape_debug()));
+    }
+    lines.extend(describe_comparison(&status.slot_compared_secs));
+    lines.extend(warnings(&status.warnings));
     print(&match json {
         true => serde_json::json!(status).to_string(),
-        false => describe_cluster(&status),
+        false => lines.join("\n"),
     })?;
-    Ok(
-        match status.not_ready.is_none() && status.slots_unavailable == 0 {
-            true => Outcome::Holds,
-            false => Outcome::Cluster,
-        },
-    )
+    let is_well = status.not_ready.is_none()
+        && status.slots_under_replicated == 0
+        && status.warnings.is_empty();
+    Ok(match is_well {
+        true => Outcome::Holds,
+        false => Outcome::Cluster,
+    })
+}
+
+/// When the copies were last compared. A node of release 0.3 does not say.
+fn describe_comparison(ages: &[Option<u64>]) -> Option<String> {
+    let (all, compared) = (ages.len(), ages.iter().flatten().count());
+    Some(match ages.iter().flatten().max() {
+        None if all == 0 => return None,
+        None => "the copies have not been compared yet".to_owned(),
+        Some(secs) => {
+            format!(
+                "the copies of {compared} of {all} slots were compared within the last {secs} s"
+            )
+        }
+    })
+}
+
+fn warnings(warnings: &[String]) -> impl Iterator<Item = String> {
+    let printable = warnings.iter().map(|it| it.replace(char::is_control, " "));
+    printable.map(|warning| format!("warning: {warning}"))
+}
+
+fn recover(data: &Path, others: &[PathBuf]) -> Result<Outcome, Failure> {
+    let recovered = quorate_collector::recover_cluster(data, others);
+    let recovered = recovered.map_err(|error| Failure::fault(error.to_string()))?;
+    let slots = match recovered.incomplete {
+        None => {
+            "the survivors have not recorded which slots they had: traces may be missing".to_owned()
+        }
+        Some(slots) if slots.is_empty() => {
+            "the survivors had all 256 slots when they were last in contact with a majority"
+                .to_owned()
+        }
+        Some(slots) => {
+            let numbers = Vec::from_iter(slots.iter().map(|slot| slot.to_string()));
+            let (count, numbers) = (numbers.len(), numbers.join(" "));
+            format!("traces may be missing in {count} of 256 slots: {numbers}")
+        }
+    };
+    print(&format!(
+        "{} has {} stored traces, and {} requests with open ones\n{slots}\n\
+         start this node first, and then the other nodes with new directories",
+        data.display(),
+        recovered.traces,
+        recovered.requests
+    ))?;
+    Ok(Outcome::Holds)
 }
 
 async fn regions(collector: &Collector, compare: bool, json: bool) -> Result<Outcome, Failure> {
@@ -145,7 +232,8 @@ async fn remove(collector: &Collector, node: u32, force: bool) -> Result<Outcome
         if status.nodes.iter().all(|other| other.id != node) {
             break;
         }
-        let lines = activity(&status);
+        let mut lines = activity(&status);
+        lines.extend(warnings(&status.warnings));
         if round.is_multiple_of(20) && lines != shown {
             lines.iter().for_each(|line| eprintln!("quorate: {line}"));
             shown = lines;

@@ -164,7 +164,10 @@ impl Query<'_> {
     /// Reads what is wanted, and returns what is left for the next round.
     async fn round(&mut self, wanted: Share, may_retry: bool) -> Result<Share, EngineError> {
         let table = self.after_hand_over(wanted.open).await;
-        let plan = Plan::new(&table, wanted, self.merge, |node| self.is_usable(node));
+        let shortfall = self.nodes.cluster.shortfall(&table);
+        let plan = Plan::new(&table, &shortfall, wanted, self.merge, |node| {
+            self.is_usable(node)
+        });
         self.note_missing(&table, plan.missing);
         self.gaps.uncounted = self.gaps.uncounted | plan.uncounted;
         let work = self.request.time_limit();

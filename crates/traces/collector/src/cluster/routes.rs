@@ -81,15 +81,6 @@ async fn remove(
 ) -> Result<Json<Status>, Problem> {
     let (node, force) = (node.map_err(invalid)?.0, removal.map_err(invalid)?.force);
     let cluster = cluster(&pipeline)?;
-    let is_down = cluster.table().members().contains_key(&NodeId(node))
-        && !cluster.is_reachable(NodeId(node));
-    if is_down && !force && pipeline.is_in_ap_mode() {
-        let message = format!(
-            "node {node} is down, and in AP mode its outbox may have the only copy of acknowledged spans. Start it, or \
-             remove it with --force"
-        );
-        return Err(Problem(StatusCode::CONFLICT, message));
-    }
     cluster.remove(NodeId(node), force).await?;
     Ok(Json(cluster.status()))
 }

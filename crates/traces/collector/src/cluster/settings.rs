@@ -1,5 +1,7 @@
 //! The sections `[cluster]` and `[tls.peers]` of the configuration.
 
+use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -32,8 +34,17 @@ pub struct ClusterSettings {
     pub peer: Option<String>,
     /// The address to listen on for other nodes, if it differs from `peer`.
     pub listen: Option<SocketAddr>,
-    /// Peer addresses of nodes of the cluster to join.
+    /// Peer addresses of nodes of the cluster, or names with several such addresses. They may include this node.
     pub join: Vec<String>,
+    /// The name of the cluster. A node with a name joins no cluster with another one.
+    pub name: Option<String>,
+    /// How many new nodes found a cluster together. By default the number of entries in `join`, or 3 if that is one name.
+    pub initial_nodes: Option<usize>,
+    /// The group of nodes that may fail together with this one. The copies of a span are in different zones if possible.
+    pub zone: Option<String>,
+    /// The pause between comparisons of this node's store with the other copies.
+    #[serde(deserialize_with = "crate::duration::deserialize")]
+    pub compare_interval: Duration,
     /// The number of copies of each span in a new cluster, 1 to 3; 2 by default.
     pub copies: Option<u8>,
     /// When this node acknowledges spans.
@@ -72,6 +83,10 @@ impl Default for ClusterSettings {
             peer: None,
             listen: None,
             join: Vec::new(),
+            name: None,
+            zone: None,
+            initial_nodes: None,
+            compare_interval: usual.compare_interval,
             copies: None,
             mode: Mode::Cp,
             outbox: ByteSize::gib(2),
@@ -99,13 +114,20 @@ impl ClusterSettings {
                 return Ok(None);
             }
             return Err(invalid(
-                "--join, --copies, --mode, [cluster] and [tls.peers] are for a node of a cluster, which needs --peer (cluster.peer): \
+                "--join, --cluster, --copies, --mode, [cluster] and [tls.peers] are for a node of a cluster, which needs --peer (cluster.peer): \
                  the address at which the other nodes reach it",
             ));
         };
         let mut options = Options::new(config.data.dir.clone(), peer.clone());
         options.listen = self.listen.map(|address| address.to_string());
         options.join.clone_from(&self.join);
+        options.name.clone_from(&self.name);
+        options.zone.clone_from(&self.zone);
+        options.initial_nodes = self.initial_nodes;
+        options.max_age = config.store.max_age;
+        options.compare_interval = self.compare_interval;
+        options.has_outbox = self.mode == Mode::Ap;
+        options.shared_settings = self.shared_settings(config);
         options.copies = self.copies;
         options.repair_delay = self.repair_delay;
         options.repair_bytes_per_second = self.repair_rate.as_u64();
@@ -113,6 +135,22 @@ impl ClusterSettings {
         options.event_log.clone_from(&self.event_log);
         options.tls = self.open_tls()?;
         Ok(Some(options))
+    }
+
+    /// The settings that decide which traces the cluster has, and must therefore be the same on all nodes.
+    fn shared_settings(&self, config: &Config) -> BTreeMap<String, String> {
+        let settings: [(&str, &dyn Debug); 7] = [
+            ("store.max_age", &config.store.max_age),
+            ("assembly.quiet", &config.assembly.quiet),
+            ("assembly.deadline", &config.assembly.deadline),
+            ("sampling", &config.sampling),
+            ("analysis", &config.analysis),
+            ("cluster.mode", &self.mode),
+            ("cluster.archive_by_service", &self.archive_by_service),
+        ];
+        settings
+            .map(|(key, value)| (key.to_owned(), format!("{value:?}")))
+            .into()
     }
 
     /// Checks the values that are set. A file may leave `peer` to the command line.
@@ -127,6 +165,27 @@ impl ClusterSettings {
             return Err(invalid(format!(
                 "cluster.copies (--copies) must be 1 to 3, not {copies}"
             )));
+        }
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        for (key, name) in [
+            ("cluster.name (--cluster)", &self.name),
+            ("cluster.zone (--zone)", &self.zone),
+        ] {
+            if let Some(name) = name
+                && !((1..=64).contains(&name.len()) && name.chars().all(is_plain))
+            {
+                return Err(invalid(format!(
+                    "{key} must have 1 to 64 letters, digits, dots, hyphens or underscores, not {name:?}"
+                )));
+            }
+        }
+        if self.initial_nodes == Some(0) {
+            return Err(invalid(
+                "cluster.initial_nodes (--initial-nodes) must be at least 1",
+            ));
+        }
+        if self.compare_interval < Duration::from_secs(1) {
+            return Err(invalid("cluster.compare_interval must be at least 1s"));
         }
         if self.repair_rate < ByteSize::kib(1) {
             return Err(invalid("cluster.repair_rate must be at least 1 KiB"));

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_cluster::{Kind, NodeId, Slots, Table};
+use quorate_cluster::{Kind, NodeId, Shortfall, Slots, Table};
 use serde::{Deserialize, Serialize};
 
 /// The slots whose stored traces, and those whose open traces, are to be read.
@@ -52,6 +52,7 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn new(
         table: &Table,
+        shortfall: &Shortfall,
         wanted: Share,
         merge: Merge,
         is_usable: impl Fn(NodeId) -> bool,
@@ -62,7 +63,7 @@ impl Plan {
             let owner = owner.filter(|owner| is_usable(*owner));
             let mut readers = Vec::new();
             if wanted.stored.contains(slot) {
-                let cover = table.cover(slot, None, &is_usable);
+                let cover = table.measured_cover(slot, shortfall, &is_usable);
                 readers = cover.nodes;
                 if !cover.is_whole {
                     plan.missing.stored.insert(slot);
@@ -73,6 +74,12 @@ impl Plan {
                 }
                 // The owner has a new revision a moment before the other holders.
                 readers.extend(owner.filter(|_| merge == Merge::Spans));
+                // One store alone may have lost the trace without knowing it yet.
+                if merge == Merge::Spans && readers.iter().all(|it| Some(it) == readers.first()) {
+                    let is_other = |node| is_usable(node) && !readers.contains(&node);
+                    let second = table.measured_cover(slot, shortfall, is_other);
+                    readers.extend(second.nodes.first().filter(|_| second.is_whole));
+                }
                 for node in &readers {
                     plan.shares.entry(*node).or_default().stored.insert(slot);
                 }
@@ -154,18 +161,20 @@ mod tests {
     #[test]
     fn a_settled_cluster_reads_each_slot_at_its_owner() {
         let table = settled(2);
-        for merge in [Merge::Sum, Merge::Union, Merge::Spans] {
-            let plan = Plan::new(&table, ALL, merge, |_| true);
+        for merge in [Merge::Sum, Merge::Union] {
+            let plan = Plan::new(&table, &Shortfall::default(), ALL, merge, |_| true);
             assert_eq!((plan.shares.len(), stored_reads(&plan)), (3, 256));
             assert!(plan.shares.values().all(|it| it.stored == it.open));
             assert_eq!(plan.missing, Share::default());
         }
+        let by_id = Plan::new(&table, &Shortfall::default(), ALL, Merge::Spans, |_| true);
+        assert_eq!(stored_reads(&by_id), 512, "at both holders");
     }
 
     #[test]
     fn another_holder_stands_in_for_the_stored_traces_only() {
         let (table, is_usable) = (settled(2), |node| node != NodeId(2));
-        let plan = Plan::new(&table, ALL, Merge::Sum, is_usable);
+        let plan = Plan::new(&table, &Shortfall::default(), ALL, Merge::Sum, is_usable);
         assert_eq!((plan.shares.len(), stored_reads(&plan)), (2, 256));
         assert!(plan.missing.stored.is_empty());
         assert_eq!(plan.missing.open.len(), 85);
@@ -174,21 +183,27 @@ mod tests {
 
     #[test]
     fn the_only_copy_is_reported_as_missing() {
-        let plan = Plan::new(&settled(1), ALL, Merge::Union, |node| node != NodeId(2));
+        let plan = Plan::new(
+            &settled(1),
+            &Shortfall::default(),
+            ALL,
+            Merge::Union,
+            |node| node != NodeId(2),
+        );
         assert_eq!((plan.missing.stored.len(), stored_reads(&plan)), (85, 171));
     }
 
     #[test]
     fn open_traces_are_counted_after_stored_ones_of_another_node() {
         let table = grown(2);
-        let first = Plan::new(&table, ALL, Merge::Sum, |_| true);
+        let first = Plan::new(&table, &Shortfall::default(), ALL, Merge::Sum, |_| true);
         assert_eq!(first.shares[&NodeId(1)].stored, Slots::ALL);
         assert_eq!((first.shares.len(), first.later.len()), (1, 170));
         let rest = Share {
             open: first.later,
             ..Share::default()
         };
-        let second = Plan::new(&table, rest, Merge::Sum, |_| true);
+        let second = Plan::new(&table, &Shortfall::default(), rest, Merge::Sum, |_| true);
         assert_eq!((second.shares.len(), stored_reads(&second)), (2, 0));
         assert!(second.later.is_empty());
     }
@@ -203,8 +218,8 @@ mod tests {
         }
         table.execute(&Command::Health(NodeId(1), Health::Down));
         arrange(&mut table);
-        let search = Plan::new(&table, ALL, Merge::Union, |_| true);
-        let count = Plan::new(&table, ALL, Merge::Sum, |_| true);
+        let search = Plan::new(&table, &Shortfall::default(), ALL, Merge::Union, |_| true);
+        let count = Plan::new(&table, &Shortfall::default(), ALL, Merge::Sum, |_| true);
         assert_eq!((stored_reads(&search), search.uncounted.len()), (342, 0));
         assert_eq!((stored_reads(&count), count.uncounted.len()), (256, 86));
     }

@@ -22,6 +22,7 @@ const PAGE_ROWS: usize = 4096;
 impl Tree {
     pub(super) fn read_changes(
         &self,
+        since: SystemTime,
         range: Range<u64>,
         filter: TraceFilter<'_>,
     ) -> Result<Changes, StoreError> {
@@ -29,7 +30,9 @@ impl Tree {
         let end = range.end.min(self.position.load(Ordering::Acquire));
         let mut changes = Changes::default();
         let (mut from, mut rows) = (range.start, 0);
-        while let Some((block, partition)) = self.block_from(from).filter(|next| next.0 < end) {
+        while let Some((block, partition)) =
+            self.block_from(from, since).filter(|next| next.0 < end)
+        {
             if rows >= PAGE_ROWS {
                 changes.next = Some(block);
                 break;
@@ -51,11 +54,12 @@ impl Tree {
         Ok(changes)
     }
 
-    /// The first stored block that is not before `from`.
-    fn block_from(&self, from: u64) -> Option<(u64, Arc<Partition>)> {
+    /// The first stored block that is not before `from`, in the partitions that were begun at `since` or later.
+    fn block_from(&self, from: u64, since: SystemTime) -> Option<(u64, Arc<Partition>)> {
         let partitions = self.partitions.read();
         let blocks = partitions
             .values()
+            .filter(|partition| partition.begun >= since)
             .filter_map(|partition| Some((partition.block_from(from)?, partition)));
         let (block, partition) = blocks.min_by_key(|(block, _)| *block)?;
         Some((block, Arc::clone(partition)))

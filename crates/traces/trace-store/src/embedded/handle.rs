@@ -21,9 +21,9 @@ use quorate_trace::{SpanId, SpanKey, TraceId};
 use super::Tree;
 use super::scan::Visitor;
 use crate::{
-    Base, Changes, Columns, Expired, Figures, Found, Fragment, IndexStatus, Known, Listed, Next,
-    Query, Retention, Scan, Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceStore,
-    TraceVisitor,
+    Base, Bookmark, Changes, Columns, Expired, Figures, Found, Fragment, IndexStatus, Known,
+    Listed, Next, Query, Reach, Retention, Scan, Scanned, Scopes, StoreError, Stored, TagKeys,
+    TraceFilter, TraceStore, TraceVisitor,
 };
 
 /// How long it waits before it tries once more to open the tree.
@@ -149,6 +149,23 @@ impl TraceStore for EmbeddedStore {
 
     fn changes(&self, range: Range<u64>, filter: TraceFilter<'_>) -> Result<Changes, StoreError> {
         self.read(|tree| tree.changes(range, filter))
+    }
+
+    fn changes_since(
+        &self,
+        since: SystemTime,
+        range: Range<u64>,
+        filter: TraceFilter<'_>,
+    ) -> Result<Changes, StoreError> {
+        self.read(|tree| tree.read_changes(since, range, filter))
+    }
+
+    fn reach(&self) -> Result<Reach, StoreError> {
+        self.read(Tree::read_reach)
+    }
+
+    fn verify(&self, from: &Bookmark) -> Result<Option<Bookmark>, StoreError> {
+        self.read(|tree| tree.verify_page(from))
     }
 
     fn latest(&self, trace: TraceId) -> Result<Option<(u32, u64)>, StoreError> {

@@ -67,7 +67,7 @@ impl Partition {
         db: &Database,
         begun: SystemTime,
     ) -> Result<Option<Partition>, StoreError> {
-        if self.number <= 1 || !self.keyspace.contains_key(LOWEST)? {
+        if self.number <= 1 || !self.is_lowest()? {
             return Ok(None);
         }
         // The mark is removed first, so that a crash cannot leave it on a partition that has a predecessor.
@@ -148,6 +148,11 @@ impl Partition {
     /// Removes its files, as soon as no query reads them any more.
     pub(crate) fn remove(self: Arc<Self>, db: &Database) -> Result<(), StoreError> {
         Ok(db.delete_keyspace(self.keyspace.clone())?)
+    }
+
+    /// Whether the store never had an earlier partition.
+    pub(crate) fn is_lowest(&self) -> Result<bool, StoreError> {
+        Ok(self.keyspace.contains_key(LOWEST)?)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -1,0 +1,87 @@
+//! A member announces its address to its seeds, so that the members find each other after all addresses have changed.
+//!
+//! The Raft transport passes new addresses on by itself, but only between members that know one address of each other.
+
+use crate::call::Introduction;
+use crate::peers::peer_tls;
+use crate::{Shared, seeds};
+use quorate::NodeId;
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use tonic::codegen::http::uri::PathAndQuery;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The transport's call in which members exchange their rosters.
+const MEET: &str = "/quorate.peer.v1.Peer/Meet";
+
+/// The fields of `quorate.peer.v1.Introduction` that a founded cluster reads.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Meeting {
+    /// The sender's identity, with its roster.
+    #[prost(bytes = "vec", tag = "1")]
+    sender: Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    to: u32,
+}
+
+/// Asks the seeds once at the start, and again for as long as some member cannot be reached.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let node = shared.replica.node();
+    let mut foreign = BTreeSet::new();
+    loop {
+        for (address, answer) in seeds::ask_all(&shared.options, &shared.options.join).await {
+            let Ok(Introduction::Member { cluster, node: id }) = answer else {
+                continue;
+            };
+            if cluster != node.options().cluster {
+                if foreign.insert(address.clone()) {
+                    tracing::warn!(
+                        "the node at {address} belongs to the cluster {}, and this one to {}; ignoring that entry of --join",
+                        cluster.escape_debug(),
+                        node.options().cluster
+                    );
+                }
+            } else if id != shared.id
+                && let Err(error) = announce(&shared, id, &address).await
+            {
+                tracing::debug!(address, %error, "cannot announce this node's address");
+            }
+        }
+        let answers = |member: &NodeId| shared.monitor.answers(*member);
+        sleep(INTERVAL).await;
+        while node.members().keys().all(answers) {
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Sends this node's roster to a member, which then connects to the addresses in it.
+async fn announce(
+    shared: &Shared,
+    member: NodeId,
+    address: &str,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let node = shared.replica.node();
+    // A node that has not been added yet introduces itself through the transport.
+    let identity = node.transport().identity();
+    let Some(identity) = identity.filter(|_| node.check_founded().is_ok()) else {
+        return Ok(());
+    };
+    let meeting = tonic::Request::new(Meeting {
+        sender: identity.encode(),
+        to: member.0,
+    });
+    let tls = peer_tls(shared.options.tls.as_ref());
+    let channel = quorate::transport::channel_to_peer(address, tls.as_ref())?;
+    let mut client = tonic::client::Grpc::new(channel);
+    client.ready().await?;
+    let codec = tonic_prost::ProstCodec::<Meeting, ()>::default();
+    let call = client.unary(meeting, PathAndQuery::from_static(MEET), codec);
+    timeout(TIMEOUT, call).await??;
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! What a node measures about itself and attaches to its answer to a probe.
+//!
+//! A node of release 0.3 ignores the attachment and sends none. The attachment is JSON, so that fields can be added.
+
+use crate::monitor::Stage;
+use crate::{Cluster, NodeId, Shared, Slots, Table};
+use quorate_ownership::copies::{Claim, Shortfall, Stock};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Clocks are compared through probes, which may take seconds. A smaller difference is ignored.
+const CLOCK_TOLERANCE_MS: i64 = 5000;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Details {
+    pub(crate) stock: Stock,
+    pub(crate) stored_bytes: u64,
+    /// Sets of slots, each with the seconds since the node compared it with its other holders.
+    pub(crate) compared: Vec<(Slots, u64)>,
+    /// Traces that comparisons have copied since the node's start.
+    pub(crate) repaired: u64,
+    /// Milliseconds since 1970.
+    pub(crate) clock_ms: i64,
+    /// How long a sync takes, if the disk is slow.
+    pub(crate) slow_sync_ms: Option<u64>,
+    /// The members whose probes keep failing.
+    pub(crate) unreachable: Vec<NodeId>,
+    pub(crate) replaces: Vec<Claim>,
+    pub(crate) has_outbox: bool,
+    pub(crate) zone: Option<String>,
+    /// Digests of the settings are comparable only within one release.
+    pub(crate) release: String,
+    pub(crate) settings: BTreeMap<String, u64>,
+}
+
+/// The latest details of a node. They are kept while it does not answer.
+#[derive(Clone, Debug)]
+pub(crate) struct Received {
+    /// `None` from a node of release 0.3.
+    pub(crate) details: Option<Arc<Details>>,
+    pub(crate) at: Instant,
+}
+
+pub(crate) fn clock_ms() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.map_or(0, |now| now.as_millis() as i64)
+}
+
+impl Shared {
+    pub(crate) fn details(&self) -> Details {
+        let digest = |(key, value): (&String, &String)| {
+            (key.clone(), xxhash_rust::xxh3::xxh3_64(value.as_bytes()))
+        };
+        let settings = self.options.shared_settings.iter();
+        Details {
+            clock_ms: clock_ms(),
+            slow_sync_ms: self.syncs.slow().map(|time| time.as_millis() as u64),
+            unreachable: self.monitor.silent_nodes(),
+            replaces: self.replaces.clone(),
+            has_outbox: self.options.has_outbox,
+            zone: self.options.zone.clone(),
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            settings: settings.map(digest).collect(),
+            ..self.inventory.details(self.options.max_age)
+        }
+    }
+
+    /// The stock of each member, apart from those of release 0.3.
+    pub(crate) fn stocks(&self, table: &Table) -> BTreeMap<NodeId, Stock> {
+        let max_age = self.options.max_age;
+        let stock = |node: NodeId| match self.monitor.received(node) {
+            _ if node == self.id => Some(self.inventory.details(max_age).stock),
+            Some(Received { details, at }) => Some(details?.stock.aged(at.elapsed().as_secs())),
+            None => Some(Stock::unknown(max_age.as_secs())),
+        };
+        let members = table.members().keys();
+        members
+            .filter_map(|node| Some((*node, stock(*node)?)))
+            .collect()
+    }
+
+    pub(crate) fn shortfall(&self, table: &Table) -> Shortfall {
+        Shortfall::new(table, &self.stocks(table))
+    }
+
+    /// The milliseconds by which this node's clock is ahead of that of a node that answers; 0 within the tolerance.
+    pub(crate) fn clock_lead_ms(&self, node: NodeId) -> Option<i64> {
+        let received = self.monitor.received(node);
+        let Received { details, at } = received.filter(|_| self.monitor.answers(node))?;
+        let theirs = details?
+            .clock_ms
+            .saturating_add(at.elapsed().as_millis() as i64);
+        let lead = clock_ms().saturating_sub(theirs);
+        let is_tolerable = (-CLOCK_TOLERANCE_MS..=CLOCK_TOLERANCE_MS).contains(&lead);
+        Some(if is_tolerable { 0 } else { lead })
+    }
+}
+
+impl Cluster {
+    /// For each member, the slots in which its store has less than `table` believes.
+    #[doc(hidden)]
+    pub fn shortfall(&self, table: &Table) -> Shortfall {
+        self.0.shortfall(table)
+    }
+
+    /// How far this node's clock is ahead of most other nodes' clocks. `None` while the node is starting, and may not
+    /// have compared them.
+    #[doc(hidden)]
+    pub fn clock_lead(&self) -> Option<Duration> {
+        if *self.0.stage.borrow() == Stage::Starting {
+            return None;
+        }
+        let table = self.table();
+        let others = table.members().keys().filter(|node| **node != self.id());
+        let mut leads = Vec::from_iter(others.filter_map(|node| self.0.clock_lead_ms(*node)));
+        leads.sort_unstable();
+        let median = leads.get(leads.len().saturating_sub(1) / 2);
+        let lead_ms = median.map_or(0, |lead| u64::try_from(*lead).unwrap_or(0));
+        Some(Duration::from_millis(lead_ms))
+    }
+}

@@ -1,0 +1,65 @@
+//! Measures how long the disk takes for a sync.
+//!
+//! The node syncs a small file of its own. The log would do only while the node holds ledgers, and a slow node holds none.
+
+use crate::{Shared, blocking};
+use parking_lot::Mutex;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const FILE: &str = "sync-probe";
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A disk is slow if one of its recent syncs has taken `STALL`, or if most of them have taken `SLOW`.
+const STALL: Duration = Duration::from_secs(3);
+const SLOW: Duration = Duration::from_secs(1);
+const RECENT: usize = 5;
+
+#[derive(Default)]
+pub(crate) struct Syncs(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    recent: [Duration; RECENT],
+    pending_since: Option<Instant>,
+}
+
+impl Syncs {
+    /// The time that a sync takes, if the disk is slow.
+    pub(crate) fn slow(&self) -> Option<Duration> {
+        let state = self.0.lock();
+        let pending = state.pending_since.map(|since| since.elapsed());
+        let longest = state.recent.into_iter().chain(pending).max()?;
+        let slow = state.recent.iter().filter(|time| **time >= SLOW).count();
+        (longest >= STALL || slow > RECENT / 2).then_some(longest)
+    }
+
+    fn measure(&self, sync: impl FnOnce()) {
+        let begun = Instant::now();
+        self.0.lock().pending_since = Some(begun);
+        sync();
+        let mut state = self.0.lock();
+        state.recent.rotate_right(1);
+        (state.recent[0], state.pending_since) = (begun.elapsed(), None);
+    }
+}
+
+pub(crate) async fn run(shared: Arc<Shared>) {
+    loop {
+        let own = Arc::clone(&shared);
+        blocking(move || {
+            let mut options = File::options();
+            let file = options.write(true).create(true).truncate(false);
+            // The log reports a disk that fails or is full.
+            if let Ok(file) = file.open(own.options.dir.join(FILE)) {
+                let sync = || file.write_all_at(&[0], 0).and_then(|()| file.sync_data());
+                own.syncs.measure(|| drop(sync()));
+            }
+        })
+        .await;
+        sleep(INTERVAL).await;
+    }
+}

@@ -1,0 +1,201 @@
+# `promtool test rules alerts.test.yaml`: each alert fires for the instance "bad", and not for "good".
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_raft_has_leader{instance="bad"}', values: 0+0x90}
+      - {series: 'quorate_raft_has_leader{instance="good"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateNoLeader
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: The member knows no leader
+              runbook: docs/operations/runbook.md#quoratenoleader
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_raft_term{instance="bad"}', values: 0+1x90}
+      - {series: 'quorate_raft_term{instance="good"}', values: 5+0x90}
+    alert_rule_test:
+      - alertname: QuorateFrequentElections
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: Elections are frequent
+              runbook: docs/operations/runbook.md#quoratefrequentelections
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_peer_connected{instance="bad"}', values: 0+0x90}
+      - {series: 'quorate_peer_connected{instance="good"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuoratePeerDisconnected
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The member is not connected to a peer
+              runbook: docs/operations/runbook.md#quoratepeerdisconnected
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_memory_short{instance="bad"}', values: 0+0x90}
+      - {series: 'quorate_disk_short{instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_memory_short{instance="good"}', values: 0+0x90}
+      - {series: 'quorate_disk_short{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateWritesRefused
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: The member refuses writes for lack of memory or disk space
+              runbook: docs/operations/runbook.md#quoratewritesrefused
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_transactions_in_doubt{instance="bad"}', values: 2+0x90}
+      - {series: 'quorate_transactions_in_doubt{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateTransactionsInDoubt
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: Transactions keep keys locked
+              runbook: docs/operations/runbook.md#quoratetransactionsindoubt
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{instance="bad"}', values: 100000+0x90}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{instance="good"}', values: 9000000+0x90}
+    alert_rule_test:
+      - alertname: QuorateCertificateExpires
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: A certificate expires within a week
+              runbook: docs/operations/runbook.md#quoratecertificateexpires
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_requests_total{outcome="busy",instance="bad"}', values: 0+1x90}
+      - {series: 'quorate_requests_total{outcome="busy",instance="good"}', values: 5+0x90}
+    alert_rule_test:
+      - alertname: QuorateSpansRefused
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, outcome: busy}
+            exp_annotations:
+              summary: The collector refuses spans
+              runbook: docs/operations/runbook.md#quoratespansrefused
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_export_failing{instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_export_failing{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateExportFailing
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The destination of an export accepts no traces
+              runbook: docs/operations/runbook.md#quorateexportfailing
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_export_lost_traces_total{instance="bad"}', values: 0+1x90}
+      - {series: 'quorate_export_lost_traces_total{instance="good"}', values: 5+0x90}
+    alert_rule_test:
+      - alertname: QuorateExportLostTraces
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: Traces are missing from an export
+              runbook: docs/operations/runbook.md#quorateexportlosttraces
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_has_leader{instance="bad"}', values: 0+0x90}
+      - {series: 'quorate_cluster_has_leader{instance="good"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateClusterNoLeader
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: The collector reaches no majority of its cluster
+              runbook: docs/operations/runbook.md#quorateclusternoleader
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_nodes{instance="bad"}', values: 3+0x90}
+      - {series: 'quorate_cluster_nodes_up{instance="bad"}', values: 2+0x90}
+      - {series: 'quorate_cluster_nodes{instance="good"}', values: 3+0x90}
+      - {series: 'quorate_cluster_nodes_up{instance="good"}', values: 3+0x90}
+    alert_rule_test:
+      - alertname: QuorateClusterNodeDown
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: A node of the cluster takes no spans
+              runbook: docs/operations/runbook.md#quorateclusternodedown
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_nodes_impaired{instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_cluster_nodes_impaired{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateClusterNodeImpaired
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: A node has a slow disk, a broken link or a damaged store
+              runbook: docs/operations/runbook.md#quorateclusternodeimpaired
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_slots_unavailable{instance="bad"}', values: 85+0x90}
+      - {series: 'quorate_cluster_slots_unavailable{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateSlotsUnavailable
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: Some traces have no reachable copy
+              runbook: docs/operations/runbook.md#quorateslotsunavailable
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_slots_under_replicated{instance="bad"}', values: 85+0x90}
+      - {series: 'quorate_cluster_slots_under_replicated{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateSlotsUnderReplicated
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: Some traces have fewer copies than configured
+              runbook: docs/operations/runbook.md#quorateslotsunderreplicated
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_slots_not_compared{instance="bad"}', values: 85+0x1600}
+      - {series: 'quorate_cluster_comparison_age_seconds{instance="bad"}', values: 60+0x1600}
+      - {series: 'quorate_cluster_slots_not_compared{instance="good"}', values: 0+0x1600}
+      - {series: 'quorate_cluster_comparison_age_seconds{instance="good"}', values: 60+0x1600}
+    alert_rule_test:
+      - alertname: QuorateCopiesNotCompared
+        eval_time: 25h
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The copies of some slots have not been compared for a day
+              runbook: docs/operations/runbook.md#quoratecopiesnotcompared
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_warnings{instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_cluster_warnings{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateClusterWarning
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The status of the cluster has warnings
+              runbook: docs/operations/runbook.md#quorateclusterwarning

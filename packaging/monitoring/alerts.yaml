@@ -1,0 +1,118 @@
+# Alert rules for Prometheus. docs/operations/runbook.md says what to do about each.
+groups:
+  - name: quorate-members
+    rules:
+      - alert: QuorateNoLeader
+        expr: quorate_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The member knows no leader
+          runbook: docs/operations/runbook.md#quoratenoleader
+      - alert: QuorateFrequentElections
+        expr: changes(quorate_raft_term[1h]) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Elections are frequent
+          runbook: docs/operations/runbook.md#quoratefrequentelections
+      - alert: QuoratePeerDisconnected
+        expr: quorate_peer_connected == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member is not connected to a peer
+          runbook: docs/operations/runbook.md#quoratepeerdisconnected
+      - alert: QuorateWritesRefused
+        expr: quorate_memory_short + quorate_disk_short > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The member refuses writes for lack of memory or disk space
+          runbook: docs/operations/runbook.md#quoratewritesrefused
+      - alert: QuorateTransactionsInDoubt
+        expr: quorate_transactions_in_doubt > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Transactions keep keys locked
+          runbook: docs/operations/runbook.md#quoratetransactionsindoubt
+      - alert: QuorateCertificateExpires
+        expr: quorate_certificate_expiry_timestamp_seconds - time() < 604800
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate expires within a week
+          runbook: docs/operations/runbook.md#quoratecertificateexpires
+  - name: quorate-collectors
+    rules:
+      - alert: QuorateSpansRefused
+        expr: rate(quorate_requests_total{outcome=~"busy|unavailable"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The collector refuses spans
+          runbook: docs/operations/runbook.md#quoratespansrefused
+      - alert: QuorateExportFailing
+        expr: quorate_export_failing == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The destination of an export accepts no traces
+          runbook: docs/operations/runbook.md#quorateexportfailing
+      - alert: QuorateExportLostTraces
+        expr: increase(quorate_export_lost_traces_total[1h]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Traces are missing from an export
+          runbook: docs/operations/runbook.md#quorateexportlosttraces
+      - alert: QuorateClusterNoLeader
+        expr: quorate_cluster_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The collector reaches no majority of its cluster
+          runbook: docs/operations/runbook.md#quorateclusternoleader
+      - alert: QuorateClusterNodeDown
+        expr: quorate_cluster_nodes - quorate_cluster_nodes_up > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A node of the cluster takes no spans
+          runbook: docs/operations/runbook.md#quorateclusternodedown
+      - alert: QuorateClusterNodeImpaired
+        expr: quorate_cluster_nodes_impaired > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A node has a slow disk, a broken link or a damaged store
+          runbook: docs/operations/runbook.md#quorateclusternodeimpaired
+      - alert: QuorateSlotsUnavailable
+        expr: quorate_cluster_slots_unavailable > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Some traces have no reachable copy
+          runbook: docs/operations/runbook.md#quorateslotsunavailable
+      - alert: QuorateSlotsUnderReplicated
+        expr: quorate_cluster_slots_under_replicated > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Some traces have fewer copies than configured
+          runbook: docs/operations/runbook.md#quorateslotsunderreplicated
+      - alert: QuorateCopiesNotCompared
+        expr: quorate_cluster_slots_not_compared > 0 or quorate_cluster_comparison_age_seconds > 86400
+        for: 24h
+        labels: {severity: warning}
+        annotations:
+          summary: The copies of some slots have not been compared for a day
+          runbook: docs/operations/runbook.md#quoratecopiesnotcompared
+      - alert: QuorateClusterWarning
+        expr: quorate_cluster_warnings > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The status of the cluster has warnings
+          runbook: docs/operations/runbook.md#quorateclusterwarning

@@ -1,0 +1,288 @@
+//! Stores that have less than the table believes, and the way back from a lost majority.
+
+use std::fs;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use quorate_tests::binary;
+use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::nemesis::Clock;
+use quorate_tests::spans::{attribute, request, span};
+use quorate_tests::wait::until;
+use serde_json::Value;
+
+use super::joining::is_refused;
+use super::{TRACES, all_have, has_warning, metric, node_with, said, spans};
+
+const OFTEN: &str = "compare_interval = \"1s\"\n";
+
+/// Checks that a search at `node` finds all traces, without a warning.
+fn assert_all_found(cluster: &CollectorCluster, node: usize) {
+    let found = cluster.nodes[node].json("/api/quorate/search?limit=1000");
+    let found = found.unwrap();
+    let count = found["traces"].as_array().unwrap().len();
+    assert_eq!(count, TRACES.count(), "{found}");
+}
+
+async fn all_compared(cluster: &CollectorCluster) {
+    let is_compared = |status: &Value| {
+        let ages = status["slotComparedSecs"].as_array().unwrap();
+        status["settled"] == true && ages.iter().filter(|age| age.is_u64()).count() == 256
+    };
+    cluster.until("all slots are compared", is_compared).await;
+}
+
+/// Restarts a node with these keys in the section `[store]`.
+fn restart_with(cluster: &mut CollectorCluster, node: usize, keys: &str) {
+    cluster.nodes[node].kill();
+    cluster.configure(node, |text| {
+        let rest = text.split("[store]").next().unwrap();
+        format!("{rest}[store]\n{keys}\n")
+    });
+    cluster.launch(node);
+}
+
+#[tokio::test]
+async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again() {
+    let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.all_sealed().await;
+    let (short, other) = (cluster.id(1), cluster.id(2));
+    restart_with(&mut cluster, 1, "max_age = \"1s\"");
+    let has_deleted = || metric(&cluster, 1, "quorate_store_traces") == Some(0);
+    until("the node has deleted its traces", has_deleted).await;
+    let is_reported = |status: &Value| {
+        let nodes = status["nodes"].as_array().unwrap();
+        node_with(status, short)["shortSlots"].as_u64() > Some(0)
+            && nodes.iter().all(|node| node["health"] == "up")
+            && status["moves"] == Value::Array(Vec::new())
+            && status["slotsUnderReplicated"] != 0
+    };
+    cluster.until("the copies do not count", is_reported).await;
+    (0..3).for_each(|node| assert_all_found(&cluster, node));
+    let status = cluster.command(0, &["status"]);
+    assert_eq!(status.status.code(), Some(3));
+    assert!(said(&status).contains("other settings than node 1: store.max_age"));
+
+    // The table lists a second copy of this node's traces, but that one is gone.
+    cluster.nodes[2].kill();
+    let is_missed = |status: &Value| status["slotsUnavailable"] != 0;
+    cluster.until("the whole copy is missed", is_missed).await;
+    let refused = cluster.command(0, &["remove", &other.to_string()]);
+    assert!(said(&refused).contains("only copy"), "{}", said(&refused));
+    cluster.launch(2);
+
+    restart_with(&mut cluster, 1, "");
+    all_compared(&cluster).await;
+    assert!(metric(&cluster, 1, "quorate_cluster_repaired_traces_total") > Some(0));
+    assert!(said(&cluster.command(0, &["status"])).contains("256 of 256 slots were compared"));
+    cluster.lose_disk(2);
+    all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[tokio::test]
+async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
+    let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
+    let store = cluster.nodes[1].data().join("store");
+    let earlier = store.with_extension("earlier");
+    cluster.stop(1).await;
+    let mut copy = Command::new("cp");
+    assert!(
+        copy.arg("-a")
+            .args([&store, &earlier])
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.launch(1);
+    cluster.settled().await;
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.all_sealed().await;
+    cluster.stop(1).await;
+    fs::remove_dir_all(&store).unwrap();
+    fs::rename(&earlier, &store).unwrap();
+    cluster.launch(1);
+    cluster.nodes[1].ready().await;
+    all_have(&cluster, TRACES, 1, 1).await;
+    all_compared(&cluster).await;
+    cluster.lose_disk(2);
+    all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[tokio::test]
+async fn a_clock_that_jumps_ahead_deletes_nothing() {
+    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "", None);
+    let Some(mut clock) = Clock::new(&cluster.nodes[1].dir().join("offset")) else {
+        return;
+    };
+    let variables = clock
+        .variables(false)
+        .map(|(name, value)| format!("{name}={value}"));
+    let mut outer = vec!["env"];
+    outer.extend(variables.iter().map(String::as_str));
+    cluster.launch(0);
+    cluster.nodes[1].launch_under(&outer);
+    cluster.launch(2);
+    cluster.settled().await;
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.all_sealed().await;
+    // The first jump would end the store's partition, and the second would delete it.
+    for days in [8, 16] {
+        clock.jump(8 * 24);
+        let secs = days * 24 * 3600;
+        let warns = || {
+            (secs - 5..=secs + 5).any(|secs| has_warning(&cluster, 0, &format!("{secs} s ahead")))
+        };
+        until("the status reports the clock", warns).await;
+        // Retention runs once a second.
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    }
+    assert_eq!(metric(&cluster, 1, "quorate_traces_expired_total"), Some(0));
+    assert_all_found(&cluster, 0);
+}
+
+fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let files = |path: PathBuf| {
+        if path.is_dir() {
+            files_in(&path)
+        } else {
+            vec![path]
+        }
+    };
+    paths.flat_map(files).collect()
+}
+
+#[tokio::test]
+async fn the_copies_of_a_damaged_store_are_made_again_on_other_nodes() {
+    let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
+    // Spans that compress well would be too short for a file of values.
+    let noisy = |trace| {
+        let mut root = span(trace, 1, 0);
+        let noise = (0..32).map(|at| {
+            format!(
+                "{:x}",
+                BuildHasherDefault::<DefaultHasher>::new().hash_one((trace, at))
+            )
+        });
+        root.attributes
+            .push(attribute("noise", &noise.collect::<String>()));
+        root
+    };
+    cluster
+        .send(0, &request("shop", TRACES.map(noisy).collect()))
+        .await;
+    cluster.all_sealed().await;
+    let id = cluster.id(1);
+    // The end of a partition, after an eighth of this age, writes its spans to a file of values.
+    restart_with(&mut cluster, 1, "max_age = \"80s\"");
+    let store = cluster.nodes[1].data().join("store");
+    let values = || {
+        let mut files = files_in(&store);
+        files.retain(|path| path.parent().unwrap().ends_with("blobs"));
+        files.retain(|path| fs::metadata(path).is_ok_and(|it| it.len() > 1024));
+        files
+    };
+    until("the spans are in a file", || !values().is_empty()).await;
+    cluster.stop(1).await;
+    for path in values() {
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[100..612].iter_mut().for_each(|byte| *byte ^= 0xff);
+        fs::write(path, bytes).unwrap();
+    }
+    cluster.configure(1, |text| text.replace("80s", "7d"));
+    cluster.launch(1);
+    let is_repaired = |status: &Value| {
+        let node = node_with(status, id);
+        node["impairment"] == "damaged_store"
+            && node["health"] == "lost"
+            && status["slotsUnderReplicated"] == 0
+    };
+    cluster.until("others have its copies", is_repaired).await;
+    assert!(has_warning(&cluster, 0, "is damaged"));
+    assert_all_found(&cluster, 1);
+
+    cluster.nodes[1].kill();
+    fs::write(store.join("version"), "other").unwrap();
+    is_refused(&mut cluster.nodes[1], "start the node with --join").await;
+    cluster.lose_disk(1);
+    cluster.launch(1);
+    cluster.settled().await;
+    all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[tokio::test]
+async fn the_loss_of_a_zone_loses_no_span() {
+    let mut cluster = CollectorCluster::create(5, SHORT_WINDOWS, "", None);
+    // Without zones, the first two nodes would share slots.
+    for (node, zone) in ["a", "a", "b", "b", "c"].into_iter().enumerate() {
+        cluster.configure(node, |text| format!("{text}zone = {zone:?}\n"));
+        cluster.launch(node);
+        if node == 1 {
+            let warns = || {
+                has_warning(
+                    &cluster,
+                    0,
+                    "256 slots have traces with several copies in one zone",
+                )
+            };
+            until("the status says that one zone has all copies", warns).await;
+            cluster.send(0, &spans(TRACES, 1)).await;
+        }
+    }
+    cluster.settled().await;
+    assert!(!has_warning(&cluster, 0, "zone"));
+    assert!(said(&cluster.command(0, &["status"])).contains("nodes in zone a: 1, 2"));
+    cluster.send(0, &spans(100..140, 1)).await;
+    (0..2).for_each(|node| cluster.lose_disk(node));
+    cluster.send(2, &spans(200..240, 1)).await;
+    for traces in [TRACES, 100..140, 200..240] {
+        all_have(&cluster, traces, 1, 1).await;
+    }
+}
+
+#[tokio::test]
+async fn survivors_of_a_lost_majority_become_a_new_cluster() {
+    let sections = "[assembly]\nquiet = \"300ms\"\ndeadline = \"10m\"\n";
+    let mut cluster = CollectorCluster::with(3, sections, "").await;
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.all_sealed().await;
+    // These lack their roots, so they stay open.
+    cluster.send(0, &spans(100..140, 2)).await;
+    all_compared(&cluster).await;
+    let data = [0, 1].map(|node| cluster.nodes[node].data());
+    let recover = |arguments: &[&Path]| {
+        let mut command = Command::new(binary::quorate());
+        let command = command
+            .args(["collector", "recover", "--data"])
+            .args(arguments);
+        command.output().unwrap()
+    };
+    let refused = recover(&[&data[0]]);
+    assert!(said(&refused).contains("in use"), "{}", said(&refused));
+    (0..3).for_each(|node| cluster.nodes[node].kill());
+
+    let alone = said(&recover(&[&cluster.nodes[2].data()]));
+    assert!(alone.contains("traces may be missing in 8"), "{alone}");
+    let both = recover(&[&data[0], Path::new("--add"), &data[1]]);
+    assert!(both.status.success(), "{}", said(&both));
+    assert!(said(&both).contains("had all 256 slots"), "{}", said(&both));
+    (1..3).for_each(|node| cluster.lose_disk(node));
+    let join = format!("join = {:?}", cluster.peers);
+    cluster.configure(0, |text| text.replace("join = []", &join));
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.settled().await;
+    all_have(&cluster, TRACES, 1, 1).await;
+    let are_open = || {
+        (0..3)
+            .filter_map(|node| metric(&cluster, node, "quorate_open_spans"))
+            .sum::<u64>()
+            >= 40
+    };
+    until("the open traces have their owners", are_open).await;
+    cluster.send(1, &spans(100..140, 1)).await;
+    all_have(&cluster, 100..140, 1, 2).await;
+}

@@ -1,0 +1,91 @@
+//! Nodes that answer the leader, but are slow or cannot reach each other.
+
+use std::process::Command;
+
+use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::namespaces::Namespaces;
+use quorate_tests::process::Process;
+use quorate_tests::wait::until;
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::{TRACES, all_have, metric, node_with, said, spans};
+
+/// The leader and the two followers.
+fn by_role(cluster: &CollectorCluster) -> [usize; 3] {
+    let id = cluster.status(0).unwrap()["leader"].as_u64().unwrap();
+    let leader = (0..3).find(|node| cluster.id(*node) == id).unwrap();
+    [0, 1, 2].map(|step| (leader + step) % 3)
+}
+
+/// Whether a node holds no ledger for this reason, and the others serve all slots.
+fn is_left_out(status: &Value, id: u64, reason: &str) -> bool {
+    let node = node_with(status, id);
+    node["impairment"] == reason && node["heldSlots"] == 0 && status["notReady"].is_null()
+}
+
+#[tokio::test]
+async fn a_node_with_a_slow_disk_is_left_out_until_it_recovers() {
+    if Command::new("strace").arg("--version").output().is_err() {
+        return println!("SKIPPED: a slow disk, as strace is not installed");
+    }
+    let cluster = CollectorCluster::start(3, 2).await;
+    let [leader, slow, _] = by_role(&cluster);
+    let id = cluster.id(slow);
+    let mut strace = Command::new("strace");
+    strace.args(["--follow-forks", "--trace=fdatasync"]);
+    strace.arg("--inject=fdatasync:delay_enter=5000000");
+    strace.arg(format!("--attach={}", cluster.nodes[slow].id()));
+    let strace = Process::start(&mut strace, &cluster.nodes[slow].dir().join("strace.log"));
+    let seen = || cluster.status(leader).unwrap_or_default();
+    until("the node is left out", || {
+        is_left_out(&seen(), id, "slow_disk")
+    })
+    .await;
+    cluster.send(leader, &spans(TRACES, 1)).await;
+    assert_eq!(node_with(&seen(), id)["acceptedSpans"], 0);
+    let name = "quorate_cluster_nodes_impaired{reason=\"slow_disk\"}";
+    assert!(metric(&cluster, leader, name) >= Some(1));
+    assert!(said(&cluster.command(leader, &["status"])).contains("ms for a sync"));
+    drop(strace);
+    cluster.settled().await;
+    all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[tokio::test]
+async fn one_end_of_a_broken_link_between_followers_is_left_out() {
+    let network = match Namespaces::create() {
+        Ok(network) => network,
+        Err(why) => return println!("SKIPPED: a broken link between collectors: {why}"),
+    };
+    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "", Some(network));
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.settled().await;
+    let [leader, one, other] = by_role(&cluster);
+    let id = cluster.id(one).max(cluster.id(other));
+    cluster.break_link(one, other);
+    let is_avoided = || {
+        let status = cluster.status(leader).unwrap_or_default();
+        is_left_out(&status, id, "broken_link")
+    };
+    until("the node with the higher id is left out", is_avoided).await;
+    cluster.send(leader, &spans(TRACES, 1)).await;
+    let name = "quorate_cluster_nodes_impaired{reason=\"broken_link\"}";
+    until("the metric shows it", || {
+        metric(&cluster, leader, name) == Some(1)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn status_gives_up_on_a_paused_node() {
+    let cluster = CollectorCluster::start(1, 1).await;
+    cluster.nodes[0].signal(Signal::STOP);
+    let status = cluster.command(0, &["status"]);
+    assert_eq!(status.status.code(), Some(3));
+    assert!(
+        said(&status).contains("ask another node"),
+        "{}",
+        said(&status)
+    );
+}

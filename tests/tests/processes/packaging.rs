@@ -1,0 +1,317 @@
+//! The Kubernetes manifests, the alert rules and the dashboard in `packaging`, against real processes.
+//!
+//! A pod is a process with a loopback address of its own. Its DNS is a file that is mounted over `/etc/hosts` for it alone.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use quorate_tests::binary;
+use quorate_tests::collector_cluster::CollectorCluster;
+use quorate_tests::process::Process;
+use quorate_tests::spans::{hex, request, span};
+use quorate_tests::wait::until;
+use rustix::process::Signal;
+use serde_json::Value;
+use tempfile::TempDir;
+
+const PODS: usize = 3;
+
+fn path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(name)
+}
+
+fn read(name: &str) -> String {
+    fs::read_to_string(path(name)).unwrap()
+}
+
+fn get(url: &str) -> Option<String> {
+    ureq::get(url).call().ok()?.body_mut().read_to_string().ok()
+}
+
+/// The pods of a manifest's StatefulSet.
+struct StatefulSet {
+    manifest: String,
+    pods: [Option<Process>; PODS],
+    addresses: [String; PODS],
+    starts: u32,
+    dir: TempDir,
+}
+
+impl StatefulSet {
+    /// `None` if the system allows no mount namespaces.
+    fn new(file: &str) -> Option<Self> {
+        let dir = TempDir::new().unwrap();
+        fs::write(dir.path().join("hosts"), "").unwrap();
+        fs::write(dir.path().join("nsswitch.conf"), "hosts: files\n").unwrap();
+        symlink(
+            binary::quorate().canonicalize().unwrap(),
+            dir.path().join("quorate"),
+        )
+        .unwrap();
+        let set = StatefulSet {
+            manifest: read(&format!("packaging/kubernetes/{file}")),
+            pods: Default::default(),
+            addresses: Default::default(),
+            starts: 0,
+            dir,
+        };
+        if !set
+            .in_pod("true")
+            .status()
+            .is_ok_and(|status| status.success())
+        {
+            println!("SKIPPED: the pods of {file}, as no mount namespace can be created");
+            return None;
+        }
+        Some(set)
+    }
+
+    /// The rest of the first line that follows `key`.
+    fn value(&self, key: &str) -> &str {
+        let (_, rest) = self.manifest.split_once(key).unwrap();
+        rest.trim_start().lines().next().unwrap()
+    }
+
+    fn in_pod(&self, script: &str) -> Command {
+        let mut command = Command::new("unshare");
+        let mounts = "mount --bind hosts /etc/hosts; mount --bind nsswitch.conf /etc/nsswitch.conf";
+        command.args(["--map-root-user", "--mount", "sh", "-ec"]);
+        command.arg(format!("{mounts}; PATH=$PWD:$PATH\n{script}"));
+        command
+            .current_dir(self.dir.path())
+            .env("RESOLV_MULTI", "on");
+        command
+    }
+
+    fn name(&self, pod: usize) -> String {
+        format!(
+            "{}-{pod}",
+            self.value("kind: StatefulSet\nmetadata:\n  name:")
+        )
+    }
+
+    /// The container's command as a shell script.
+    fn script(&self) -> String {
+        let (_, rest) = self.manifest.split_once("args:\n").unwrap();
+        let lines = rest
+            .lines()
+            .map(str::trim)
+            .take_while(|line| *line != "env:");
+        match Vec::from_iter(lines).as_slice() {
+            ["- |", script @ ..] => script.join("\n"),
+            arguments => format!("exec quorate {}", arguments.join(" ").replace("- ", "")),
+        }
+    }
+
+    /// Starts a pod at an address that none has had before.
+    fn start(&mut self, pod: usize) {
+        self.starts += 1;
+        let [.., high, low] = self.dir.path().as_os_str().as_encoded_bytes() else {
+            unreachable!("a temporary directory has a random name");
+        };
+        self.addresses[pod] = format!("127.{high}.{low}.{}", self.starts);
+        let service = self.value("serviceName:");
+        let known = (0..PODS).filter(|pod| !self.addresses[*pod].is_empty());
+        let line = |pod| {
+            format!(
+                "{} {}.{service} {service}\n",
+                self.addresses[pod],
+                self.name(pod)
+            )
+        };
+        fs::write(
+            self.dir.path().join("hosts"),
+            known.map(line).collect::<Vec<String>>().concat(),
+        )
+        .unwrap();
+        let (name, volume) = (self.name(pod), self.volume(pod));
+        fs::create_dir_all(&volume).unwrap();
+        let script = self
+            .script()
+            .replace("$(POD_NAME)", &name)
+            .replace("0.0.0.0", &self.addresses[pod])
+            .replace("/var/lib/quorate", volume.to_str().unwrap());
+        let mut command = self.in_pod(&script);
+        let log = self.dir.path().join(format!("{name}.log"));
+        self.pods[pod] = Some(Process::start(command.env("POD_NAME", name), &log));
+    }
+
+    async fn stop(&mut self, pod: usize) {
+        let process = self.pods[pod].take().unwrap();
+        process.signal(Signal::TERM);
+        assert_eq!(process.ended().await.code, Some(0));
+    }
+
+    fn volume(&self, pod: usize) -> PathBuf {
+        self.dir.path().join(self.name(pod))
+    }
+
+    fn url(&self, pod: usize, port_name: &str, path: &str) -> String {
+        let port = self.value(&format!("{{name: {port_name}, containerPort:"));
+        format!(
+            "http://{}:{}{path}",
+            self.addresses[pod],
+            port.trim_end_matches('}')
+        )
+    }
+
+    /// Waits until a probe of the manifest succeeds.
+    async fn passes(&self, pod: usize, probe: &str) {
+        let target = self.value(probe).strip_prefix("httpGet: {path: ").unwrap();
+        let (path, port) = target.trim_end_matches('}').split_once(", port: ").unwrap();
+        let url = self.url(pod, port, path);
+        until(&format!("{url} answers"), || get(&url).is_some()).await;
+    }
+
+    async fn all_ready(&self) {
+        for pod in 0..PODS {
+            self.passes(pod, "readinessProbe:").await;
+        }
+    }
+
+    /// Starts the first pod long before the others. Its liveness probe must not end it meanwhile.
+    async fn roll_out(&mut self) {
+        self.start(0);
+        self.passes(0, "livenessProbe:").await;
+        (1..PODS).for_each(|pod| self.start(pod));
+        self.all_ready().await;
+    }
+
+    /// Restarts one pod at a time, and then all at once.
+    async fn restart(&mut self) {
+        for pod in (0..PODS).rev() {
+            self.stop(pod).await;
+            self.start(pod);
+            self.all_ready().await;
+        }
+        self.pods = Default::default();
+        (0..PODS).for_each(|pod| self.start(pod));
+        self.all_ready().await;
+    }
+}
+
+impl Drop for StatefulSet {
+    fn drop(&mut self) {
+        for pod in (0..PODS).filter(|_| std::thread::panicking()) {
+            let log = self.dir.path().join(format!("{}.log", self.name(pod)));
+            println!("{}", fs::read_to_string(log).unwrap_or_default());
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_collectors_of_the_manifest_keep_their_traces_through_new_addresses_and_a_lost_volume()
+{
+    let Some(mut set) = StatefulSet::new("collector.yaml") else {
+        return;
+    };
+    set.roll_out().await;
+    let spans = request("shop", (1..21).map(|trace| span(trace, 1, 0)).collect());
+    let url = set.url(0, "otlp-http", "/v1/traces");
+    let send = || {
+        ureq::post(&url)
+            .content_type("application/x-protobuf")
+            .send(&spans[..])
+    };
+    until("the spans are acknowledged", || send().is_ok()).await;
+    set.restart().await;
+    let ids_if_settled = |set: &StatefulSet| {
+        let status = get(&set.url(1, "query", "/api/quorate/cluster"))?;
+        let status: Value = serde_json::from_str(&status).unwrap();
+        let nodes = status["nodes"].as_array()?.iter();
+        (status["settled"] == true)
+            .then(|| Vec::from_iter(nodes.filter_map(|node| node["id"].as_u64())))
+    };
+    until("the cluster has settled", || {
+        ids_if_settled(&set) == Some(vec![1, 2, 3])
+    })
+    .await;
+    set.pods[0] = None;
+    fs::remove_dir_all(set.volume(0)).unwrap();
+    set.start(0);
+    until("the first node is replaced", || {
+        ids_if_settled(&set) == Some(vec![2, 3, 4])
+    })
+    .await;
+    let is_found =
+        |trace| get(&set.url(0, "query", &format!("/api/quorate/traces/{}", hex(trace)))).is_some();
+    until("all traces are found", || (1..21).all(is_found)).await;
+}
+
+#[tokio::test]
+async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses() {
+    let Some(mut set) = StatefulSet::new("members.yaml") else {
+        return;
+    };
+    set.roll_out().await;
+    let kv = |set: &StatefulSet, arguments: &str| {
+        let mut command = set.in_pod(&format!("quorate kv {arguments}"));
+        let endpoints = "quorate-0.quorate:7201,quorate-1.quorate:7201,quorate-2.quorate:7201";
+        command
+            .env("QUORATE_ENDPOINTS", endpoints)
+            .output()
+            .unwrap()
+    };
+    until("a key is written", || {
+        kv(&set, "put colour blue").status.success()
+    })
+    .await;
+    set.restart().await;
+    until("the key is read", || {
+        kv(&set, "get colour").stdout.starts_with(b"blue")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_metric_of_the_alerts_and_the_dashboard_exists() {
+    let (_member, _collector, [member, _]) = crate::monitoring::servers().await;
+    let cluster = CollectorCluster::start(1, 1).await;
+    // Only a process with TLS has this one, and the tests of TLS check it.
+    let mut served = "# TYPE quorate_certificate_expiry_timestamp_seconds gauge\n".to_owned();
+    for address in [&member, &cluster.nodes[0].query] {
+        served += &get(&format!("http://{address}/metrics")).unwrap();
+    }
+    let named =
+        read("packaging/monitoring/alerts.yaml") + &read("packaging/monitoring/dashboard.json");
+    let words = named.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let names = Vec::from_iter(words.filter(|word| word.starts_with("quorate_")));
+    assert!(names.len() > 30);
+    for name in names {
+        let family = name.strip_suffix("_bucket").unwrap_or(name);
+        assert!(served.contains(&format!("# TYPE {family} ")), "{name}");
+    }
+}
+
+#[test]
+fn every_alert_has_a_test_and_links_to_its_section_of_the_runbook() {
+    let rules = read("packaging/monitoring/alerts.yaml");
+    let tests = read("packaging/monitoring/alerts.test.yaml");
+    let runbook = read("docs/operations/runbook.md");
+    let alerts = Vec::from_iter(rules.split("- alert: ").skip(1));
+    assert_eq!(alerts.len(), runbook.matches("\n### ").count());
+    for alert in alerts {
+        let name = alert.lines().next().unwrap();
+        assert!(
+            alert.contains(&format!("runbook.md#{}\n", name.to_lowercase())),
+            "{name}"
+        );
+        assert!(runbook.contains(&format!("\n### {name}\n")), "{name}");
+        assert!(tests.contains(&format!("alertname: {name}\n")), "{name}");
+    }
+}
+
+#[test]
+#[ignore = "needs Prometheus's promtool on the path"]
+fn promtool_passes_the_tests_of_the_alerts() {
+    let mut promtool = Command::new("promtool");
+    promtool
+        .args(["test", "rules"])
+        .arg(path("packaging/monitoring/alerts.test.yaml"));
+    let output = promtool.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
