@@ -89,6 +89,25 @@ async fn a_missing_parent_is_named_and_a_late_span_amends_the_verdict() {
 
 /// As Zipkin's instrumentation does: the two sides of a call share an identifier.
 #[tokio::test]
+async fn metrics_count_an_open_trace_at_once_unless_sampling_may_drop_it() {
+    let policy = "[[sampling.policy]]\nname = \"all\"\ntype = \"always_sample\"\n";
+    for (sampling, count) in [("", 1.0), (policy, 0.0)] {
+        let collector = Collector::with(&format!("[assembly]\nquiet = \"50s\"\n{sampling}")).await;
+        // Traces from the very millisecond of the start count as those of an earlier process.
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        let sent = std::time::Instant::now();
+        send_patiently(
+            &collector,
+            &spans::request("shop", vec![spans::span(1, 1, 0)]),
+        );
+        let found = collector.json("/tempo/api/metrics/query?q=%7B%7D%7Ccount_over_time()");
+        let value = found.unwrap()["series"][0]["value"].as_f64().unwrap();
+        // After ten seconds, the trace counts as a long-running one.
+        assert!(value == count || sent.elapsed().as_secs() >= 9, "{value}");
+    }
+}
+
+#[tokio::test]
 async fn spans_that_share_an_identifier_are_both_kept() {
     let collector = Collector::start().await;
     let trace: TraceNumber = 0x5a;

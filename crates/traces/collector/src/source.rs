@@ -50,6 +50,26 @@ impl Answers {
         }
     }
 
+    /// Visits the traces that have been open for at least `age`.
+    fn each_older(&self, age: Duration, each: &mut dyn FnMut(TraceId, &[Span<'_>])) {
+        let pipeline = &self.pipeline;
+        let Some(before) = pipeline.now().0.checked_sub(millis(age)) else {
+            return;
+        };
+        // Traces from before the start are listed once they are judged anew: answers stay as they were before a restart.
+        let Some(&since) = pipeline.serving_since.get() else {
+            return;
+        };
+        let waiting = pipeline.assembly.waiting(Millis(before), usize::MAX);
+        for trace in &waiting {
+            let open = pipeline.assembly.open(trace);
+            if let Some(open) = open.filter(|open| open.began > since) {
+                let spans = open.spans.iter().map(|span| span.payload.span());
+                each(*trace, &spans.collect::<Vec<_>>());
+            }
+        }
+    }
+
     fn spans_per_second(&self, spans: u64) -> f64 {
         let mut rate = self.rate.lock();
         let seconds = rate.at.elapsed().as_secs_f64();
@@ -80,24 +100,17 @@ impl Source for Answers {
     }
 
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
-        let pipeline = &self.pipeline;
-        let settling = millis(pipeline.config.assembly.quiet.min(SETTLING_MAX) + SEALING);
-        let Some(before) = pipeline.now().0.checked_sub(settling) else {
-            return true;
-        };
-        // Traces from before the start are listed once they are judged anew: answers stay as they were before a restart.
-        let Some(&since) = pipeline.serving_since.get() else {
-            return true;
-        };
-        let waiting = pipeline.assembly.waiting(Millis(before), usize::MAX);
-        for trace in &waiting {
-            let open = pipeline.assembly.open(trace);
-            if let Some(open) = open.filter(|open| open.began > since) {
-                let spans = open.spans.iter().map(|span| span.payload.span());
-                each(*trace, &spans.collect::<Vec<_>>());
-            }
-        }
+        let settling = self.pipeline.config.assembly.quiet.min(SETTLING_MAX) + SEALING;
+        self.each_older(settling, each);
         true
+    }
+
+    fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
+        let keeps_all = self.pipeline.config.sampling.policy.is_empty();
+        if keeps_all {
+            self.each_older(Duration::ZERO, each);
+        }
+        keeps_all
     }
 
     fn live(&self) -> Live {

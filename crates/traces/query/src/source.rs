@@ -31,6 +31,13 @@ pub trait Source: Send + Sync + 'static {
         true
     }
 
+    /// If sampling drops no trace, calls `each` with all open traces, however new, and returns `true`. Metrics then count a
+    /// span as soon as it has arrived. The default does nothing and returns `false`.
+    fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
+        let _ = each;
+        false
+    }
+
     /// Answers a request of the query engine. Every search, metrics query, list of names and read of a trace comes
     /// through this method. The default evaluates the request on this source's own traces; a cluster asks its nodes and
     /// merges their results.

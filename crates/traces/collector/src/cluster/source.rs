@@ -113,6 +113,10 @@ impl Source for AllNodes {
         self.own.each_open(each)
     }
 
+    fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
+        self.own.each_open_if_all_are_kept(each)
+    }
+
     fn live(&self) -> Live {
         self.own.live()
     }

@@ -30,6 +30,7 @@ pub(super) trait Local {
     fn store(&self) -> &dyn TraceStore;
     fn open(&self, trace: TraceId) -> Option<OpenTrace>;
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool;
+    fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool;
     fn summarise(&self, trace: TraceId, spans: &[Span<'_>], received_ns: u64) -> Summary;
 }
 
@@ -44,6 +45,10 @@ impl<S: Source + ?Sized> Local for &S {
 
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
         S::each_open(self, each)
+    }
+
+    fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
+        S::each_open_if_all_are_kept(self, each)
     }
 
     fn summarise(&self, trace: TraceId, spans: &[Span<'_>], received_ns: u64) -> Summary {
@@ -64,6 +69,11 @@ pub(super) struct Node<'a> {
 
 /// Receives open traces. Checking whether a trace may be listed is expensive, so the visitor selects first.
 pub(super) trait OpenVisitor {
+    /// Whether the visitor also gets the traces that are about to be sealed, provided that they will be stored.
+    fn wants_newest(&self) -> bool {
+        false
+    }
+
     fn wants(&mut self, id: TraceId, trace: &Trace<'_>) -> bool;
     fn add(&mut self, id: TraceId, trace: &Trace<'_>);
 }
@@ -82,13 +92,27 @@ impl<'a> Node<'a> {
 
     /// Calls `each` with the spans of all open traces of the share.
     pub(super) fn each_open(&mut self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) {
+        self.each_open_with(false, &mut |id, spans, _| each(id, spans));
+    }
+
+    /// As [`Node::each_open`], with the newest traces if they are wanted and sampling drops none. The last argument of `each`
+    /// says whether that is the case.
+    fn each_open_with(
+        &mut self,
+        wants_newest: bool,
+        each: &mut dyn FnMut(TraceId, &[Span<'_>], bool),
+    ) {
         let mut is_overdue = false;
-        let is_complete = self.source.each_open(&mut |id, spans| {
+        let mut visit = |id: TraceId, spans: &[Span<'_>], has_newest: bool| {
             is_overdue = is_overdue || self.is_overdue();
             if !is_overdue && self.share.has_open(id) {
-                each(id, spans);
+                each(id, spans, has_newest);
             }
-        });
+        };
+        let source = self.source;
+        let is_complete = (wants_newest
+            && source.each_open_if_all_are_kept(&mut |id, spans| visit(id, spans, true)))
+            || source.each_open(&mut |id, spans| visit(id, spans, false));
         if is_overdue {
             self.warn_of(Limit::Time);
         }
@@ -109,7 +133,7 @@ impl<'a> Node<'a> {
     ) -> Result<(), EngineError> {
         let (source, deadline) = (self.source, self.deadline);
         let (mut visited, mut examined, mut result) = (HashSet::default(), 0, Ok(()));
-        self.each_open(&mut |id, spans| {
+        self.each_open_with(visitor.wants_newest(), &mut |id, spans, has_newest| {
             examined += 1;
             // A trace without any time begins now, as far as is known.
             let (start, duration) = times::extent(spans).unwrap_or_else(|| (now_ns(), 0));
@@ -118,7 +142,7 @@ impl<'a> Node<'a> {
             }
             let trace = Trace::new(spans, deadline);
             if result.is_ok() && visitor.wants(id, &trace) {
-                match is_listed(source, id, spans) {
+                match is_listed(source, id, spans, has_newest) {
                     Ok(false) => {}
                     Ok(true) => {
                         visited.insert(id);
@@ -198,9 +222,17 @@ impl<'a> Node<'a> {
     }
 }
 
-fn is_listed(source: &dyn Local, id: TraceId, spans: &[Span<'_>]) -> Result<bool, StoreError> {
+fn is_listed(
+    source: &dyn Local,
+    id: TraceId,
+    spans: &[Span<'_>],
+    has_newest: bool,
+) -> Result<bool, StoreError> {
     if source.store().get_part(id, 0)?.is_some() {
         return Ok(false);
+    }
+    if has_newest {
+        return Ok(true);
     }
     let graph = GraphReport::new(&Graph::new(spans));
     let is_long_running = |open: OpenTrace| open.age_ms >= LONG_RUNNING_MS;

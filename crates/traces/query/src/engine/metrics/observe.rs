@@ -252,6 +252,10 @@ impl Observer<'_> {
 }
 
 impl OpenVisitor for Observer<'_> {
+    fn wants_newest(&self) -> bool {
+        true
+    }
+
     fn wants(&mut self, _: TraceId, trace: &Trace<'_>) -> bool {
         !self.aggregation.spans.evaluate(trace).is_empty()
     }
