@@ -1,6 +1,6 @@
 //! The changes that an operator asks for.
 
-use crate::{Cluster, Shared, Table};
+use crate::{Cluster, Shared, Slot, Table};
 use quorate::{NodeId, RequestError};
 use quorate_ownership::copies::{Claim, Obstacle};
 use quorate_ownership::{Command, Refusal, Response};
@@ -34,6 +34,12 @@ pub enum AdminError {
         .0.0
     )]
     Outbox(NodeId),
+    /// With fewer copies, the cluster might keep only stores that lack traces.
+    #[error(
+        "in {0} slots, the copies that remain might all be ones that lack traces. Repair the nodes that `quorate collector \
+         status` names first"
+    )]
+    ShortCopies(usize),
 }
 
 impl Shared {
@@ -114,7 +120,17 @@ impl Cluster {
     ///
     /// See [`AdminError`].
     pub async fn set_copies(&self, copies: u8) -> Result<(), AdminError> {
-        self.change(Command::Copies(copies)).await
+        let table = self.table();
+        let shortfall = self.shortfall(&table);
+        let is_endangered = |slot: &Slot| {
+            let members = table.members().keys();
+            let short = members.filter(|node| !shortfall.counts(**node, *slot));
+            short.count() >= copies.max(1).into()
+        };
+        match table.slots().filter(is_endangered).count() {
+            slots @ 1.. if copies < table.copies() => Err(AdminError::ShortCopies(slots)),
+            _ => self.change(Command::Copies(copies)).await,
+        }
     }
 
     async fn change(&self, command: Command) -> Result<(), AdminError> {

@@ -7,7 +7,7 @@ use crate::directory::Identity;
 use crate::peers::{CallError, Connection, decode, encode};
 use crate::proto::Envelope;
 use crate::proto::node_server::{self, NodeServer};
-use crate::seeds::{self, Answer, is_named};
+use crate::seeds::{self, Answer, Prober, is_named};
 use crate::start::FIRST;
 use crate::{Collector, Options, StartError, serve};
 use parking_lot::Mutex;
@@ -44,7 +44,7 @@ struct Newcomer {
     /// A member of this node's cluster that has probed its address.
     prober: Mutex<Option<String>>,
     /// Another cluster that has probed its address.
-    stranger: Mutex<Option<String>>,
+    stranger: Mutex<Option<(Prober, String)>>,
 }
 
 /// Joins or founds a cluster. `prober` is a member that is known to expect this node.
@@ -103,7 +103,9 @@ impl Newcomer {
         let options = &self.options;
         let answers = seeds::ask_all(options, &options.join).await;
         let is_member = |answer: &Answer| self.seed(answer) == Seed::Member;
-        if options.join.contains(&options.peer) && !answers.iter().any(is_member) {
+        let is_own = |(_, answer): &Answer| matches!(answer, Ok(Introduction::New { token, .. }) if *token == self.token);
+        let is_seed = options.join.contains(&options.peer) || answers.iter().any(is_own);
+        if is_seed && !answers.iter().any(is_member) {
             return Ok(None);
         }
         Err(StartError::directory(format!(
@@ -124,11 +126,19 @@ impl Newcomer {
             );
             return self.join_or_found(&[address], collector).await;
         }
-        if let Some(cluster) = self.stranger.lock().as_ref() {
-            tracing::warn!(
+        match self.stranger.lock().as_ref() {
+            Some((Prober::Doubtful, cluster)) => {
+                return Err(StartError::directory(format!(
+                    "the cluster {cluster} expects its first node at {}, which had another host name or data directory. \
+                     To replace that node, start with --cluster {cluster}. To found a new cluster, name it with --cluster",
+                    self.options.peer
+                )));
+            }
+            Some((_, cluster)) => tracing::warn!(
                 "founding a new cluster, although the cluster {cluster} expects a node at this address. To join that one, \
                  start with a new directory and --join, or --cluster {cluster}"
-            );
+            ),
+            None => {}
         }
         Ok(None)
     }
@@ -290,6 +300,7 @@ impl node_server::Node for Newcomer {
         request: tonic::Request<Envelope>,
     ) -> Result<tonic::Response<Envelope>, tonic::Status> {
         let envelope = request.get_ref();
+        let prober = seeds::classify(&self.options, envelope);
         match decode(&envelope.body) {
             Ok(Request::Introduce) => {
                 return Ok(tonic::Response::new(Envelope {
@@ -297,7 +308,7 @@ impl node_server::Node for Newcomer {
                     ..Envelope::default()
                 }));
             }
-            Ok(Request::Probe { address }) if seeds::is_own_cluster(&self.options, envelope) => {
+            Ok(Request::Probe { address }) if prober == Prober::Own => {
                 if self.options.tls.is_some() {
                     let certificates = request.peer_certs();
                     serve::check_certificate(certificates.as_deref().map(Vec::as_slice), &address)?;
@@ -305,7 +316,7 @@ impl node_server::Node for Newcomer {
                 *self.prober.lock() = Some(address);
             }
             Ok(Request::Probe { .. }) => {
-                *self.stranger.lock() = Some(envelope.cluster.escape_debug().to_string());
+                *self.stranger.lock() = Some((prober, envelope.cluster.escape_debug().to_string()));
             }
             _ => {}
         }

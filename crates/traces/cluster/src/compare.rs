@@ -37,15 +37,21 @@ struct Pace {
     allowance: Duration,
     /// The work that has not been followed by a rest yet.
     excess: Duration,
+    /// All work so far.
+    worked: Duration,
 }
 
 impl Pace {
     fn with_allowance(allowance: Duration) -> Pace {
-        let excess = Duration::ZERO;
-        Pace { allowance, excess }
+        Pace {
+            allowance,
+            excess: Duration::ZERO,
+            worked: Duration::ZERO,
+        }
     }
 
     fn note(&mut self, worked: Duration) {
+        self.worked += worked;
         self.excess += worked.saturating_sub(self.allowance);
         self.allowance = self.allowance.saturating_sub(worked);
     }
@@ -64,7 +70,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             continue;
         }
         let mut slots = Slots::ALL;
-        if verified.is_none_or(|at| at.elapsed() >= shared.options.compare_interval) {
+        let is_round = verified.is_none_or(|at| at.elapsed() >= shared.options.compare_interval);
+        if is_round {
             pace = Pace::with_allowance(BURST);
             shared.verify(&mut pace).await;
             verified = Some(Instant::now());
@@ -72,6 +79,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             slots = slots - shared.inventory.confirmed();
         }
         shared.compare(slots, &mut pace).await;
+        if is_round {
+            let worked_ms = pace.worked.as_millis() as u64;
+            tracing::info!(worked_ms, "the store is verified and compared");
+        }
     }
 }
 

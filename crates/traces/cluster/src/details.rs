@@ -86,10 +86,9 @@ impl Shared {
         Shortfall::new(table, &self.stocks(table))
     }
 
-    /// The milliseconds by which this node's clock is ahead of that of a node that answers; 0 within the tolerance.
+    /// The milliseconds by which this node's clock is ahead of that of a node, at its last answer; 0 within the tolerance.
     pub(crate) fn clock_lead_ms(&self, node: NodeId) -> Option<i64> {
-        let received = self.monitor.received(node);
-        let Received { details, at } = received.filter(|_| self.monitor.answers(node))?;
+        let Received { details, at } = self.monitor.received(node)?;
         let theirs = details?
             .clock_ms
             .saturating_add(at.elapsed().as_millis() as i64);
@@ -115,6 +114,10 @@ impl Cluster {
         }
         let table = self.table();
         let others = table.members().keys().filter(|node| **node != self.id());
+        // A node that is cut off has only the clocks that the others last reported.
+        let answers = |node: &&NodeId| self.0.monitor.answers(**node);
+        let is_alone = !others.clone().any(|node| answers(&node));
+        let others = others.filter(|node| is_alone || answers(node));
         let mut leads = Vec::from_iter(others.filter_map(|node| self.0.clock_lead_ms(*node)));
         leads.sort_unstable();
         let median = leads.get(leads.len().saturating_sub(1) / 2);

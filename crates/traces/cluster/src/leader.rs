@@ -70,6 +70,29 @@ fn health(shared: &Shared, node: NodeId, member: &Member, left_out: Option<Impai
     }
 }
 
+/// Passes the leadership on while this node's disk is slow, because every change of the table waits for the leader's syncs.
+pub(crate) async fn step_down_if_slow(shared: Arc<Shared>) {
+    for round in 0usize.. {
+        sleep(INTERVAL * 4).await;
+        if !shared.leads() || shared.syncs.slow().is_none() {
+            continue;
+        }
+        let is_fast = |node: &NodeId| {
+            let details = shared.monitor.details(*node);
+            *node != shared.id
+                && shared.monitor.is_fit(*node)
+                && details.is_none_or(|it| it.slow_sync_ms.is_none())
+        };
+        let fast = Vec::from_iter(shared.replica.voters().into_iter().filter(is_fast));
+        // The candidates take turns, because one that lags behind cannot take over.
+        if let Some(successor) = fast.get(round % fast.len().max(1))
+            && shared.replica.hand_over(Some(*successor)).await.is_ok()
+        {
+            tracing::warn!("the disk is slow, so this node has stepped down as the leader");
+        }
+    }
+}
+
 /// Deletes members from the table that are no longer needed, and keeps the Raft group in line with the table.
 pub(crate) async fn change_members(shared: Arc<Shared>) {
     let mut joining = BTreeMap::<NodeId, Instant>::new();

@@ -191,6 +191,8 @@ struct Shared {
     replaces: Vec<quorate_ownership::copies::Claim>,
     /// Whether this node has passed on all its data, in order to leave.
     has_left: AtomicBool,
+    /// Whether the answer to a probe has said that this node is removed. The Raft transport's own notice can get lost.
+    is_removed: watch::Sender<bool>,
     /// A member of the cluster that this node should have joined instead of founding one.
     superseded_by: watch::Sender<Option<String>>,
     /// The copy that this node is making, for the status.
@@ -204,7 +206,7 @@ impl Cluster {
         self.0.id
     }
 
-    /// The name of the cluster, followed by a random number that the first node has chosen.
+    /// The name of the cluster, followed by a number that the first node has chosen.
     pub fn name(&self) -> &str {
         &self.0.replica.node().options().cluster
     }

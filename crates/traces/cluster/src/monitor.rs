@@ -11,6 +11,7 @@ use crate::Shared;
 use crate::backfill::Progress;
 use crate::call::Request;
 use crate::details::{Details, Received};
+use crate::serve::CALLER_IS_REMOVED;
 use parking_lot::Mutex;
 use quorate::{GroupId, NodeId, PeerState};
 use serde::{Deserialize, Serialize};
@@ -244,6 +245,9 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("it does not answer".to_owned()),
         };
+        if answer.as_ref().is_err_and(|it| it == CALLER_IS_REMOVED) {
+            shared.is_removed.send_replace(true);
+        }
         let state = shared.replica.node().peer_states().remove(&node);
         shared.monitor.record(node, answer, state);
         sleep(PROBE_INTERVAL).await;

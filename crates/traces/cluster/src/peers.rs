@@ -141,18 +141,30 @@ impl Peers {
         }
     }
 
+    /// The peer address of every member, as it has last announced it.
+    ///
+    /// [`Node::members`] alone would not do: until its next start, a node that has joined keeps the founder's address of
+    /// that time.
+    pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
+        let roster = self.node.transport().roster();
+        let announced = |id| Some(roster.as_ref()?.seats.get(&id)?.address.clone()?.peer);
+        let members = self.node.members().into_iter();
+        members
+            .map(|(id, listed)| (id, announced(id).unwrap_or(listed.peer)))
+            .collect()
+    }
+
     /// Follows the addresses in the Raft group's roster, and returns the other nodes.
     pub(crate) fn refresh(&self) -> Vec<NodeId> {
-        let mut members = self.node.members();
+        let mut members = self.addresses();
         members.remove(&self.node.id());
         let mut peers = self.peers.lock();
-        peers.retain(|id, peer| members.get(id).is_some_and(|it| it.peer == peer.address));
-        for (id, member) in members {
-            let connect = || Connection::new(&member.peer, self.tls.as_ref());
+        peers.retain(|id, peer| members.get(id) == Some(&peer.address));
+        for (id, address) in members {
+            let connect = || Connection::new(&address, self.tls.as_ref());
             if !peers.contains_key(&id)
                 && let (Ok(probes), Ok(data)) = (connect(), connect())
             {
-                let address = member.peer;
                 let peer = Peer {
                     address,
                     probes,

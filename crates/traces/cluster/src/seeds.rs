@@ -19,10 +19,28 @@ const DEFAULT_NAME: &str = "collector";
 /// An address, and its answer.
 pub(crate) type Answer = (String, Result<Introduction, CallError>);
 
-/// A new cluster's id: its name, and a random number that tells it from an earlier cluster of that name.
+/// The number of digits of the random number in a cluster's id.
+const RANDOM_DIGITS: usize = 8;
+
+/// A new cluster's id: its name, and a random number that distinguishes it from an earlier cluster of that name. Without a
+/// name, the founder's mark follows.
 pub(crate) fn new_cluster_id(options: &Options) -> String {
-    let name = options.name.as_deref().unwrap_or(DEFAULT_NAME);
-    format!("{name}-{:08x}", rand::random::<u32>())
+    let random = format!("{:01$x}", rand::random::<u32>(), RANDOM_DIGITS);
+    match &options.name {
+        Some(name) => format!("{name}-{random}"),
+        None => format!("{DEFAULT_NAME}-{random}{}", founder_mark(options)),
+    }
+}
+
+/// A digest of the host's name and the path of the data directory. Both outlast the loss of a disk.
+fn founder_mark(options: &Options) -> String {
+    let mut place = std::fs::read("/proc/sys/kernel/hostname").unwrap_or_default();
+    let dir = std::path::absolute(&options.dir).unwrap_or_default();
+    for part in dir.components() {
+        place.extend(part.as_os_str().as_encoded_bytes());
+        place.push(0);
+    }
+    format!("{:06x}", xxhash_rust::xxh3::xxh3_64(&place) >> 40)
 }
 
 /// Whether `name` is the cluster's name or its whole id.
@@ -30,12 +48,31 @@ pub(crate) fn is_named(id: &str, name: &str) -> bool {
     id == name || id.rsplit_once('-').is_some_and(|(own, _)| own == name)
 }
 
-/// Whether a node without seeds should join the cluster that has sent it this probe. Without a name, that is so only if
-/// it has the command line of the node that is meant: the founder of a cluster without a name.
-pub(crate) fn is_own_cluster(options: &Options, probe: &Envelope) -> bool {
-    match &options.name {
-        Some(name) => is_named(&probe.cluster, name),
-        None => is_named(&probe.cluster, DEFAULT_NAME) && probe.to == crate::start::FIRST.0,
+/// What a probe means to a node that has neither data nor seeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prober {
+    /// The node should join the probing cluster.
+    Own,
+    /// The probe is meant for the founder of a cluster without a name, and this node has another host name or directory.
+    Doubtful,
+    Foreign,
+}
+
+/// Without a name, a cluster is this node's own only if this node has the place of its founder, and the probe is meant for
+/// the founder. Every other member has seeds.
+pub(crate) fn classify(options: &Options, probe: &Envelope) -> Prober {
+    let name = options.name.as_deref();
+    if !is_named(&probe.cluster, name.unwrap_or(DEFAULT_NAME)) {
+        return Prober::Foreign;
+    }
+    let number = probe.cluster.rsplit('-').next().unwrap_or_default();
+    // Clusters of release 0.3 have no mark, and their founders join again with the same command.
+    let mark = number.get(RANDOM_DIGITS..).unwrap_or_default();
+    match name {
+        Some(_) => Prober::Own,
+        None if probe.to != crate::start::FIRST.0 => Prober::Foreign,
+        None if mark.is_empty() || mark == founder_mark(options) => Prober::Own,
+        None => Prober::Doubtful,
     }
 }
 

@@ -5,7 +5,8 @@ use crate::monitor::Stage;
 use crate::peers::{decode, encode};
 use crate::proto::Envelope;
 use crate::proto::node_server::{Node, NodeServer};
-use crate::{Shared, blocking, seeds};
+use crate::seeds::{self, Prober};
+use crate::{Shared, blocking};
 use bytes::Bytes;
 use quorate::NodeId;
 use quorate_ledger::Message;
@@ -16,6 +17,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tonic::service::Routes;
 use tonic::{Status, Streaming};
+
+/// The error for a caller that has left both the table and the Raft group. The caller recognises this text.
+pub(crate) const CALLER_IS_REMOVED: &str = "the calling node was removed from the cluster";
 
 type Reply = Result<(Bytes, Vec<Bytes>), Status>;
 
@@ -113,7 +117,7 @@ impl Shared {
     /// Whether a probe of another cluster shows that this node should have joined it instead of founding one.
     fn should_yield_to(&self, probe: &Envelope) -> bool {
         let is_running = *self.stage.borrow() == Stage::Running;
-        is_running && seeds::is_own_cluster(&self.options, probe) && self.is_unused()
+        is_running && seeds::classify(&self.options, probe) == Prober::Own && self.is_unused()
     }
 
     /// Checks that the caller is a member and means this node. Returns the caller's peer address.
@@ -138,7 +142,10 @@ impl Shared {
         // A node that has taken over the address of another one probes itself.
         let own = (envelope.from == self.id.0).then(|| self.options.peer.clone());
         let address = own.or_else(|| self.peers.address(NodeId(envelope.from)));
-        address.ok_or_else(|| Status::unavailable(format!("node {} is not known", envelope.from)))
+        address.ok_or_else(|| match self.table().has_removed(NodeId(envelope.from)) {
+            true => Status::unavailable(CALLER_IS_REMOVED),
+            false => Status::unavailable(format!("node {} is not known", envelope.from)),
+        })
     }
 
     /// Steps the ledger messages in an envelope.
@@ -187,8 +194,8 @@ impl Shared {
         if self.superseded_by.borrow().is_some() {
             return Err(still_starting());
         }
-        let members = node.members().into_iter();
-        let mut members: BTreeMap<u32, String> = members.map(|(id, it)| (id.0, it.peer)).collect();
+        let members = self.peers.addresses().into_iter();
+        let mut members: BTreeMap<u32, String> = members.map(|(id, it)| (id.0, it)).collect();
         if address == self.options.peer {
             return Err(Status::failed_precondition(format!(
                 "node {} has the peer address {address} already",
@@ -204,8 +211,18 @@ impl Shared {
         // A member with the same address has lost its disk, unless it starts again elsewhere.
         let replaced = members.iter().filter(|(_, peer)| *peer == address);
         let claim = |id: NodeId| Some(Claim::new(id, self.starts(id)?));
-        let claims = Vec::from_iter(replaced.filter_map(|(id, _)| claim(NodeId(*id))));
-        members.retain(|_, peer| peer != address);
+        let mut claims = Vec::from_iter(replaced.filter_map(|(id, _)| claim(NodeId(*id))));
+        // If several members had the address, all but one are only stopped. The operator knows which.
+        if claims.len() > 1 {
+            claims.clear();
+        }
+        // The new node cannot be configured with an address twice. A member that does not answer may have lost its address to
+        // another one, and the roster will name it anyway.
+        let all = members.clone();
+        let is_shared = |peer: &String| all.values().filter(|it| *it == peer).count() > 1;
+        members.retain(|id, peer| {
+            peer != address && (!is_shared(peer) || self.monitor.answers(NodeId(*id)))
+        });
         match self.submit(Command::Register { token }).await {
             Ok(Response::Registered(node)) => {
                 tracing::info!(node = node.0, address, "a node asks to join");

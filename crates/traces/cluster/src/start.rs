@@ -19,6 +19,7 @@ use quorate::{
 };
 use quorate_ownership::{Command, Response, Table};
 use quorate_trace_store::TraceStore;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -124,6 +125,7 @@ impl Cluster {
             suspensions: Default::default(),
             replaces: identity.replaces,
             has_left: Default::default(),
+            is_removed: Default::default(),
             superseded_by: Default::default(),
             copying: Default::default(),
             tasks: Default::default(),
@@ -139,6 +141,7 @@ impl Cluster {
         running.spawn(async move { detector.stopped().await });
         running.spawn(leader::arrange(own()));
         running.spawn(leader::change_members(own()));
+        running.spawn(leader::step_down_if_slow(own()));
         running.spawn(backfill::run(own()));
         running.spawn(announce::run(own()));
         running.spawn(compare::run(own()));
@@ -162,7 +165,10 @@ impl Cluster {
         let remedy = "move the data directory away and start the node with --join";
         let mut superseded = shared.superseded_by.subscribe();
         let superseded = async { drop(superseded.wait_for(Option::is_some).await) };
+        let mut removed = shared.is_removed.subscribe();
+        let removed = async { drop(removed.wait_for(|it| *it).await) };
         tokio::select! {
+            () = removed => shared.ending_after_removal(),
             () = superseded => Ending::Superseded,
             status = refused => match status {
                 Ok(MembershipStatus::Refused(FoundingError::Removed { .. })) => shared.ending_after_removal(),
@@ -279,7 +285,10 @@ fn open_node(
     // Once the node is a member, the roster has the present addresses of the others.
     network.joins = identity.node != FIRST && !node.has_joined();
     if network.joins {
+        // This node may have moved to a seed's address, and a member of release 0.3 may have named one address twice.
+        let mut addresses = BTreeSet::from([&options.peer]);
         let seeds = identity.seeds.iter();
+        let seeds = seeds.filter(|(_, address)| addresses.insert(address));
         node.members
             .extend(seeds.map(|(id, address)| (NodeId(*id), address.into())));
     }

@@ -300,7 +300,7 @@ impl Cluster {
     }
 
     fn nodes(&self, table: &Table, shortfall: &Shortfall, impaired: &Impaired) -> Vec<NodeStatus> {
-        let addresses: BTreeMap<NodeId, _> = self.0.replica.node().members();
+        let addresses = self.0.peers.addresses();
         let mut states = self.0.replica.node().peer_states();
         states.insert(self.id(), PeerState::Alive);
         let members = table.members().iter();
@@ -324,14 +324,14 @@ impl Cluster {
             let impairment = left_out.or(impaired.needed.get(node));
             NodeStatus {
                 id: node.0,
-                peer: addresses
-                    .get(node)
-                    .map(|it| it.peer.clone())
-                    .unwrap_or_default(),
+                peer: addresses.get(node).cloned().unwrap_or_default(),
                 health: *health,
                 state: states.get(node).map(PeerState::to_string),
                 leaving: *is_leaving,
                 problem: match answer {
+                    None if *health == Health::Joining => {
+                        Some("it has asked to join. If it does not come up, remove it".to_owned())
+                    }
                     None => Some("it has not been reached yet".to_owned()),
                     Some(Err(reason)) => Some(reason),
                     Some(Ok(report)) => match report.stage {

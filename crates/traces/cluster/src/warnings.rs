@@ -16,7 +16,8 @@ impl Shared {
             let id = node.0;
             warnings.extend(self.store_warning(*node, shortfall));
             warnings.extend(self.settings_warning(*node));
-            if let Some(lead_ms) = self.clock_lead_ms(*node).filter(|lead| *lead != 0) {
+            let lead_ms = self.clock_lead_ms(*node);
+            if let Some(lead_ms) = lead_ms.filter(|it| *it != 0 && self.monitor.answers(*node)) {
                 let side = if lead_ms > 0 { "behind" } else { "ahead of" };
                 let (secs, own) = (lead_ms.unsigned_abs() / 1000, self.id.0);
                 warnings.push(format!(

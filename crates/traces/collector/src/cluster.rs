@@ -10,6 +10,7 @@ mod shares;
 mod source;
 
 use std::error::Error;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -44,6 +45,16 @@ pub(crate) async fn start(
     options: Options,
     waiting: watch::Sender<String>,
 ) -> Result<(), StartError> {
+    let own = Arc::clone(pipeline);
+    // `route_earlier_spans` reads the same records, and reports their errors.
+    let _ = tokio::task::spawn_blocking(move || {
+        own.log.replay(REQUESTS, &mut |body| {
+            own.earlier_bytes
+                .fetch_add(body.len() as u64, Ordering::Relaxed);
+            Ok(())
+        })
+    })
+    .await;
     let (log, store) = (pipeline.log.clone(), Arc::clone(&pipeline.store));
     let node = Box::new(Node(Arc::downgrade(pipeline), waiting));
     let cluster = Cluster::start(options, log, store, node).await;
@@ -130,6 +141,10 @@ impl quorate_cluster::Collector for Node {
                 load.export_bytes += outbox.waiting_bytes();
                 load.delayed_bytes = outbox.delayed_bytes();
             }
+            // Like the spans in an outbox, these are acknowledged, have one copy, and are not found by queries.
+            let earlier_bytes = pipeline.earlier_bytes.load(Ordering::Relaxed);
+            load.export_bytes += earlier_bytes;
+            load.delayed_bytes += earlier_bytes;
         }
         load
     }
@@ -175,6 +190,7 @@ pub(crate) async fn route_earlier_spans(
     }
     let read = reading.await.map_err(|error| error.to_string())?;
     read.map_err(|error| error.to_string())?;
+    pipeline.earlier_bytes.store(0, Ordering::Relaxed);
     // Only the number of a new batch tells where the group ends.
     let (written, durable) = oneshot::channel();
     let done = Box::new(move || written.send(()).unwrap_or_default());

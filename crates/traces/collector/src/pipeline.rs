@@ -76,6 +76,8 @@ pub(crate) struct Pipeline {
     pub(crate) cluster: OnceLock<Cluster>,
     /// Set if the node is in AP mode, or was.
     pub(crate) outbox: Option<IntakeOutbox>,
+    /// Bytes of spans from before this directory joined its cluster, until they have all reached their owners.
+    pub(crate) earlier_bytes: AtomicU64,
     pub(crate) region: Option<Arc<Region>>,
     /// Limits the work that this node does for the queries of its cluster.
     pub(crate) turns: crate::cluster::Turns,
@@ -131,6 +133,7 @@ impl Pipeline {
             store: parts.store,
             cluster: OnceLock::new(),
             outbox: parts.outbox,
+            earlier_bytes: AtomicU64::new(0),
             region: parts.region,
             turns: Default::default(),
             sampling_clock: SamplingClock::default(),

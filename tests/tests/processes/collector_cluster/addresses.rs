@@ -69,10 +69,44 @@ async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
 }
 
 #[tokio::test]
+async fn the_founder_moves_and_leaves_while_the_others_run_since_they_joined() {
+    let mut cluster = CollectorCluster::start(3, 2).await;
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.nodes[0].kill();
+    let [[moved, _]] = free_addresses();
+    place(&cluster, 0, &moved, &[]);
+    cluster.launch(0);
+    cluster.settled().await;
+    cluster.remove(0).await;
+    all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[tokio::test]
 async fn a_new_cluster_at_the_address_of_a_stopped_node_stays_apart() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     let name = cluster.status(1).unwrap()["cluster"].clone();
-    // The founder's address needs a name: a node without one has the founder's own command line.
+    // At the founder's address, a node without a name might be the founder with another directory.
+    cluster.nodes[0].kill();
+    let mut unnamed = CollectorCluster::create(1, SHORT_WINDOWS, "copies = 1\n", None);
+    place(&unnamed, 0, &cluster.peers[0], &[]);
+    unnamed.launch(0);
+    let has_decided = || !unnamed.nodes[0].runs() || unnamed.status(0).is_some();
+    until(
+        "the node is refused, or has seen no probe in time",
+        has_decided,
+    )
+    .await;
+    match unnamed.status(0) {
+        Some(status) => assert_ne!(status["cluster"], name),
+        None => {
+            let log = unnamed.nodes[0].log_text().unwrap();
+            assert!(log.contains("To found a new cluster, name it"), "{log}");
+        }
+    }
+    drop(unnamed);
+    cluster.launch(0);
+    cluster.settled().await;
+
     for (node, keys) in [(2, "copies = 1\n"), (0, "name = \"other\"\ncopies = 1\n")] {
         cluster.nodes[node].kill();
         let mut other = CollectorCluster::create(1, SHORT_WINDOWS, keys, None);

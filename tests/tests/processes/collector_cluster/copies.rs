@@ -65,6 +65,9 @@ async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again(
     assert_eq!(status.status.code(), Some(3));
     assert!(said(&status).contains("other settings than node 1: store.max_age"));
 
+    let refused = said(&cluster.command(0, &["copies", "1"]));
+    assert!(refused.contains("ones that lack traces"), "{refused}");
+
     // The table lists a second copy of this node's traces, but that one is gone.
     cluster.nodes[2].kill();
     let is_missed = |status: &Value| status["slotsUnavailable"] != 0;
@@ -79,6 +82,18 @@ async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again(
     assert!(said(&cluster.command(0, &["status"])).contains("256 of 256 slots were compared"));
     cluster.lose_disk(2);
     all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[tokio::test]
+async fn a_node_that_samples_differently_is_reported() {
+    let mut cluster = CollectorCluster::start(2, 1).await;
+    cluster.stop(1).await;
+    let policy = "[[sampling.policy]]\nname = \"few\"\ntype = \"probabilistic\"\nsampling_percentage = 1.0\n";
+    cluster.configure(1, |text| text + policy);
+    cluster.launch(1);
+    let warns = || has_warning(&cluster, 0, "other settings than node 1: sampling");
+    until("the status names the setting", warns).await;
+    assert_eq!(cluster.command(0, &["status"]).status.code(), Some(3));
 }
 
 #[tokio::test]
@@ -215,7 +230,7 @@ async fn the_copies_of_a_damaged_store_are_made_again_on_other_nodes() {
 }
 
 #[tokio::test]
-async fn the_loss_of_a_zone_loses_no_span() {
+async fn the_loss_of_a_zone_loses_no_span_and_refuses_none_after_the_hand_over() {
     let mut cluster = CollectorCluster::create(5, SHORT_WINDOWS, "", None);
     // Without zones, the first two nodes would share slots.
     for (node, zone) in ["a", "a", "b", "b", "c"].into_iter().enumerate() {
@@ -238,7 +253,17 @@ async fn the_loss_of_a_zone_loses_no_span() {
     assert!(said(&cluster.command(0, &["status"])).contains("nodes in zone a: 1, 2"));
     cluster.send(0, &spans(100..140, 1)).await;
     (0..2).for_each(|node| cluster.lose_disk(node));
-    cluster.send(2, &spans(200..240, 1)).await;
+    let is_handed_over = |status: &Value| {
+        let is_out = |id| node_with(status, id)["heldSlots"] == 0;
+        status["notReady"].is_null() && is_out(1) && is_out(2)
+    };
+    cluster
+        .until("the others have all slots", is_handed_over)
+        .await;
+    for trace in 200..240 {
+        let node = &cluster.nodes[2 + trace as usize % 3];
+        assert_eq!(node.send(&spans(trace..trace + 1, 1)).unwrap(), 200);
+    }
     for traces in [TRACES, 100..140, 200..240] {
         all_have(&cluster, traces, 1, 1).await;
     }

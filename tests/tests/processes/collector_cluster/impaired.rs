@@ -25,28 +25,40 @@ fn is_left_out(status: &Value, id: u64, reason: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_with_a_slow_disk_is_left_out_until_it_recovers() {
+async fn a_follower_with_a_slow_disk_is_left_out_until_it_recovers() {
+    slow_disk_is_left_out(false).await;
+}
+
+#[tokio::test]
+async fn a_leader_with_a_slow_disk_steps_down_and_is_left_out() {
+    slow_disk_is_left_out(true).await;
+}
+
+async fn slow_disk_is_left_out(is_leader: bool) {
     if Command::new("strace").arg("--version").output().is_err() {
         return println!("SKIPPED: a slow disk, as strace is not installed");
     }
     let cluster = CollectorCluster::start(3, 2).await;
-    let [leader, slow, _] = by_role(&cluster);
+    let [leader, follower, fast] = by_role(&cluster);
+    let slow = if is_leader { leader } else { follower };
     let id = cluster.id(slow);
     let mut strace = Command::new("strace");
     strace.args(["--follow-forks", "--trace=fdatasync"]);
     strace.arg("--inject=fdatasync:delay_enter=5000000");
     strace.arg(format!("--attach={}", cluster.nodes[slow].id()));
     let strace = Process::start(&mut strace, &cluster.nodes[slow].dir().join("strace.log"));
-    let seen = || cluster.status(leader).unwrap_or_default();
+    let seen = || cluster.status(fast).unwrap_or_default();
     until("the node is left out", || {
-        is_left_out(&seen(), id, "slow_disk")
+        let status = seen();
+        let has_other_leader = status["leader"].as_u64().is_some_and(|leader| leader != id);
+        is_left_out(&status, id, "slow_disk") && has_other_leader
     })
     .await;
-    cluster.send(leader, &spans(TRACES, 1)).await;
+    cluster.send(fast, &spans(TRACES, 1)).await;
     assert_eq!(node_with(&seen(), id)["acceptedSpans"], 0);
     let name = "quorate_cluster_nodes_impaired{reason=\"slow_disk\"}";
-    assert!(metric(&cluster, leader, name) >= Some(1));
-    assert!(said(&cluster.command(leader, &["status"])).contains("ms for a sync"));
+    assert!(metric(&cluster, fast, name) >= Some(1));
+    assert!(said(&cluster.command(fast, &["status"])).contains("ms for a sync"));
     drop(strace);
     cluster.settled().await;
     all_have(&cluster, TRACES, 1, 1).await;
