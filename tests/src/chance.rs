@@ -7,12 +7,16 @@
 use std::env;
 use std::fmt::Display;
 use std::str::FromStr;
+use std::time::Duration;
 
 /// Names the seed of a test's dice in place of a random one.
 const SEED: &str = "QUORATE_TEST_SEED";
 
 /// How many times as much as by default a test is to do.
 const SCALE: &str = "QUORATE_TEST_SCALE";
+
+/// For how many minutes a test with rounds continues.
+const MINUTES: &str = "QUORATE_TEST_MINUTES";
 
 /// The seed of a test, printed so that a failure shows it.
 ///
@@ -32,6 +36,15 @@ pub fn seed() -> u64 {
 /// If it says what is no number.
 pub fn scale() -> usize {
     variable(SCALE).unwrap_or(1)
+}
+
+/// For how long a test with rounds begins further ones: no time unless the environment says otherwise.
+///
+/// # Panics
+///
+/// If the variable is not a number.
+pub fn duration() -> Duration {
+    Duration::from_secs(60 * variable(MINUTES).unwrap_or(0))
 }
 
 fn variable<T: FromStr<Err: Display>>(name: &str) -> Option<T> {

@@ -128,7 +128,7 @@ impl Collector {
     }
 
     /// Whether its process has exited with an error that the test has not awaited with [`Collector::ended`].
-    pub(crate) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.process.as_ref().is_some_and(Process::has_failed)
     }
 

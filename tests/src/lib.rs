@@ -17,6 +17,7 @@
 //! - [`nemesis`]: a cluster with kills, pauses, partitions and clock jumps; [`process`]: a client as a process.
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`collector_cluster`]: several of them as a cluster.
+//! - [`operations`]: the test that plays the operator, for any kind of cluster.
 //! - [`disks`]: full and slow disks.
 //! - [`throttle`]: links with a limited rate.
 //! - [`manual`]: the code blocks and links of the manual.
@@ -37,6 +38,7 @@ pub mod load;
 pub mod manual;
 pub mod namespaces;
 pub mod nemesis;
+pub mod operations;
 pub mod process;
 pub mod registers;
 pub mod s3;

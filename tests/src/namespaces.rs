@@ -90,12 +90,13 @@ impl Namespaces {
         Ok(network)
     }
 
-    /// The IP address of member `id`.
-    pub(crate) fn host(&self, id: u32) -> String {
+    /// The IP address of member `id`. Number 254 is the test's own end of the bridge.
+    pub fn host(&self, id: u32) -> String {
         format!("{}.{id}", self.subnet)
     }
 
-    pub(crate) fn space(&self, id: u32) -> String {
+    /// The name of the namespace of member `id`.
+    pub fn space(&self, id: u32) -> String {
         format!("{}n{id}", self.tag)
     }
 

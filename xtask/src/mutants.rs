@@ -25,8 +25,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Instant, SystemTime};
 
-/// The directories that contain protocols. Each protocol may have a directory `mutants`.
-const FOLDERS: [&str; 2] = ["verification/protocols", "crates/protocols"];
+/// The directories that contain protocols or tests. Each of these may have a directory `mutants`.
+const FOLDERS: [&str; 3] = ["verification/protocols", "crates/protocols", "tests"];
 
 /// The mutants that only the loom tests detect.
 const CONCURRENT: &str = "verification/concurrency/mutants";

@@ -13,6 +13,7 @@ mod collector_cluster_queries;
 mod collector_crashes;
 mod collector_odd;
 mod collector_open;
+mod collector_operations;
 mod collector_page;
 mod collector_regions;
 mod collector_tls;

@@ -265,7 +265,6 @@ fn check_answers(cluster: &CollectorCluster, sent: &BTreeMap<String, Sent>) {
 #[tokio::test]
 #[ignore = "needs PyPI"]
 async fn no_acknowledged_span_is_lost_or_doubled_and_no_revision_is_decided_twice() {
-    let minutes = std::env::var("QUORATE_TEST_MINUTES").map_or(0, |text| text.parse().unwrap());
     let network = Namespaces::create_many(5);
     let network = network.inspect_err(|why| println!("a node is paused, not cut off: {why}"));
     let mut cluster = CollectorCluster::create(5, SECTIONS, "copies = 2\n", network.ok());
@@ -280,7 +279,7 @@ async fn no_acknowledged_span_is_lost_or_doubled_and_no_revision_is_decided_twic
     };
     run.load.continues().await;
     let mut rounds = 0;
-    while rounds == 0 || run.begun.elapsed() < Duration::from_secs(60 * minutes) {
+    while rounds == 0 || run.begun.elapsed() < chance::duration() {
         run.round().await;
         rounds += 1;
     }
