@@ -45,8 +45,10 @@
 
 #![warn(missing_docs)]
 
+mod checksums;
 mod command;
 mod compact;
+mod complete;
 mod config;
 mod entry;
 mod exchange;
@@ -190,11 +192,13 @@ impl Machine for Gossip {
         sender.data().token().covers(message.vector())
     }
 
-    /// Only chooses a new actor, because the former one's dots may be in tokens and must not be issued again.
-    /// Anti-entropy brings the data back.
+    /// Chooses a new actor, because the former one's dots may be in tokens and must not be issued again, and copies the
+    /// peer's data.
     fn restore(config: &Config, durable: &Store, peer: &Store) -> Option<Vec<Record>> {
         let fresh = Actor::new(config.id, config.disk_id.wrapping_add(1));
         let actor = durable.actor().unwrap_or(fresh);
-        Some(vec![Record::Actor(actor.first_unused(peer.data().token()))])
+        let mut records = vec![Record::Actor(actor.first_unused(peer.data().token()))];
+        records.extend(complete::copy(config, durable.data(), peer.data()));
+        Some(records)
     }
 }

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod conflicts;
+mod copies;
 mod exchange;
 mod hostile;
 mod requests;

@@ -69,6 +69,8 @@ pub struct Clients {
     contexts: BTreeMap<Bytes, Token>,
     /// The acknowledged writes of each replica, since it last lost its disk.
     pub(crate) acknowledged: BTreeMap<NodeId, Token>,
+    /// The replica that has lost its disk last, and the writes that the other disks had at that moment.
+    pub(crate) restored: Option<(NodeId, Token)>,
     /// Covers all tokens that clients have received.
     answered: Token,
     pub(crate) anomalies: BTreeSet<Anomaly>,
@@ -149,14 +151,16 @@ impl Clients {
             history: History::default(),
             contexts: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
+            restored: None,
             answered: Token::default(),
             anomalies: BTreeSet::new(),
             has_lag_refusal: false,
         }
     }
 
-    pub(crate) fn after_lost_disk(&self, node: NodeId) -> Clients {
+    pub(crate) fn after_lost_disk(&self, node: NodeId, elsewhere: Token) -> Clients {
         let mut clients = self.clone();
+        clients.restored = Some((node, elsewhere));
         clients.acknowledged.remove(&node);
         clients
     }

@@ -25,7 +25,7 @@ pub use limits::{Action, Level, Limits, Step};
 pub use refinement::COMPARED;
 pub use scopes::{liveness, scope};
 
-use quorate_gossip::{Command, Config, Gossip, Operation, Output, Timer};
+use quorate_gossip::{Command, Config, Gossip, Operation, Output, Timer, Token};
 use quorate_machine::NodeId;
 use quorate_model::{Bound, Bounds, Envelope, Liveness, Property, Protocol, Request, State, Up};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -96,7 +96,12 @@ impl Protocol for GossipModel {
         if self.limits.is_simulated {
             self.lost[node.0 as usize - 1].fetch_add(1, Ordering::Relaxed);
         }
-        Some(state.clients().after_lost_disk(node))
+        let mut elsewhere = Token::default();
+        let disks = self.nodes.iter().zip(properties::disks(state));
+        for (_, data) in disks.filter(|(id, _)| **id != node) {
+            elsewhere.merge(data.token());
+        }
+        Some(state.clients().after_lost_disk(node, elsewhere))
     }
 
     fn is_consumed(&self, _: &State<Self>, _: &Envelope<Gossip>) -> bool {

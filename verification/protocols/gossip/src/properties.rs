@@ -4,8 +4,10 @@
 
 use crate::{Anomaly, GossipModel, Level, Limits};
 use quorate_gossip::{Gossip, Message, Policy, Snapshot, Store, invariants};
-use quorate_machine::{Machine, NodeId};
+use quorate_machine::{Machine, NodeId, majority};
 use quorate_model::{Node, Property, Protocol, State, ensure};
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 type Of = State<GossipModel>;
 type Condition = fn(&Of) -> bool;
@@ -94,6 +96,9 @@ const GUARANTEES: [(Level, Anomaly, &str, &str); 4] = [
 
 const NOT_SEQUENTIAL: &str = "the level is not sequential: two sessions miss each other's writes";
 
+/// The keys `x`, `y` and `z` fall into more than one of so many buckets.
+const BUCKETS: NonZeroUsize = NonZeroUsize::new(3).unwrap();
+
 pub(crate) fn disks(state: &Of) -> impl Iterator<Item = &Snapshot> {
     state.nodes().map(|node| node.durable().data())
 }
@@ -116,6 +121,12 @@ pub(crate) fn safety(limits: &Limits) -> Vec<Property<GossipModel>> {
     let mut all = of_replicas();
     if limits.has_fixed_members() {
         all.extend(with_fixed_members(limits));
+    }
+    if limits.lost_disks > 0 {
+        all.push(Property::always_because(
+            "a restored replica starts with the writes of all other disks",
+            |state: &Of, _| restored_is_complete(state),
+        ));
     }
     if limits.small_parts {
         all.push(Property::always(
@@ -180,6 +191,18 @@ fn of_replicas() -> Vec<Property<GossipModel>> {
             "the indexes and the vector match the entries",
             |_, _, _, data| (!invariants::is_well_formed(data)).then(|| "they differ".to_owned()),
         ),
+        on_every_disk(
+            "checksums at a replica's vector agree on all replicas",
+            |state, _, _, data| {
+                let sums = |of: &Snapshot| of.checksums(data.token(), BUCKETS);
+                let own = sums(data)?;
+                let differing = disks(state).find(|other| {
+                    let mut pairs = sums(other).into_iter().flatten().zip(&own);
+                    pairs.any(|(theirs, own)| theirs.is_some() && theirs != *own)
+                });
+                differing.map(|other| format!("another replica has {other:?}"))
+            },
+        ),
         Property::always("memory and disk agree once synced", |state: &Of, _| {
             let mut running = state.nodes().filter_map(Node::up);
             running.all(|up| !up.unsynced.is_empty() || *up.machine.store() == *up.durable)
@@ -196,6 +219,10 @@ fn with_fixed_members(limits: &Limits) -> Vec<Property<GossipModel>> {
             lacking.map(|other| format!("another replica has {other:?}"))
         },
     )];
+    all.push(Property::always_because(
+        "a replica that has caught up has every write that is on a majority of the disks",
+        caught_up_is_complete,
+    ));
     if matches!(limits.policy, Policy::LastWriterWins) {
         all.push(on_every_disk(
             "the last writer wins, in one total order",
@@ -224,6 +251,44 @@ fn with_fixed_members(limits: &Limits) -> Vec<Property<GossipModel>> {
         ));
     }
     all
+}
+
+fn restored_is_complete(state: &Of) -> Result<(), String> {
+    let Some((id, elsewhere)) = &state.clients().restored else {
+        return Ok(());
+    };
+    let restored = state.nodes().nth(id.0 as usize - 1).and_then(Node::machine);
+    match restored.map(|replica| replica.store().data()) {
+        Some(data) if !data.token().covers(elsewhere) => Err(format!(
+            "{id} has {data:?}, and the others had {elsewhere:?}"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Offers each replica the reports of every subset of the disks.
+fn caught_up_is_complete(state: &Of, model: &GossipModel) -> Result<(), String> {
+    let nodes = model.nodes();
+    let copies = |dot| disks(state).filter(|it| it.token().contains(dot)).count();
+    for (id, node) in nodes.iter().zip(state.nodes()) {
+        let Some(replica) = node.machine() else {
+            continue;
+        };
+        let lacked = disks(state)
+            .flat_map(|data| data.token().dots())
+            .filter(|dot| !replica.store().data().token().contains(*dot))
+            .find(|dot| copies(*dot) >= majority(nodes.len()));
+        let Some(lacked) = lacked else { continue };
+        for subset in 0..1_u32 << nodes.len() {
+            let reports = nodes.iter().zip(disks(state));
+            let reports = reports.filter(|(other, _)| subset >> (other.0 - 1) & 1 == 1);
+            let reports = BTreeMap::from_iter(reports.map(|(id, it)| (*id, it.token().clone())));
+            ensure(!replica.has_caught_up(&reports), || {
+                format!("{id} lacks {lacked:?}, and has caught up with {reports:?}")
+            })?;
+        }
+    }
+    Ok(())
 }
 
 fn of_sessions(limits: &Limits) -> Vec<Property<GossipModel>> {

@@ -369,7 +369,7 @@ fn lost_disk() -> Limits {
         scripts: vec![script([(1, Put(X)), (1, Put(X))])],
         rounds: vec![1],
         lost_disks: 1,
-        reaches: &[NEW_ACTOR, SIBLINGS],
+        reaches: &[NEW_ACTOR],
         ..Limits::default()
     }
 }
