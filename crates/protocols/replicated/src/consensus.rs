@@ -20,6 +20,8 @@ use std::sync::Arc;
 ///   the writes that it reflects.
 /// - [`Command::Snapshot`] ends in [`Output::Copied`] and [`Command::Save`] in [`Output::Saved`], unless they are
 ///   refused. Loading a snapshot, at a start or from a peer, is reported by [`Output::Installed`].
+/// - A leader's [log](Consensus::last_index) reaches every entry that was applied in its term or an earlier one, at the
+///   latest a second after its election. The runtime stops a member that has applied more.
 /// - A member that has lost its disk recovers through [`Machine::restore`].
 pub trait Consensus<S: StateMachine>:
     Machine<Config = Config<S>, Command = Command<S>, Output = Output<S>>

@@ -46,6 +46,27 @@ pub trait StateMachine: Value {
     fn snapshots() -> Option<SnapshotFormat<Self>> {
         None
     }
+
+    /// Feeds the state to the checksum by which members compare their copies. Runs on a clone, on a thread of its own.
+    ///
+    /// By default these are the bytes of a [snapshot](StateMachine::snapshots), or the state's `Hash` if it has none.
+    /// Implement this function to omit a part that may differ between members, or to save the memory for a snapshot.
+    fn write_checksum(&self, mut hasher: &mut dyn Hasher) {
+        let Some(format) = Self::snapshots() else {
+            return self.hash(&mut hasher);
+        };
+        let mut bytes = BytesMut::new();
+        (format.save)(self, &mut bytes);
+        hasher.write(&bytes);
+    }
+
+    /// Only members with the same version compare their checksums. Raise it when equal states or responses get other
+    /// checksums than in your previous release, or a rolling upgrade is reported as a difference.
+    ///
+    /// `None` turns the comparison off, for a state that takes too long to clone.
+    fn checksum_version() -> Option<u32> {
+        Some(0)
+    }
 }
 
 /// The first byte of a snapshot.
@@ -315,6 +336,27 @@ impl<S: StateMachine> Replicated<S> {
             members,
             expiry: ExpiryOrder::default(),
         })
+    }
+
+    /// Feeds the sessions and the [state](StateMachine::write_checksum) to a checksum.
+    pub fn write_checksum(&self, mut hasher: &mut dyn Hasher) {
+        let (format, mut answer) = (S::snapshots(), BytesMut::new());
+        for (id, session) in &self.sessions {
+            hasher.write(&id.0.to_le_bytes());
+            hasher.write(&session.used.0.to_le_bytes());
+            let Some((sequence, response)) = &session.last else {
+                continue;
+            };
+            hasher.write(&sequence.to_le_bytes());
+            // A member that has loaded a snapshot has only the saved part of a response.
+            match &format {
+                Some(format) => (format.save_response)(response, &mut answer),
+                None => response.hash(&mut hasher),
+            }
+            hasher.write(&answer);
+            answer.clear();
+        }
+        self.state.write_checksum(hasher);
     }
 
     /// How many sessions are open.

@@ -19,6 +19,8 @@
 
 #![warn(missing_docs)]
 
+#[doc(hidden)]
+pub mod checksums;
 mod compat;
 pub mod node;
 mod pending;
@@ -39,6 +41,7 @@ pub use quorate_views as views;
 
 #[cfg(feature = "actors")]
 pub use actors::{ActorConfig, ClientMessage, FromActor};
+pub use checksums::Comparison;
 #[cfg(feature = "check")]
 #[allow(deprecated)]
 pub use compat::Described;

@@ -117,6 +117,7 @@
 //! ```
 
 mod anywhere;
+mod compared;
 mod data_loss;
 mod engine;
 mod error;
@@ -127,6 +128,7 @@ mod hand_over;
 mod members;
 mod options;
 mod outputs;
+mod position;
 mod promises;
 mod ready;
 mod relay;
@@ -147,6 +149,7 @@ pub use outputs::{Change, Changes, Status};
 pub use ready::NotReady;
 pub use salvage::SalvageError;
 
+use crate::checksums::{Checksums, Comparison};
 use crate::{BytesMut, Index, Node, NodeId, Outcome, SessionId, StateMachine, Wire};
 use anywhere::Query;
 use engine::EngineHandle;
@@ -157,7 +160,7 @@ use quorate_raft::Command;
 use relay::Relay;
 use roster::RosterUpdates;
 use sessions::Sessions;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -197,8 +200,11 @@ struct Inner<S: StateMachine> {
     sessions: Sessions,
     /// Queries that this member's state will answer.
     queries: mpsc::Sender<Query<S>>,
-    /// Whether this member has had all that was committed at some time since its start.
+    /// Whether [`Replica::ready`] has succeeded since the start.
     caught_up: AtomicBool,
+    /// See [`Replica::has_caught_up`].
+    has_reached_leader: Arc<AtomicBool>,
+    checksums: Checksums,
     election_timeout: Duration,
     max_sessions: usize,
     /// The warning that sessions are about to expire.
@@ -376,6 +382,24 @@ impl<S: StateMachine> Replica<S> {
     /// the replica has stopped.
     pub async fn knows_leader(&self) -> bool {
         self.0.shared.knows_leader().await
+    }
+
+    /// Whether this member has applied all that its leader had at some time since the start. Unlike [`Replica::ready`],
+    /// this neither waits nor writes to the log. With a leader of release 0.3 or earlier, it is true at once.
+    pub fn has_caught_up(&self) -> bool {
+        self.0.has_reached_leader.load(Ordering::Relaxed)
+    }
+
+    /// What the members have found by comparing [checksums](StateMachine::write_checksum) of their states, which they do
+    /// every five seconds, or less often if the state is large. States differ if [`StateMachine::apply`] is not
+    /// deterministic, or if a member has run on an older copy of its data directory.
+    pub fn comparison(&self) -> Comparison {
+        self.0.checksums.comparison()
+    }
+
+    /// Whether this member is in the [minority](Comparison::minority). Cheap enough to call before every query.
+    pub fn is_in_minority(&self) -> bool {
+        self.0.checksums.is_in_minority()
     }
 
     /// The longest time after which a member that has heard of no leader stands for election.

@@ -58,6 +58,24 @@ pub enum DataLoss {
         /// An index at which the logs differ.
         index: Index,
     },
+    /// This member has applied entries beyond the end of its leader's log.
+    #[error(
+        "the cluster has lost acknowledged writes: this member has applied entry {} of group {}, but the log of its \
+         leader, member {}, ends at {}. Another member probably runs on an older copy of its data directory. This \
+         member has stopped, because its answers would differ from the others'. Keep its data directory, which may have \
+         the only copy of those entries",
+        applied.0, group.0, leader.0, last.0
+    )]
+    Ahead {
+        /// The group whose logs differ.
+        group: GroupId,
+        /// The leader with the shorter log.
+        leader: NodeId,
+        /// The last entry that this member has applied.
+        applied: Index,
+        /// The end of the leader's log.
+        last: Index,
+    },
 }
 
 /// Refuses a data directory that is marked as incomplete.
@@ -119,7 +137,7 @@ impl Alarm {
     pub(crate) async fn raise(self, loss: DataLoss) {
         tracing::error!("{loss}");
         self.transport.shutdown();
-        if !matches!(loss, DataLoss::Diverged { .. }) {
+        if !matches!(loss, DataLoss::Diverged { .. } | DataLoss::Ahead { .. }) {
             let path = self.dir.join(INCOMPLETE);
             let mark =
                 move || quorate_process::disk::replace(&path, format!("{loss}\n").as_bytes());

@@ -1,8 +1,8 @@
 //! A running consensus machine with its protocol erased, so that the rest of a replica is compiled once for all protocols.
 
-use crate::{Index, StateMachine};
+use crate::{Index, RoleName, StateMachine, Term};
 use quorate_driver::{Closed, Handle, TrySubmitError};
-use quorate_raft::{Command, Consensus, Replicated, Snapshot};
+use quorate_raft::{Command, Consensus, Payload, Replicated, Snapshot};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +14,10 @@ pub(crate) struct MachineView<'a, S: StateMachine> {
     pub(crate) commit: Index,
     pub(crate) last_index: Index,
     pub(crate) snapshot: Option<&'a Snapshot>,
+    pub(crate) term: Term,
+    pub(crate) is_leader: bool,
+    /// A copy of [`Consensus::payload`].
+    pub(crate) payload: &'a dyn Fn(Index) -> Option<Payload<S::Command>>,
 }
 
 type Look<S> = Box<dyn FnOnce(MachineView<'_, S>) + Send>;
@@ -75,6 +79,9 @@ impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {
                 commit: machine.commit(),
                 last_index: machine.last_index(),
                 snapshot: machine.snapshot().map(Arc::as_ref),
+                term: machine.term(),
+                is_leader: machine.role_name() == RoleName::Leader,
+                payload: &|index| machine.payload(index).cloned(),
             });
         }))
     }

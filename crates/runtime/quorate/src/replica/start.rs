@@ -1,5 +1,6 @@
 //! Starting a replica: the machine of its protocol, and the tasks around it.
 
+use super::compared::ComparedState;
 use super::engine::EngineHandle;
 use super::members::Known;
 use super::outputs::{Outputs, Shared};
@@ -9,8 +10,9 @@ use super::sessions::Sessions;
 use super::snapshots::{Growth, Snapshots};
 use super::{
     ConsensusError, Inner, Reads, Replica, StartError, Tuning, Unsupported, anywhere, data_loss,
-    first_election, length, promises,
+    first_election, length, position, promises,
 };
+use crate::checksums::Checksums;
 use crate::node::RAFT;
 use crate::{Consensus, GroupId, Node, StateMachine, Wire};
 use parking_lot::Mutex;
@@ -166,6 +168,8 @@ where
         // Members open sessions without regard to each other, and none of them may expire another's.
         let sessions = tuning.max_sessions as usize / node.members().len().max(GROWN);
         Replica(Arc::new(Inner {
+            has_reached_leader: position::watch(node, group, engine.clone(), shared.clone()),
+            checksums: compare(node, group, engine.clone(), shared.clone()),
             shared,
             engine,
             relay,
@@ -181,4 +185,26 @@ where
             node: node.clone(),
         }))
     }
+}
+
+/// Starts comparing the state with those of the other members.
+fn compare<S: StateMachine>(
+    node: &Node,
+    group: GroupId,
+    engine: EngineHandle<S>,
+    shared: Arc<Shared<S>>,
+) -> Checksums {
+    let version = S::checksum_version().unwrap_or_default();
+    let (checksums, rounds) = Checksums::new(node.transport(), group, version);
+    let state = ComparedState {
+        engine: engine.clone(),
+        shared,
+    };
+    tokio::spawn(async move {
+        tokio::select! {
+            () = engine.stopped() => {}
+            never = rounds.run(state) => match never {},
+        }
+    });
+    checksums
 }

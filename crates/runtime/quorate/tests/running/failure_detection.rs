@@ -1,6 +1,7 @@
 //! The failure detector in a cluster with members that do not run SWIM.
 
 use crate::{NODES, open, peers};
+use quorate::transport::PROTOCOL_VERSIONS;
 use quorate::{GroupId, Node, NodeId, PeerState};
 use quorate_test_dir::DataDir;
 use std::time::Duration;
@@ -8,8 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-/// The fields `oldest_version = 1` and `newest_version = 2` of a hello, in protobuf.
-const VERSIONS: [u8; 4] = [0x20, 1, 0x28, 2];
+/// The fields `oldest_version = 1` and `newest_version` of a hello, in protobuf.
+const VERSIONS: [u8; 4] = [0x20, 1, 0x28, *PROTOCOL_VERSIONS.end() as u8];
 
 /// Forwards connections to `node`, and changes its hello to that of release 0.2, which speaks only version 1.
 async fn pose_as_released(listener: TcpListener, node: String) {

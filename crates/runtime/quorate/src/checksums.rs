@@ -1,0 +1,345 @@
+//! Members compare checksums of their copies of some data, in the background.
+//!
+//! ```text
+//! coordinator                         each member, including the coordinator
+//! Prepare ──────────────────────────► keeps a clone of its state
+//! chooses a position that no  ◄────── Prepared
+//! clone has passed
+//! Compute ──────────────────────────► brings the clone to that position, on another thread
+//!                                     sends its checksums to all members
+//! ```
+//!
+//! Each member judges the checksums that it receives by itself. Nothing is written to a log, and a round that loses a
+//! message only compares fewer members. Releases before 0.4 drop these messages.
+
+mod findings;
+
+pub use findings::Comparison;
+
+use crate::{Bytes, GroupId, Malformed, NodeId};
+use findings::Findings;
+use parking_lot::Mutex;
+use prost::Message as _;
+use quorate_transport::{Inbound, Transport};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The bits that distinguish these messages from those of the group whose data is compared.
+const CHECKSUMS: u64 = 0b101 << 61;
+
+/// The protocol version of the members that take part.
+pub(crate) const VERSION: u32 = 3;
+
+/// The bounds on the pause between two rounds.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// The pause is this many times as long as the work of a round, so that checksums take 1 % of one core.
+const PAUSE_PER_WORK: u32 = 100;
+
+/// The interval at which a member checks whether it must begin a round.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The time for which the coordinator waits for the clones. The others wait three times as long for the position.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The messages that may wait for the task. More are dropped.
+const WAITING_MAX: usize = 64;
+
+/// The checksums of the parts of a copy. A part that cannot be compared in this round has none.
+pub type Sums = Vec<Option<u32>>;
+
+/// Data of which every member has a copy.
+pub trait Compared: Send + Sync + 'static {
+    /// What a member keeps until the position of a round is known.
+    type Prepared: Send;
+
+    /// The members that have a copy.
+    fn members(&self) -> Vec<NodeId>;
+
+    /// Whether this member should begin rounds.
+    fn is_coordinator(&self) -> bool;
+
+    /// Prepares for a position that is chosen later. `None` if this member takes no part now.
+    fn prepare(&self) -> impl Future<Output = Option<Self::Prepared>> + Send;
+
+    /// The current position of the coordinator's copy.
+    fn position(&self) -> impl Future<Output = Option<Bytes>> + Send;
+
+    /// The checksums at `position`, and the processor time that they took. `None` if the position cannot be reached.
+    fn checksums(
+        &self,
+        prepared: Self::Prepared,
+        position: Bytes,
+    ) -> impl Future<Output = Option<(Sums, Duration)>> + Send;
+}
+
+#[derive(Clone, prost::Message)]
+struct Message {
+    #[prost(fixed64, tag = "1")]
+    round: u64,
+    #[prost(oneof = "Step", tags = "2, 3, 4, 5")]
+    step: Option<Step>,
+}
+
+#[derive(Clone, prost::Oneof)]
+enum Step {
+    #[prost(message, tag = "2")]
+    Prepare(()),
+    #[prost(message, tag = "3")]
+    Prepared(()),
+    /// Carries the position.
+    #[prost(bytes = "bytes", tag = "4")]
+    Compute(Bytes),
+    #[prost(message, tag = "5")]
+    Computed(Computed),
+}
+
+#[derive(Clone, prost::Message)]
+struct Computed {
+    /// Checksums are comparable only if their schemes are equal.
+    #[prost(fixed32, tag = "1")]
+    scheme: u32,
+    /// A number above the range of `u32` stands for a part without a checksum.
+    #[prost(uint64, repeated, tag = "2")]
+    sums: Vec<u64>,
+    /// The pause that the sender needs before the next round.
+    #[prost(uint64, tag = "3")]
+    pause_ms: u64,
+}
+
+/// The results of the comparisons of one group's data. Cheap to clone.
+#[derive(Clone)]
+pub struct Checksums(Arc<Shared>);
+
+struct Shared {
+    me: NodeId,
+    group: GroupId,
+    is_in_minority: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    members: Vec<NodeId>,
+    /// The latest checksums of each member, with their round.
+    latest: BTreeMap<NodeId, (u64, Computed)>,
+    findings: Findings,
+    rounds: u64,
+    /// The latest round that `rounds` counts.
+    counted: Option<u64>,
+}
+
+impl Checksums {
+    /// Returns the results, and the task that produces them. `version` identifies the way in which the checksums are
+    /// computed. Call it before the node connects.
+    pub fn new(transport: &Transport, group: GroupId, version: u32) -> (Self, Rounds) {
+        let checksums = Checksums(Arc::new(Shared {
+            me: transport.me(),
+            group,
+            is_in_minority: AtomicBool::new(false),
+            state: Mutex::default(),
+        }));
+        let (sender, inbox) = mpsc::channel(WAITING_MAX);
+        let inbound = Arc::new(Inbox(checksums.clone(), sender));
+        transport.register(GroupId(group.0 ^ CHECKSUMS), inbound);
+        let rounds = Rounds {
+            checksums: checksums.clone(),
+            transport: transport.clone(),
+            inbox,
+            scheme: scheme(version),
+            cached: None,
+            last_work: Duration::ZERO,
+        };
+        (checksums, rounds)
+    }
+
+    /// What the comparisons have shown so far.
+    pub fn comparison(&self) -> Comparison {
+        let state = self.0.state.lock();
+        state.findings.summary(&state.members, state.rounds)
+    }
+
+    /// Whether a majority agrees on other contents than this member has. This takes no lock.
+    pub fn is_in_minority(&self) -> bool {
+        self.0.is_in_minority.load(Ordering::Relaxed)
+    }
+
+    /// Compares the checksums of `from` with those that have arrived for the same round.
+    fn record(&self, from: NodeId, round: u64, computed: Computed) {
+        let Shared { me, group, .. } = *self.0;
+        let state = &mut *self.0.state.lock();
+        let (scheme, before) = (computed.scheme, state.findings.summary(&state.members, 0));
+        state.latest.insert(from, (round, computed));
+        state.latest.retain(|id, _| state.members.contains(id));
+        let decode = |sum: &u64| u32::try_from(*sum).ok();
+        let sums: BTreeMap<NodeId, Sums> = state
+            .latest
+            .iter()
+            .filter(|(_, (of, theirs))| *of == round && theirs.scheme == scheme)
+            .map(|(id, (_, theirs))| (*id, theirs.sums.iter().map(decode).collect()))
+            .collect();
+        state.findings.judge(&sums, state.members.len());
+        if sums.len() > 1 && sums.contains_key(&me) && state.counted.replace(round) != Some(round) {
+            state.rounds += 1;
+        }
+        let after = state.findings.summary(&state.members, 0);
+        let is_in_minority = after.minority.contains(&me);
+        (self.0.is_in_minority).store(is_in_minority, Ordering::Relaxed);
+        match after.describe() {
+            _ if after == before => {}
+            Some(difference) => tracing::error!(%group, "{difference}"),
+            None => tracing::info!(%group, "the copies of all members are equal again"),
+        }
+    }
+
+    /// The pause that the slowest member of this one's latest round has asked for.
+    fn pause(&self) -> Duration {
+        let state = self.0.state.lock();
+        let own = state.latest.get(&self.0.me).map(|(round, _)| round);
+        let latest = state
+            .latest
+            .values()
+            .filter(|(round, _)| Some(round) == own);
+        let asked = latest.map(|(_, computed)| computed.pause_ms).max();
+        Duration::from_millis(asked.unwrap_or(0)).clamp(PAUSE_MIN, PAUSE_MAX)
+    }
+}
+
+/// A checksum may depend on this release, and on the way in which `Hash` works on this platform.
+fn scheme(version: u32) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    (env!("CARGO_PKG_VERSION"), version, Some(&[1_usize][..])).hash(&mut hasher);
+    hasher.finish() as u32
+}
+
+struct Inbox(Checksums, mpsc::Sender<(NodeId, Message)>);
+
+impl Inbound for Inbox {
+    fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
+        let message = Message::decode(payload).map_err(|why| Malformed::new(why.to_string()))?;
+        match message.step {
+            Some(Step::Computed(computed)) => self.0.record(from, message.round, computed),
+            // See `WAITING_MAX`.
+            _ => drop(self.1.try_send((from, message))),
+        }
+        Ok(())
+    }
+}
+
+/// This member's part in the rounds.
+pub struct Rounds {
+    checksums: Checksums,
+    transport: Transport,
+    inbox: mpsc::Receiver<(NodeId, Message)>,
+    scheme: u32,
+    /// The latest position and its checksums, so that an idle member reads nothing.
+    cached: Option<(Bytes, Sums)>,
+    last_work: Duration,
+}
+
+impl Rounds {
+    /// Takes part in the comparisons of `data` until it is dropped.
+    pub async fn run(mut self, data: impl Compared) -> Infallible {
+        let mut idle_since = Instant::now();
+        loop {
+            let received = timeout(TICK, self.inbox.recv()).await;
+            self.checksums.0.state.lock().members = data.members();
+            match received {
+                Ok(Some((from, Message { round, step }))) => {
+                    if let Some(Step::Prepare(())) = step {
+                        self.follow(&data, from, round).await;
+                    }
+                }
+                // The transport has shut down.
+                Ok(None) => return std::future::pending().await,
+                Err(_) if !data.is_coordinator() => idle_since = Instant::now(),
+                Err(_) if idle_since.elapsed() >= self.checksums.pause() => {
+                    self.coordinate(&data).await;
+                    idle_since = Instant::now();
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn coordinate(&mut self, data: &impl Compared) -> Option<()> {
+        let (round, others) = (rand::random(), self.others(data));
+        if others.is_empty() {
+            return None;
+        }
+        self.send(&others, round, Step::Prepare(()));
+        let (mut awaited, deadline) = (others.clone(), Instant::now() + PREPARE_TIMEOUT);
+        while !awaited.is_empty()
+            && let Ok(Some((from, answer))) = timeout_at(deadline, self.inbox.recv()).await
+        {
+            awaited.retain(|id| *id != from || answer.round != round);
+        }
+        let (prepared, position) = (data.prepare().await?, data.position().await?);
+        self.send(&others, round, Step::Compute(position.clone()));
+        self.compute(data, round, prepared, position).await
+    }
+
+    async fn follow(&mut self, data: &impl Compared, leader: NodeId, round: u64) -> Option<()> {
+        let prepared = data.prepare().await;
+        // The coordinator need not wait for a member that takes no part either.
+        self.send(&[leader], round, Step::Prepared(()));
+        let (prepared, deadline) = (prepared?, Instant::now() + 3 * PREPARE_TIMEOUT);
+        loop {
+            let (_, message) = timeout_at(deadline, self.inbox.recv()).await.ok()??;
+            if let Some(Step::Compute(position)) = message.step.filter(|_| message.round == round) {
+                return self.compute(data, round, prepared, position).await;
+            }
+        }
+    }
+
+    async fn compute<D: Compared>(
+        &mut self,
+        data: &D,
+        round: u64,
+        prepared: D::Prepared,
+        position: Bytes,
+    ) -> Option<()> {
+        let mut pause = Duration::ZERO;
+        if self.cached.as_ref().is_none_or(|(at, _)| *at != position) {
+            let (sums, work) = data.checksums(prepared, position.clone()).await?;
+            // A single long measurement can come from a process that was suspended.
+            pause = PAUSE_PER_WORK * work.min(std::mem::replace(&mut self.last_work, work));
+            self.cached = Some((position, sums));
+        }
+        let sums = self.cached.iter().flat_map(|(_, sums)| sums);
+        let computed = Computed {
+            scheme: self.scheme,
+            sums: Vec::from_iter(sums.map(|sum| sum.map_or(1 << u32::BITS, u64::from))),
+            pause_ms: pause.min(PAUSE_MAX).as_millis() as u64,
+        };
+        self.send(&self.others(data), round, Step::Computed(computed.clone()));
+        self.checksums.record(self.transport.me(), round, computed);
+        Some(())
+    }
+
+    /// The other members that are connected and know these messages.
+    fn others(&self, data: &impl Compared) -> Vec<NodeId> {
+        let (peers, older) = (
+            self.transport.stats(),
+            self.transport.members_below(VERSION),
+        );
+        let mut members = data.members();
+        members.retain(|id| peers.get(id).is_some_and(|it| it.connected) && !older.contains(id));
+        members
+    }
+
+    fn send(&self, receivers: &[NodeId], round: u64, step: Step) {
+        let (group, step) = (GroupId(self.checksums.0.group.0 ^ CHECKSUMS), Some(step));
+        let bytes = Bytes::from(Message { round, step }.encode_to_vec());
+        for to in receivers {
+            self.transport.send(*to, group, bytes.clone());
+        }
+    }
+}
