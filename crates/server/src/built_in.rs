@@ -13,6 +13,7 @@ use quorate_transactions::{Groups, Store, Transactions, TransactionsService};
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::data::{DataTable, InViews, Replicated};
 use crate::{Config, Error, Metrics, Service, access};
 
 /// The group of the key-value store. Its log also decides the members of the cluster.
@@ -34,13 +35,15 @@ const TRANSACTION_STORE: GroupId = GroupId(5);
 const TRANSACTION_REASONS: GroupId = GroupId(6);
 
 pub(crate) const KV_NAME: &str = "key-value store";
+pub(crate) const AVAILABLE_NAME: &str = "AP key spaces";
 
 /// A service that every member runs.
 pub(crate) struct BuiltIn {
     pub(crate) group: GroupId,
     pub(crate) name: &'static str,
-    /// Starts the service with the given name. The replica leads to the node, and decides the members.
-    pub(crate) start: fn(&str, &Replica<Map>) -> Result<Service, Error>,
+    /// Starts the service with the given name. The replica leads to the node, and decides the members. The table is
+    /// for the service that reports the member's status.
+    pub(crate) start: fn(&str, &Replica<Map>, &DataTable) -> Result<Service, Error>,
     /// Runs a member's event logs through the group's machine again.
     pub(crate) replay: fn(&Config, &[PathBuf]) -> Result<ReplayReport, Divergence>,
 }
@@ -49,7 +52,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: KV,
         name: KV_NAME,
-        start: |name, kv| crate::spaces::add_to(key_value_store(name, kv), kv),
+        start: |name, kv, table| crate::spaces::add_to(key_value_store(name, kv), kv, table),
         replay: |config, logs| {
             config
                 .consensus
@@ -59,7 +62,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: REGISTERS,
         name: "registers",
-        start: registers,
+        start: |name, kv, _| registers(name, kv),
         replay: |config, logs| {
             let machine = quorate_register::member_config(config.node.id, config.founders());
             replay::<quorate_register::Member>(&machine, logs)
@@ -68,7 +71,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: FEED,
         name: "feed",
-        start: feed,
+        start: |name, kv, _| feed(name, kv),
         replay: |config, logs| {
             let machine = quorate_feed::member_config(config.node.id, config.founders());
             replay::<quorate_feed::Member>(&machine, logs)
@@ -77,7 +80,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: TRANSACTIONS,
         name: "transactions",
-        start: transactions,
+        start: |name, kv, _| transactions(name, kv),
         replay: |config, logs| {
             replay::<quorate_transactions::Member>(&config.transactions_machine(), logs)
         },
@@ -85,14 +88,14 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: crate::detector::DETECTOR,
         name: "failure detector",
-        start: crate::detector::start,
+        start: |name, kv, _| crate::detector::start(name, kv),
         replay: |config, logs| replay::<quorate::swim::Swim>(&config.node.detector_config(), logs),
     },
     BuiltIn {
         group: crate::AVAILABLE,
-        name: "AP key spaces",
+        name: AVAILABLE_NAME,
         // The key-value store starts this group, because they share their routes.
-        start: |name, _| Ok(Service::new(name)),
+        start: |name, _, _| Ok(Service::new(name)),
         replay: |config, logs| {
             let machine = quorate_kv::spaces::gossip_config(config.node.id);
             replay::<quorate_kv::spaces::Gossip>(&machine, logs)
@@ -102,7 +105,12 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
 
 fn key_value_store(name: &str, kv: &Replica<Map>) -> Service {
     let (current, awaited) = (kv.clone(), kv.clone());
+    let data = Replicated {
+        replica: kv.clone(),
+        decides_members: true,
+    };
     Service::of_replica(name, kv)
+        .data(name, data)
         .descriptors(quorate_kv::proto::FILE_DESCRIPTOR_SET)
         .metrics(move |metrics| leadership_metrics(&current, metrics))
         .metrics_async(move |metrics| log_metrics(awaited.clone(), metrics))
@@ -137,9 +145,9 @@ async fn log_metrics(kv: Replica<Map>, mut metrics: Metrics) -> Metrics {
 
 fn registers(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     let registers = Registers::start(kv.node(), REGISTERS).map_err(Error::service(name))?;
-    kv.share_members_with(registers.clone());
     let watched = registers.clone();
     Ok(Service::new(name)
+        .data(name, InViews(registers.clone()))
         .grpc(RegisterService::new(registers.clone()).into_server())
         .descriptors(quorate_register::proto::FILE_DESCRIPTOR_SET)
         .policy(access::registers())
@@ -156,8 +164,8 @@ fn registers(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
 fn feed(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     let options = quorate_feed::Options::default();
     let feed = Feed::start(kv.node(), FEED, &options).map_err(Error::service(name))?;
-    kv.share_members_with(feed.clone());
     Ok(Service::new(name)
+        .data(name, InViews(feed.clone()))
         .grpc(FeedService::new(feed.clone()).into_server())
         .descriptors(quorate_feed::proto::FILE_DESCRIPTOR_SET)
         .policy(access::feed())
@@ -181,9 +189,9 @@ fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
         Err(_) if node.has_lost(TRANSACTIONS) => return Ok(lost_transactions(name, kv)),
         started => started?,
     };
-    kv.share_members_with(transactions.clone());
     let watched = transactions.clone();
     Ok(Service::new(name)
+        .data(name, InViews(transactions.clone()))
         .grpc(TransactionsService::new(transactions.clone(), store.clone()).into_server())
         .descriptors(quorate_transactions::proto::FILE_DESCRIPTOR_SET)
         .policy(access::transactions())

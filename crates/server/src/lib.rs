@@ -38,6 +38,7 @@
 mod access;
 mod built_in;
 mod config;
+mod data;
 mod detector;
 mod error;
 mod event;
@@ -52,6 +53,7 @@ mod spaces;
 
 pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};
 pub use config::Config;
+pub use data::Data;
 pub use error::Error;
 pub use event::Event;
 pub use quorate_access::{Caller, Denied, Right, Rule};

@@ -12,6 +12,7 @@ use quorate_process::exposition::{Format, Monitored};
 use tokio::time::timeout;
 
 use crate::built_in::KV_NAME;
+use crate::data::DataTable;
 use crate::service::{Collect, Probe};
 use crate::{Metrics, Service};
 
@@ -23,6 +24,7 @@ pub(crate) struct Monitoring {
     kv: Replica<Map>,
     /// The name, probes and collectors of each service.
     services: Vec<(String, Vec<Probe>, Vec<Collect>)>,
+    data: DataTable,
     certificates: Vec<(&'static str, Tls)>,
     is_stopping: AtomicBool,
 }
@@ -31,12 +33,14 @@ impl Monitoring {
     pub(crate) fn new(
         kv: Replica<Map>,
         services: Vec<Service>,
+        data: DataTable,
         certificates: Vec<(&'static str, Tls)>,
     ) -> Self {
         let parts = |one: Service| (one.name, one.probes, one.collectors);
         Monitoring {
             kv,
             services: services.into_iter().map(parts).collect(),
+            data,
             certificates,
             is_stopping: AtomicBool::new(false),
         }
@@ -59,7 +63,7 @@ impl Monitoring {
                 false => format!("{name}: {why}"),
             })?;
         }
-        Ok(())
+        self.data.check(self.kv.id())
     }
 }
 
@@ -72,6 +76,7 @@ impl Monitored for Monitoring {
         peers(node, &mut metrics);
         log(node, &mut metrics);
         memory(node, &mut metrics);
+        self.data.metrics(&mut metrics);
         let certificates = self.certificates.iter();
         metrics.certificates(certificates.flat_map(|(port, tls)| {
             let validities = tls.validities().into_iter();

@@ -115,7 +115,8 @@ impl Server {
         }
         self.connect();
 
-        let monitoring = Arc::new(Monitoring::new(self.kv, self.services, self.certificates));
+        let monitoring = Monitoring::new(self.kv, self.services, self.data, self.certificates);
+        let monitoring = Arc::new(monitoring);
         // These tasks end when this function returns, so metrics are served during the shutdown too.
         let mut background = JoinSet::new();
         if let Some(port) = self.monitoring_port {

@@ -13,6 +13,7 @@ use quorate_kv::Map;
 use tokio::net::TcpListener;
 
 use crate::built_in::{BUILT_IN, KV, KV_NAME};
+use crate::data::{DataTable, Replicated};
 use crate::{Config, Error, Event, Service, access};
 
 /// The lowest group number for your own machines. Lower ones are reserved for built-in services.
@@ -54,6 +55,7 @@ pub struct Server {
     pub(crate) config: Config,
     pub(crate) kv: Replica<Map>,
     pub(crate) services: Vec<Service>,
+    pub(crate) data: DataTable,
     pub(crate) client_port: TcpListener,
     pub(crate) client_tls: Option<Tls>,
     pub(crate) monitoring_port: Option<TcpListener>,
@@ -176,7 +178,8 @@ impl Server {
         }
         let kv = start_store(&node, &config);
         let kv = kv.map_err(Error::replica(KV_NAME))?;
-        let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv));
+        let data = DataTable::new(access.clone());
+        let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv, &data));
         let mut services: Vec<_> = services.collect::<Result<_, _>>()?;
         match &access {
             Some(access) => services.push(access::upkeep(access.clone())),
@@ -192,6 +195,7 @@ impl Server {
             config,
             kv,
             services: Vec::new(),
+            data,
             client_port,
             client_tls,
             monitoring_port,
@@ -219,7 +223,7 @@ impl Server {
     ///
     /// Every member must make the same call: the same `group`, and the same `genesis` as the state before the first
     /// command. The replica follows every membership change of the cluster. The member is ready only while the replica
-    /// knows a leader, and stops if the state machine panics.
+    /// knows a leader and its [data](crate::Data) is complete, and stops if the state machine panics.
     ///
     /// # Errors
     ///
@@ -262,13 +266,19 @@ impl Server {
         let (tuning, reads) = (self.config.raft.clone(), self.config.reads);
         let replica = Replica::start_on::<M>(self.node(), group, tuning, reads, genesis);
         let replica = replica.map_err(Error::replica(name))?;
-        replica.follow_members_of(&self.kv);
-        self.add(Service::of_replica(name, &replica));
+        let data = Replicated {
+            replica: replica.clone(),
+            decides_members: false,
+        };
+        self.add(Service::of_replica(name, &replica).data(name, data));
         Ok(replica)
     }
 
     /// Registers a service of your own.
-    pub fn add(&mut self, service: Service) {
+    pub fn add(&mut self, mut service: Service) {
+        for row in service.data.drain(..) {
+            self.data.add(row, &self.kv);
+        }
         self.services.push(match &self.access {
             Some(access) => access::protect(service, access, &self.kv),
             None => service,

@@ -13,14 +13,15 @@ use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
 
-use crate::Metrics;
+use crate::data::Named;
 use crate::progress::Progress;
+use crate::{Data, Metrics};
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub(crate) type Probe = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 pub(crate) type Collect = Box<dyn Fn(Metrics) -> BoxFuture<Metrics> + Send + Sync>;
 
-/// Everything that a member needs to know of one service: its routes, metrics, readiness and lifetime. All parts are
+/// Everything that a member needs to know of one service: its routes, data, metrics, readiness and lifetime. All parts are
 /// optional. Register it with [`Server::add`](crate::Server::add).
 #[must_use]
 pub struct Service {
@@ -30,6 +31,7 @@ pub struct Service {
     /// The full names of its gRPC services, such as `quorate.kv.v1.Kv`.
     pub(crate) grpc_names: Vec<&'static str>,
     pub(crate) descriptors: Vec<&'static [u8]>,
+    pub(crate) data: Vec<Named>,
     pub(crate) probes: Vec<Probe>,
     pub(crate) collectors: Vec<Collect>,
     pub(crate) stopped: Option<BoxFuture<()>>,
@@ -44,6 +46,7 @@ impl Service {
             policy: Policy::default(),
             grpc_names: Vec::new(),
             descriptors: Vec::new(),
+            data: Vec::new(),
             probes: Vec::new(),
             collectors: Vec::new(),
             stopped: None,
@@ -128,6 +131,13 @@ impl Service {
     /// Sets the rules of a built-in service.
     pub(crate) fn policy(self, policy: Policy) -> Self {
         Service { policy, ..self }
+    }
+
+    /// Declares data that this service keeps on every member. `name` appears in the status and in metrics, and must be
+    /// the same on all members.
+    pub fn data(mut self, name: impl Into<String>, data: impl Data) -> Self {
+        self.data.push((name.into(), Arc::new(data)));
+        self
     }
 
     /// Calls `collect` for every request to `/metrics`. It must not block.

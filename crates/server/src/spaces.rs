@@ -5,6 +5,8 @@ use quorate_access::{Policy, Right, Rule};
 use quorate_kv::spaces::{AvailableStatus, Kind, Spaces};
 use quorate_kv::{Map, proto};
 
+use crate::built_in::AVAILABLE_NAME;
+use crate::data::DataTable;
 use crate::{Error, Metrics, Service};
 
 /// The group of the available (AP) key spaces.
@@ -14,12 +16,18 @@ pub const AVAILABLE: GroupId = GroupId(8);
 const PROBES: GroupId = GroupId(10);
 
 /// Starts the key spaces, and adds them and the store's routes to its `service`.
-pub(crate) fn add_to(mut service: Service, kv: &Replica<Map>) -> Result<Service, Error> {
+pub(crate) fn add_to(
+    mut service: Service,
+    kv: &Replica<Map>,
+    table: &DataTable,
+) -> Result<Service, Error> {
     let spaces = Spaces::start(kv, AVAILABLE, PROBES).map_err(Error::service(&service.name))?;
-    let routes = spaces.routes(kv.clone()).into_axum_router();
+    let table = table.clone();
+    let routes = spaces.routes_with(kv.clone(), move |details| table.describe(details));
     let (replica_stopped, watched) = (service.stopped.take(), spaces.clone());
     Ok(service
-        .grpc_routes(proto::kv_server::SERVICE_NAME, routes)
+        .data(AVAILABLE_NAME, spaces.clone())
+        .grpc_routes(proto::kv_server::SERVICE_NAME, routes.into_axum_router())
         .stops_with(async move {
             tokio::select! {
                 Some(()) = async { replica_stopped?.await; Some(()) } => {}

@@ -118,6 +118,11 @@ impl Access {
         self.0.version.load(Ordering::Acquire)
     }
 
+    /// A checksum of the rules in force, which is never 0. Comments, layout and the order of clients do not change it.
+    pub fn checksum(&self) -> u32 {
+        self.0.rules.borrow().checksum
+    }
+
     pub(crate) fn rules(&self) -> Arc<Rules> {
         self.0.rules.borrow().clone()
     }

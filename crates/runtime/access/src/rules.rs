@@ -35,7 +35,7 @@ pub enum RulesError {
     },
 }
 
-#[derive(Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
     #[serde(default)]
@@ -43,7 +43,7 @@ struct File {
     anonymous: Option<FileClient>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct FileClient {
     certificate_names: Vec<String>,
@@ -66,6 +66,8 @@ pub(crate) struct Rules {
     by_token: HashMap<TokenHash, Arc<Client>>,
     by_certificate: HashMap<String, Arc<Client>>,
     anonymous: Option<Arc<Client>>,
+    /// See [`Access::checksum`](crate::Access::checksum).
+    pub(crate) checksum: u32,
 }
 
 impl Rules {
@@ -75,7 +77,11 @@ impl Rules {
         if file.clients.is_empty() && file.anonymous.is_none() {
             return Err("no client is listed: add [clients.NAME]".to_owned());
         }
-        let mut rules = Rules::default();
+        let [a, b, c, d, ..] = hash(format!("{file:?}").as_bytes());
+        let mut rules = Rules {
+            checksum: u32::from_le_bytes([a, b, c, d]).max(1),
+            ..Rules::default()
+        };
         for (name, written) in &file.clients {
             let added = rules.add(name, written);
             added.map_err(|why| format!("clients.{name}: {why}"))?;

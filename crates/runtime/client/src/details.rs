@@ -26,6 +26,36 @@ pub struct StatusDetails {
     /// The name of the key-value store's consensus protocol.
     #[prost(string, tag = "8")]
     pub consensus: String,
+    /// The state of the member's copy of each kind of data.
+    #[prost(message, repeated, tag = "20")]
+    pub data: Vec<DataStatus>,
+    /// The member's clock, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "21")]
+    pub clock_ms: Option<u64>,
+    /// A checksum of the access rules in force; 0 if the member has none.
+    #[prost(fixed32, optional, tag = "22")]
+    pub rules: Option<u32>,
+}
+
+/// What one member knows about the copies of one kind of data.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct DataStatus {
+    /// The name of the data, such as `key-value store`.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The reason why this member's copy is incomplete; empty if it is complete.
+    #[prost(string, tag = "2")]
+    pub incomplete: String,
+    /// The members whose copies differ from the one that a majority has.
+    #[prost(uint32, repeated, tag = "3")]
+    pub minority: Vec<u32>,
+    /// The members whose copies differ from each other, while no majority is known to agree.
+    #[prost(uint32, repeated, tag = "4")]
+    pub disputed: Vec<u32>,
+    /// How often this member's copy was compared with another one; `None` for data without checksums.
+    #[prost(uint64, optional, tag = "5")]
+    pub comparisons: Option<u64>,
 }
 
 impl StatusDetails {

@@ -207,15 +207,20 @@ impl Pages {
         let bytes =
             |page: &Page| page.packed.len() + page.long.iter().map(Bytes::len).sum::<usize>();
         out.reserve(self.pages.values().map(|page| bytes(page)).sum());
+        self.write_saved(|bytes| out.put_slice(bytes));
+    }
+
+    /// Passes the bytes of [`Pages::save`] to `write`, in pieces whose boundaries differ between replicas.
+    pub(crate) fn write_saved(&self, mut write: impl FnMut(&[u8])) {
         for page in self.pages.values() {
             let mut saved = 0;
             let long = page.slots().filter(|slot| is_long(slot.head));
             for (value, Slot { place, .. }) in page.long.iter().zip(long) {
-                out.put_slice(&page.packed[saved..place.packed.end]);
-                out.put_slice(value);
+                write(&page.packed[saved..place.packed.end]);
+                write(value);
                 saved = place.packed.end;
             }
-            out.put_slice(&page.packed[saved..]);
+            write(&page.packed[saved..]);
         }
     }
 

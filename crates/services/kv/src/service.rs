@@ -53,7 +53,11 @@ pub struct KvService {
     cluster_id: Arc<OnceLock<u64>>,
     /// `None` in a server without key spaces.
     spaces: Option<Spaces>,
+    describe: Option<Describe>,
 }
+
+/// Adds what the server knows to the details of the member's status.
+type Describe = Arc<dyn Fn(&mut quorate_client::StatusDetails) + Send + Sync>;
 
 impl KvService {
     /// A service over `replica`. It retains the latest changes from now on, for watchers that reconnect, and expires
@@ -65,6 +69,7 @@ impl KvService {
             revisions,
             cluster_id: Arc::default(),
             spaces: None,
+            describe: None,
             leases: Leases::keep(replica.clone()),
             replica,
         }
@@ -79,6 +84,7 @@ impl KvService {
 
     /// The answer, and the revision that it reflects. Of a member that does not lead, too, if the client asks so.
     async fn read(&self, query: Query, any_member: bool) -> Result<(Answer, Option<u64>), Status> {
+        self.check_agrees()?;
         let read = match any_member {
             true => self.replica.read_here(query).await,
             false => self.replica.read_at(query).await,

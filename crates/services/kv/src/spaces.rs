@@ -7,11 +7,14 @@
 //! - `definition.rs` has a [`Space`] and its validation, and `catalog.rs` all definitions as a part of the map.
 //! - `keeper.rs` copies the catalog to a file, so that a member serves available spaces after a restart without a majority.
 //! - `available.rs` is the shell of the gossip machine.
+//! - `complete.rs` makes a member wait for their keys, and `compared.rs` compares those with the other members'.
 //! - `members.rs` keeps their writes through membership changes.
 //! - `probes.rs` asks other members how far they are, for quorums above a majority and for backups.
 
 mod available;
 mod catalog;
+mod compared;
+mod complete;
 mod definition;
 mod keeper;
 mod members;
@@ -27,12 +30,15 @@ pub(crate) use available::{
 pub(crate) use catalog::{Catalog, Defined, IMPOSSIBLE, NO_ORDER, impossible, refusal, refused};
 
 use crate::state::{Command, Map};
+use compared::ComparedSpaces;
 use keeper::Keeper;
 use probes::Probes;
-use quorate::{GroupError, GroupId, NodeId, Replica, RoleName};
+use quorate::checksums::Checksums;
+use quorate::{Comparison, GroupError, GroupId, NodeId, Replica, RoleName};
 use quorate_client::elsewhere;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -48,6 +54,13 @@ pub(crate) fn refused_for_now(why: impl Display) -> Status {
     elsewhere(format!("{REFUSED}{why}"), "")
 }
 
+/// The refusal of a member whose copy of `data` differs from the one that a majority has.
+pub(crate) fn in_minority(member: u32, data: &str) -> Status {
+    refused_for_now(format!(
+        "the copy of the {data} on member {member} differs from the majority; restore that member"
+    ))
+}
+
 /// The key spaces on one member. Cheap to clone. It runs until its node is shut down.
 #[derive(Clone)]
 pub struct Spaces(Arc<Inner>);
@@ -57,6 +70,9 @@ struct Inner {
     keeper: Arc<Keeper>,
     available: Available,
     probes: Arc<Probes>,
+    /// Whether this member has caught up with the others' available spaces since it started.
+    is_current: AtomicBool,
+    checksums: Checksums,
 }
 
 /// The state of a member's available spaces, for metrics.
@@ -83,13 +99,24 @@ impl Spaces {
         let available = Available::start(replica.node(), gossip)?;
         let keeper = Keeper::start(replica.clone(), available.clone());
         let probes = Probes::start(replica.clone(), probes, keeper.clone(), available.clone());
+        let (checksums, rounds) = Checksums::new(replica.node().transport(), gossip, 0);
         let spaces = Spaces(Arc::new(Inner {
             replica: replica.clone(),
             keeper,
             available,
             probes,
+            is_current: AtomicBool::new(false),
+            checksums,
         }));
         spaces.follow_members();
+        let inner = spaces.0.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = inner.replica.stopped() => {}
+                never = inner.keep_complete() => match never {},
+                never = rounds.run(ComparedSpaces(inner.clone())) => match never {},
+            }
+        });
         Ok(spaces)
     }
 
@@ -102,6 +129,11 @@ impl Spaces {
     /// The size and the lag of the available spaces; `None` if the member has stopped.
     pub async fn status(&self) -> Option<AvailableStatus> {
         self.0.available.status().await
+    }
+
+    /// What the members have found by comparing checksums of their available spaces.
+    pub fn comparison(&self) -> Comparison {
+        self.0.checksums.comparison()
     }
 
     /// Returns once the machine of the available spaces has stopped.
@@ -185,7 +217,7 @@ impl Demands<'_> {
         // A write that is refused before it enters the log has a known outcome.
         if let Some(quorum) = self.quorum
             && replica.status().role == RoleName::Leader
-            && let connected = probes.connected()
+            && let connected = 1 + probes.connected().len()
             && connected < quorum
         {
             let why = format!(

@@ -355,6 +355,10 @@ impl StateMachine for Map {
         })
     }
 
+    fn write_checksum(&self, hasher: &mut dyn std::hash::Hasher) {
+        state_snapshot::write_checksum(self, hasher);
+    }
+
     fn size_bytes(command: &Command) -> usize {
         match command {
             Command::Put { key, value } => key.len() + value.len(),

@@ -11,6 +11,7 @@ use crate::state::{Map, Response};
 use crate::transaction::{Decided, Done};
 use crate::{extension, wire};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use std::hash::Hasher;
 
 const WRITTEN: u8 = 0;
 const SWAPPED: u8 = 1;
@@ -39,13 +40,25 @@ fn load_section(bytes: &mut dyn Buf) -> Option<Bytes> {
 }
 
 pub(crate) fn save(map: &Map, out: &mut BytesMut) {
+    save_sections(map, out);
+    map.items.save(out);
+}
+
+/// Feeds the bytes of [`save`] to `hasher`, without a copy of all items in memory.
+pub(crate) fn write_checksum(map: &Map, hasher: &mut dyn Hasher) {
+    let mut sections = BytesMut::new();
+    save_sections(map, &mut sections);
+    hasher.write(&sections);
+    map.items.write_saved(|bytes| hasher.write(bytes));
+}
+
+fn save_sections(map: &Map, out: &mut BytesMut) {
     if !map.claims().is_empty() {
         save_section(CLAIMS, &wire::save_claims(map.claims()), out);
     }
     if map.extended.in_use {
         save_section(EXTENSIONS, &extension::save(map), out);
     }
-    map.items.save(out);
 }
 
 pub(crate) fn load(bytes: &mut dyn Buf) -> Option<Map> {
@@ -212,6 +225,9 @@ mod tests {
             let mut out = BytesMut::new();
             save(&map, &mut out);
             let bytes = out.freeze();
+            let mut hasher = crc32fast::Hasher::new();
+            write_checksum(&map, &mut hasher);
+            prop_assert_eq!(hasher.finalize(), crc32fast::hash(&bytes));
             prop_assert_eq!(load(&mut bytes.clone()), Some(map));
             if bytes.len() > cut {
                 prop_assert_eq!(load(&mut bytes.slice(..cut)), None);

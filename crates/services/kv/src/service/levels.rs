@@ -26,8 +26,10 @@ use crate::wire::{self, Invalid};
 use bytes::Bytes;
 use futures_util::future::join;
 use quorate::{NodeId, Replica, StateMachine};
+use quorate_client::StatusDetails;
 use quorate_gossip::{IMPORT_BYTES_MAX, Snapshot, Write};
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -48,8 +50,19 @@ pub(super) struct LevelsService {
 impl Spaces {
     /// Like [`routes`](crate::routes), with consistency levels and these key spaces of `replica`.
     pub fn routes(&self, replica: Replica<Map>) -> Routes {
+        self.routes_with(replica, |_| {})
+    }
+
+    /// Like [`Spaces::routes`], with a function that adds to the details of the member's status.
+    #[doc(hidden)]
+    pub fn routes_with(
+        &self,
+        replica: Replica<Map>,
+        describe: impl Fn(&mut StatusDetails) + Send + Sync + 'static,
+    ) -> Routes {
         let kv = KvService {
             spaces: Some(self.clone()),
+            describe: Some(Arc::new(describe)),
             ..KvService::new(replica)
         };
         let levels = LevelsServer::new(LevelsService {
@@ -124,6 +137,7 @@ impl LevelsService {
             Level::Linearizable => self.kv.read(query, true).await?,
             _ => {
                 self.spaces.check_caught_up()?;
+                self.kv.check_agrees()?;
                 let required = token.before_read(level).revision;
                 let caught_up = || async {
                     let (map, index) = self
@@ -175,6 +189,7 @@ impl LevelsService {
         token: &mut SessionToken,
     ) -> Result<proto::ReadResponse, Status> {
         check_level(space, level)?;
+        self.spaces.check_serves(space).await?;
         let (available, after) = (self.spaces.available(), token.before_read(level).vector);
         let (entries, more, vector, keys) = match query {
             Query::Get { key } => {
@@ -296,6 +311,7 @@ impl Levels for LevelsService {
             return Err(bad_request(why));
         };
         check_level(space, level)?;
+        self.spaces.check_serves(space).await?;
         let context = context.map(|context| context.versions_of(token.cluster, &key));
         let context = context.transpose().map_err(bad_request)?;
         let policy = space.policy();

@@ -2,6 +2,7 @@
 
 use super::KvService;
 use crate::proto;
+use crate::spaces::in_minority;
 use quorate::node::{Address, Incarnation, Joiner};
 use quorate::transport::Origin;
 use quorate::{ChangeError, MembersChange, NodeId};
@@ -91,9 +92,21 @@ impl KvService {
         for (peer, state) in self.replica.node().peer_states() {
             details.peer_states.insert(peer.0, state.to_string());
         }
+        details.clock_ms = Some(crate::spaces::now_ms());
+        if let Some(describe) = &self.describe {
+            describe(&mut details);
+        }
         let mut response = Response::new(status);
         details.attach(response.metadata_mut());
         response
+    }
+
+    /// Refuses to read from a map that differs from the one which a majority has.
+    pub(super) fn check_agrees(&self) -> Result<(), Status> {
+        match self.replica.is_in_minority() {
+            true => Err(in_minority(self.replica.id().0, "key-value store")),
+            false => Ok(()),
+        }
     }
 
     /// The nodes that ask to become members.

@@ -120,12 +120,10 @@ impl LevelsService {
             return Err(mismatch());
         };
         let version = self.kv.map().await?.extended.spaces.version;
-        let is_served = self.spaces.latest_catalog().await.version >= version;
-        let mut unconfirmed = self
-            .spaces
-            .probes()
-            .wait_for_spaces(version, MEMBER_WAIT)
-            .await;
+        let (is_served, mut unconfirmed) = tokio::join!(
+            self.spaces.serves(version, MEMBER_WAIT),
+            self.spaces.probes().wait_for_spaces(version, MEMBER_WAIT),
+        );
         unconfirmed.extend((!is_served).then(|| self.kv.replica.id()));
         Ok(proto::ChangeSpaceResponse {
             existed,
@@ -137,6 +135,9 @@ impl LevelsService {
     /// Exports this member's keys, once it has all that the reachable members had at the time of the call.
     pub(super) async fn export_all(&self) -> Result<ReceiverStream<Exports>, Status> {
         let catalog = self.confirmed_catalog().await?;
+        for space in catalog.available() {
+            self.spaces.check_serves(space).await?;
+        }
         let (available, mut unreached) = (self.spaces.available(), Vec::new());
         if catalog.available().next().is_some() {
             for (member, vector) in self.spaces.probes().vectors(MEMBER_WAIT).await {
@@ -163,6 +164,9 @@ impl LevelsService {
     ) -> Result<proto::ImportResponse, Status> {
         let (mut token, catalog) = self.enter(request.token).await?;
         self.check_room()?;
+        for space in catalog.available() {
+            self.spaces.check_serves(space).await?;
+        }
         let value = |proto::Saved { key, version }| {
             let key = wire::key(key).map_err(invalid)?;
             let outside = || bad_request(format!("the key {key:?} is in no AP key space"));

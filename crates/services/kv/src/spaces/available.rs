@@ -18,6 +18,7 @@ use quorate_gossip::{
     Command, Config, Entry, Exported, Gossip, Output, Policy, Refusal, Snapshot, Token as Vector,
     Write,
 };
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -235,6 +236,13 @@ impl Available {
             Output::Snapshot { snapshot, .. } => Ok(snapshot),
             _ => Err(mismatch()),
         }
+    }
+
+    /// Whether [`Gossip::has_caught_up`] with `reports`, and the writes for that are durable.
+    pub(super) async fn has_caught_up(&self, reports: BTreeMap<NodeId, Vector>) -> bool {
+        let decided = self.handle.look(move |it| it.has_caught_up(&reports)).await;
+        // A look also sees writes that are not synced yet, and an output waits for them.
+        decided == Ok(true) && self.vector(Vector::default()).await.is_ok()
     }
 
     /// Refuses new writes for [`PAUSED_FOR`], and returns the number of those that may still be acknowledged.

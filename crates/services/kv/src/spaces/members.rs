@@ -3,8 +3,8 @@
 //! Such a write may be on one disk only, and a new member begins without any. Two rules close these gaps:
 //!
 //! - Before a member is removed, it stops accepting writes and waits until a remaining member has all of its own.
-//! - A step of a change ends only when a majority of the new members has the writes of all members that answer. The next
-//!   step keeps one member of every such majority.
+//! - A step of a change ends only when the new members that answer have the writes of all members that answer, and are a
+//!   majority. The next step keeps one member of every such majority.
 
 use super::{Inner, Spaces};
 use quorate::{MembersListener, NodeId, View, majority};
@@ -90,8 +90,9 @@ impl Inner {
         self.keeper.catalog().available().next().is_some()
     }
 
-    /// Returns once a majority of `view` has every write that a member had at its first answer. The writes of a member
-    /// that has stopped answering are not awaited, because they may never arrive.
+    /// Returns once the members of `view` that answer are a majority, serve all spaces, and have every write that a member
+    /// had at its first answer. The writes of a member that has stopped answering are not awaited, because they may never
+    /// arrive.
     async fn wait_for_copies(&self, view: &View) {
         let mut first = BTreeMap::new();
         while self.has_available().await {
@@ -104,9 +105,16 @@ impl Inner {
             for (id, vector) in &answers {
                 required.merge(first.entry(*id).or_insert_with(|| vector.clone()));
             }
-            let is_copy =
-                |(id, it): &&(_, Vector)| view.members.contains(id) && it.covers(&required);
-            if answers.iter().filter(is_copy).count() >= majority(view.members.len()) {
+            let newest = self.keeper.catalog().available().map(|it| it.id).max();
+            let newest = newest.unwrap_or(0);
+            let serves = |id: NodeId| match id == self.replica.id() {
+                true => self.keeper.copied() >= newest,
+                false => self.probes.serves(id, newest),
+            };
+            let staying = || answers.iter().filter(|(id, _)| view.members.contains(id));
+            if staying().count() >= majority(view.members.len())
+                && staying().all(|(id, vector)| serves(*id) && vector.covers(&required))
+            {
                 return;
             }
             sleep(PAUSE).await;

@@ -32,6 +32,7 @@ const QUESTIONS_MAX: usize = 256;
 #[derive(Clone, Default)]
 struct Progress {
     applied: u64,
+    /// The version of the catalog that it serves, with the keys of its available spaces.
     spaces: u64,
     /// Its version vector, and the round of the question.
     vector: (u64, Vector),
@@ -65,7 +66,7 @@ impl Inbound for Inbox {
         self.answers.send_modify(|answers| {
             let progress = answers.entry(from).or_default();
             (progress.applied, progress.spaces) = (probe.applied, probe.spaces);
-            if let Some(vector) = vector {
+            if let Some(vector) = vector.filter(|_| probe.round >= progress.vector.0) {
                 progress.vector = (probe.round, vector);
             }
         });
@@ -123,7 +124,7 @@ impl Probes {
                 is_answer: true,
                 // This index comes from the machine's outputs, which are released only when the log is durable.
                 applied: self.replica.status().applied.0,
-                spaces: keeper.catalog().version,
+                spaces: keeper.copied(),
                 vector: vector.map(|vector| vector.to_bytes().into()),
             };
             self.send(from, &answer);
@@ -141,11 +142,39 @@ impl Probes {
         members
     }
 
-    /// The number of members that this one has a connection to, including itself.
-    pub(super) fn connected(&self) -> usize {
-        let stats = self.replica.node().transport().stats();
-        let is_connected = |id: &NodeId| stats.get(id).is_some_and(|peer| peer.connected);
-        1 + self.others().into_iter().filter(is_connected).count()
+    /// The other members that this one has a connection to.
+    pub(super) fn connected(&self) -> Vec<NodeId> {
+        let (stats, mut others) = (self.replica.node().transport().stats(), self.others());
+        others.retain(|id| stats.get(id).is_some_and(|peer| peer.connected));
+        others
+    }
+
+    /// Whether `member` served the catalog of `version` at its latest answer.
+    pub(super) fn serves(&self, member: NodeId, version: u64) -> bool {
+        let answers = self.answers.borrow();
+        answers.get(&member).is_some_and(|it| it.spaces >= version)
+    }
+
+    /// Begins a round of questions for version vectors, and returns its number.
+    pub(super) fn begin_round(&self) -> u64 {
+        self.round.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// Asks all other nodes for their vectors once, and returns those that have arrived since `round` began. An answer
+    /// may take any time, as it does behind a transfer on a slow link.
+    pub(super) fn poll_vectors(&self, round: u64) -> Vec<(NodeId, Vector)> {
+        let question = Probe {
+            round: self.round.load(Ordering::Relaxed),
+            vector: Some(Bytes::new()),
+            ..Probe::default()
+        };
+        let members = self.replica.node().members().into_keys();
+        for id in members.filter(|id| *id != self.replica.id()) {
+            self.send(id, &question);
+        }
+        let answers = self.answers.borrow();
+        let current = answers.iter().filter(|(_, it)| it.vector.0 >= round);
+        current.map(|(id, it)| (*id, it.vector.1.clone())).collect()
     }
 
     /// The other members whose latest answer does not satisfy `is_enough`.
@@ -205,7 +234,7 @@ impl Probes {
 
     /// The current version vector of each other member; `None` for one that does not answer within `max_wait`.
     pub(crate) async fn vectors(&self, max_wait: Duration) -> Vec<(NodeId, Option<Vector>)> {
-        let round = self.round.fetch_add(1, Ordering::Relaxed) + 1;
+        let round = self.begin_round();
         let question = Probe {
             round,
             vector: Some(Bytes::new()),

@@ -1,0 +1,177 @@
+//! The contract of every kind of data that a member keeps, and the table of all of them.
+//!
+//! Readiness, the status, metrics and membership changes go through this table, and name no service.
+
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use quorate::{Comparison, MembersListener, NodeId, Replica, StateMachine, Wire};
+use quorate_access::Access;
+use quorate_client::{DataStatus, StatusDetails};
+use quorate_kv::Map;
+use quorate_kv::spaces::Spaces;
+
+use crate::Metrics;
+
+/// A kind of data of which every member keeps a copy. Register it with [`Service::data`](crate::Service::data).
+/// [`Server::replicate`](crate::Server::replicate) does that for a state machine of your own.
+///
+/// The functions are called several times a second, and must not block.
+pub trait Data: Send + Sync + 'static {
+    /// Returns the reason why this member's copy is incomplete, as the continuation of "member 3", such as "has not
+    /// received its copy yet". Until it is complete, the member is not ready, `quorate cluster status` fails, and the
+    /// last member with a complete copy cannot be removed.
+    ///
+    /// # Errors
+    ///
+    /// That reason.
+    fn check_complete(&self) -> Result<(), String>;
+
+    /// What the comparisons of the members' checksums have shown; `None` if this data has no checksums. A member in the
+    /// minority counts as incomplete.
+    fn comparison(&self) -> Option<Comparison>;
+
+    /// Arranges that each membership change of `store` copies this data to the new members before it ends: see
+    /// [`Replica::share_members_with`]. It is called once, before the member connects.
+    fn copy_with_members_of(&self, store: &Replica<Map>);
+}
+
+/// The state machine of a replica.
+pub(crate) struct Replicated<S: StateMachine> {
+    pub(crate) replica: Replica<S>,
+    /// Whether this is the store, whose log decides the members.
+    pub(crate) decides_members: bool,
+}
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> Data for Replicated<S> {
+    fn check_complete(&self) -> Result<(), String> {
+        match self.replica.has_caught_up() {
+            true => Ok(()),
+            false => Err("has not caught up with the leader since it started".to_owned()),
+        }
+    }
+
+    fn comparison(&self) -> Option<Comparison> {
+        S::checksum_version().map(|_| self.replica.comparison())
+    }
+
+    fn copy_with_members_of(&self, store: &Replica<Map>) {
+        if !self.decides_members {
+            self.replica.follow_members_of(store);
+        }
+    }
+}
+
+impl Data for Spaces {
+    fn check_complete(&self) -> Result<(), String> {
+        Spaces::check_complete(self)
+    }
+
+    fn comparison(&self) -> Option<Comparison> {
+        Some(Spaces::comparison(self))
+    }
+
+    /// [`Spaces::start`] has arranged that.
+    fn copy_with_members_of(&self, _: &Replica<Map>) {}
+}
+
+/// The data of a protocol that runs in [`views`](quorate::views).
+pub(crate) struct InViews<L>(pub(crate) L);
+
+impl<L: MembersListener + Clone + Sync> Data for InViews<L> {
+    /// A member takes no part in a view before it has the data of the previous one, and a restore copies that data.
+    fn check_complete(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// The members legitimately hold different parts, so there is no common position.
+    fn comparison(&self) -> Option<Comparison> {
+        None
+    }
+
+    fn copy_with_members_of(&self, store: &Replica<Map>) {
+        store.share_members_with(self.0.clone());
+    }
+}
+
+/// A kind of data with its name.
+pub(crate) type Named = (String, Arc<dyn Data>);
+
+/// All data of one member. Cheap to clone; the clones are one table.
+#[derive(Clone)]
+pub(crate) struct DataTable {
+    rows: Arc<RwLock<Vec<Named>>>,
+    access: Option<Access>,
+}
+
+impl DataTable {
+    pub(crate) fn new(access: Option<Access>) -> Self {
+        DataTable {
+            rows: Arc::default(),
+            access,
+        }
+    }
+
+    pub(crate) fn add(&self, row: Named, store: &Replica<Map>) {
+        row.1.copy_with_members_of(store);
+        self.rows.write().push(row);
+    }
+
+    /// Returns the first reason why the member `me` does not count as a copy of all data.
+    pub(crate) fn check(&self, me: NodeId) -> Result<(), String> {
+        self.rows.read().iter().try_for_each(|(name, data)| {
+            let checked = match data.comparison() {
+                Some(found) if found.minority.contains(&me) => {
+                    Err("has a copy that differs from the majority".to_owned())
+                }
+                _ => data.check_complete(),
+            };
+            checked.map_err(|why| format!("{name}: member {} {why}", me.0))
+        })
+    }
+
+    fn statuses(&self) -> Vec<DataStatus> {
+        let ids = |ids: Vec<NodeId>| ids.into_iter().map(|id| id.0).collect();
+        let status = |(name, data): &Named| {
+            let mut status = DataStatus::default();
+            status.name.clone_from(name);
+            status.incomplete = data.check_complete().err().unwrap_or_default();
+            if let Some(found) = data.comparison() {
+                (status.minority, status.disputed) = (ids(found.minority), ids(found.disputed));
+                status.comparisons = Some(found.rounds);
+            }
+            status
+        };
+        self.rows.read().iter().map(status).collect()
+    }
+
+    /// Adds what members should have in common to the member's status.
+    pub(crate) fn describe(&self, details: &mut StatusDetails) {
+        details.data = self.statuses();
+        details.rules = Some(self.access.as_ref().map_or(0, Access::checksum));
+    }
+
+    pub(crate) fn metrics(&self, metrics: &mut Metrics) {
+        let all = self.statuses();
+        let name = |it: &DataStatus| ("data", it.name.clone());
+        let complete = all.iter();
+        let complete = complete.map(|it| ([name(it)], it.incomplete.is_empty().into()));
+        let help = "1 if this member has received its copy of the data";
+        metrics.gauges("quorate_data_complete", help, complete);
+
+        let compared = || all.iter().filter(|it| it.comparisons.is_some());
+        let differs = |it: &DataStatus| !it.minority.is_empty() || !it.disputed.is_empty();
+        let differing = compared().map(|it| ([name(it)], differs(it).into()));
+        let help = "1 if the checksums of the members' copies differ";
+        metrics.gauges("quorate_data_differs", help, differing);
+        let minority = compared().flat_map(|it| {
+            let members = it.minority.iter();
+            members.map(|id| ([name(it), ("member", id.to_string())], 1))
+        });
+        let help = "1 for each member whose copy differs from the majority";
+        metrics.gauges("quorate_data_minority", help, minority);
+        let rounds = compared().map(|it| ([name(it)], it.comparisons.unwrap_or(0)));
+        let help = "Comparisons of this member's copy with other copies";
+        metrics.counters("quorate_data_comparisons", help, rounds);
+    }
+}
