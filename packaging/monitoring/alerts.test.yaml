@@ -15,6 +15,18 @@ tests:
               runbook: docs/operations/runbook.md#quoratenoleader
   - interval: 1m
     input_series:
+      - {series: 'quorate_data_differs{instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_data_differs{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateCopiesDiffer
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: The members' copies of some data differ
+              runbook: docs/operations/runbook.md#quoratecopiesdiffer
+  - interval: 1m
+    input_series:
       - {series: 'quorate_raft_term{instance="bad"}', values: 0+1x90}
       - {series: 'quorate_raft_term{instance="good"}', values: 5+0x90}
     alert_rule_test:

@@ -23,6 +23,13 @@ groups:
         annotations:
           summary: The member is not connected to a peer
           runbook: docs/operations/runbook.md#quoratepeerdisconnected
+      - alert: QuorateCopiesDiffer
+        expr: quorate_data_differs == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The members' copies of some data differ
+          runbook: docs/operations/runbook.md#quoratecopiesdiffer
       - alert: QuorateWritesRefused
         expr: quorate_memory_short + quorate_disk_short > 0
         for: 1m

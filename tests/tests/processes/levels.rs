@@ -1,5 +1,6 @@
 //! Consistency levels and key spaces.
 
+mod copies;
 mod guarantees;
 mod operations;
 mod refusals;

@@ -11,7 +11,7 @@ const FAULT: Ended = Ended { code: Some(4) };
 const REFUSED: Ended = Ended { code: Some(2) };
 
 /// Copies the directory of a running member, like a snapshot of its machine.
-fn copy_running(cluster: &Cluster, id: u32) -> PathBuf {
+pub(super) fn copy_running(cluster: &Cluster, id: u32) -> PathBuf {
     let copy = cluster.dir().join("copy");
     cluster.signal(id, Signal::STOP);
     let mut command = Command::new("cp");
@@ -21,7 +21,7 @@ fn copy_running(cluster: &Cluster, id: u32) -> PathBuf {
     copy
 }
 
-fn put_back(cluster: &Cluster, id: u32, copy: &Path) {
+pub(super) fn put_back(cluster: &Cluster, id: u32, copy: &Path) {
     fs::remove_dir_all(cluster.data(id)).unwrap();
     fs::rename(copy, cluster.data(id)).unwrap();
 }

@@ -22,6 +22,7 @@ mod configuration;
 mod conform;
 mod consensus;
 mod coordination;
+mod differences;
 mod discovery;
 mod disks;
 mod endurance;

@@ -35,7 +35,7 @@ pub(crate) async fn servers() -> (Cluster, Collector, [String; 2]) {
 }
 
 /// The content type and the body.
-fn scrape(address: &str, accept: &str) -> (String, String) {
+pub(super) fn scrape(address: &str, accept: &str) -> (String, String) {
     let request = ureq::get(format!("http://{address}/metrics"));
     let mut answer = request.header("accept", accept).call().unwrap();
     let content_type = answer.headers()["content-type"].to_str().unwrap();

@@ -22,7 +22,8 @@ pub(crate) struct ClusterArgs {
 
 const HELP: &str = "\
 The exit status of `status` is 0 only if a majority of the members answers and follows one leader that takes writes, and 3 otherwise.
-It is also 3 if they make no progress, or if one of the addresses belongs to another cluster.
+It is also 3 if they make no progress, if a member lacks some of its data, if the members' copies differ, or if one of the addresses
+belongs to another cluster. Different access rules and a clock that is far off are warnings.
 The word in brackets is the verdict of the other members' failure detectors: alive, suspected or dead.
 
 Examples:
@@ -95,7 +96,10 @@ fn status(client: &ClientArgs, survey: &Survey) -> Result<Outcome, Failure> {
             false => print(&why)?,
         }
     }
-    let verdict = survey.verdict();
+    let (verdict, warnings) = (survey.verdict(), survey.warnings());
+    for warning in warnings.iter().filter(|_| !client.json) {
+        print(&format!("warning: {warning}"))?;
+    }
     let last = match client.json {
         true => json!({
             "works": verdict.is_ok(),
@@ -103,6 +107,7 @@ fn status(client: &ClientArgs, survey: &Survey) -> Result<Outcome, Failure> {
             "answering": survey.answering(),
             "members": survey.total(),
             "needed": survey.needed(),
+            "warnings": warnings,
             "verdict": verdict.as_ref().unwrap_or_else(|why| why),
         })
         .to_string(),
@@ -167,8 +172,10 @@ fn line(seen: &MemberStatus, applied: u64) -> String {
                 "" => String::new(),
                 why => format!("  {why}"),
             };
+            let lacked = seen.data().iter().filter(|it| !it.incomplete.is_empty());
+            let lacked = String::from_iter(lacked.map(|it| format!("  {} incomplete", it.name)));
             format!(
-                "{}  term {}  applied {}  {}{behind}{full}",
+                "{}  term {}  applied {}  {}{behind}{full}{lacked}",
                 status.role,
                 status.term,
                 status.applied,
@@ -212,6 +219,13 @@ fn json_of(seen: &MemberStatus) -> Value {
             "applied": status.applied,
             "not_founded": Some(&status.not_founded).filter(|missing| !missing.is_empty()),
             "refuses_writes": Some(&status.refuses_writes).filter(|why| !why.is_empty()),
+            "data": Vec::from_iter(seen.data().iter().map(|data| json!({
+                "name": data.name,
+                "incomplete": Some(&data.incomplete).filter(|why| !why.is_empty()),
+                "minority": data.minority,
+                "disputed": data.disputed,
+                "comparisons": data.comparisons,
+            }))),
         }),
         Err(why) => json!({ "endpoint": seen.address, "id": seen.id, "error": why }),
     }

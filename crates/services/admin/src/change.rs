@@ -95,7 +95,13 @@ impl MembershipChange {
         timeout: Duration,
         report: impl Fn(Progress),
     ) -> Result<Vec<u32>, ChangeError> {
-        let (survey, add) = self.find_joiners(cluster, timeout).await?;
+        let (mut survey, add) = self.find_joiners(cluster, timeout).await?;
+        // A member that has just started needs a moment to catch up.
+        let deadline = Instant::now() + timeout;
+        while !survey.last_copies(&self.remove).is_empty() && Instant::now() + PAUSE < deadline {
+            sleep(PAUSE).await;
+            survey = Survey::take(cluster, timeout.min(STATUS_TIMEOUT)).await?;
+        }
         let options = ClientOptions {
             timeout,
             ..ClientOptions::default()
@@ -104,7 +110,8 @@ impl MembershipChange {
         let client = Client::with_credentials(endpoints, options, cluster.credentials())?;
         self.validate(&survey, &client).await?;
         let leaving = Leaving::new(&self.remove, &survey, cluster).await?;
-        self.hand_over(&leaving, &report).await?;
+        let last_copies = survey.last_copies(&self.remove);
+        self.hand_over(&leaving, last_copies, &report).await?;
         tokio::select! {
             voters = self.ask_leader(&client, add, &report) => voters,
             never = leaving.remind() => match never {},
@@ -134,10 +141,12 @@ impl MembershipChange {
     async fn hand_over(
         &self,
         leaving: &Leaving,
+        last_copies: Vec<String>,
         report: &impl Fn(Progress),
     ) -> Result<(), ChangeError> {
         if !self.force {
             let mut lost = leaving.keys().await;
+            lost.extend_from_slice(&last_copies);
             lost.extend(leaving.silent.iter().map(|id| {
                 format!(
                     "member {id} does not answer, and may have keys for transactions, messages of the feed and writes \
@@ -148,7 +157,7 @@ impl MembershipChange {
                 return Err(ChangeError::WouldLoseData(lost));
             }
         }
-        let lost = leaving.hand_over().await;
+        let lost = [leaving.hand_over().await, last_copies].concat();
         if !lost.is_empty() && !self.force {
             return Err(ChangeError::WouldLoseData(lost));
         }

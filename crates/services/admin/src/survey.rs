@@ -1,5 +1,6 @@
 //! The status of all members, and the health of the cluster derived from it.
 
+mod copies;
 mod faults;
 mod states;
 
@@ -40,6 +41,8 @@ pub struct MemberStatus {
     /// The member's answer, or the reason why there is none.
     pub answer: Result<StatusResponse, String>,
     details: StatusDetails,
+    /// How far the member's clock is ahead of this machine's.
+    clock_offset_ms: Option<i64>,
 }
 
 impl MemberStatus {
@@ -101,20 +104,22 @@ impl Survey {
             let ask = |mut stub: KvClient<_>| async move {
                 let response = stub.status(StatusRequest {}).await?;
                 let details = StatusDetails::of(response.metadata());
-                Ok(Response::new((response.into_inner(), details)))
+                let offset_ms = copies::clock_offset_ms(&details);
+                Ok(Response::new((response.into_inner(), details, offset_ms)))
             };
             asked.spawn(async move { member.each(max_wait, ask).await });
         }
         for (address, answer) in asked.join_all().await.into_iter().flatten() {
-            let (answer, details) = match answer {
-                Ok((status, details)) => (Ok(status), details),
-                Err(why) => (Err(why), StatusDetails::default()),
+            let (answer, details, clock_offset_ms) = match answer {
+                Ok((status, details, offset_ms)) => (Ok(status), details, offset_ms),
+                Err(why) => (Err(why), StatusDetails::default(), None),
             };
             self.members.push(MemberStatus {
                 address,
                 id: answer.as_ref().ok().map(|status| status.id),
                 answer,
                 details,
+                clock_offset_ms,
             });
         }
         self.exclude_strangers();
@@ -310,13 +315,14 @@ impl Survey {
         silent.collect()
     }
 
-    /// Whether a majority follows one leader that takes writes, and no member is misconfigured; if not, the reason.
+    /// Whether a majority follows one leader that takes writes, no member is misconfigured, and the members' copies
+    /// are complete and equal; if not, the reason.
     pub fn verdict(&self) -> Result<String, String> {
         if let Some(missing) = self.not_founded() {
             return Err(missing);
         }
         let fault = || self.leader().and_then(|leader| self.fault(leader));
-        if let Some(fault) = self.stranger().or_else(fault) {
+        if let Some(fault) = self.stranger().or_else(|| self.difference()).or_else(fault) {
             return Err(fault);
         }
         let (answering, total) = (self.answering(), self.total());
@@ -345,7 +351,7 @@ mod tests {
     use quorate_kv::proto::Member;
 
     /// A cluster of three, of whom these answer, each with its term and leader.
-    fn survey(answers: &[(u32, u64, u32)]) -> Survey {
+    pub(super) fn survey(answers: &[(u32, u64, u32)]) -> Survey {
         let member = |id| Member {
             founder: true,
             id,
@@ -355,6 +361,7 @@ mod tests {
             address: format!("{id}:1"),
             id: Some(id),
             details: StatusDetails::default(),
+            clock_offset_ms: None,
             answer: Ok(StatusResponse {
                 id,
                 term,

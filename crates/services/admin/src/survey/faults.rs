@@ -37,8 +37,24 @@ impl Survey {
 
     /// Asks the leader and its followers whether they are ready, as `/readyz` does. A member is not if it makes no
     /// progress, or one of its services is not. [`Survey::verdict`] then requires a ready leader and a ready majority.
+    ///
+    /// A member that has just started needs a moment to catch up, so the survey is first repeated for up to `max_wait`
+    /// while one is incomplete.
     pub async fn check_readiness(&mut self, cluster: &Cluster, max_wait: Duration) {
+        let deadline = Instant::now() + max_wait;
+        while self.leader().and_then(|it| self.incomplete(it)).is_some()
+            && Instant::now() < deadline
+        {
+            sleep(PAUSE).await;
+            match Survey::take(cluster, max_wait).await {
+                Ok(later) => *self = later,
+                Err(_) => break,
+            }
+        }
         let Some(leader) = self.leader() else { return };
+        if self.incomplete(leader).is_some() || self.difference().is_some() {
+            return; // The verdict is certain.
+        }
         let deadline = Instant::now() + max_wait;
         let mut asked = JoinSet::new();
         for seen in &self.members {
@@ -57,6 +73,7 @@ impl Survey {
         self.absent_voter(leader)
             .or_else(|| self.without_progress(leader))
             .or_else(|| self.leaderless_group())
+            .or_else(|| self.incomplete(leader))
     }
 
     /// Describes the first address at which a member of another cluster answers.

@@ -1,0 +1,216 @@
+//! Whether the members have complete and equal copies of their data, the same access rules, and the same time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use quorate::{Comparison, NodeId};
+use quorate_client::{DataStatus, StatusDetails};
+
+use super::{MemberStatus, Survey};
+
+/// A clock that differs from the others by more than this is reported.
+const CLOCK_OFFSET_MAX_MS: u64 = 10_000;
+
+/// How far the clock in `details`, which have just arrived, is ahead of this machine's.
+pub(super) fn clock_offset_ms(details: &StatusDetails) -> Option<i64> {
+    let now = SystemTime::UNIX_EPOCH.elapsed().ok()?.as_millis();
+    i64::try_from(i128::from(details.clock_ms?) - i128::try_from(now).ok()?).ok()
+}
+
+impl MemberStatus {
+    /// The state of each kind of data on the member. Members of release 0.3 and earlier report none.
+    pub fn data(&self) -> &[DataStatus] {
+        &self.details.data
+    }
+}
+
+impl Survey {
+    /// The members that answer, each once.
+    fn answering_members(&self) -> BTreeMap<u32, &MemberStatus> {
+        let answering = self.members.iter().filter(|seen| seen.answer.is_ok());
+        let answering = answering.filter_map(|seen| Some((seen.id?, seen)));
+        answering.filter(|(id, _)| self.counts(*id)).collect()
+    }
+
+    /// For each kind of data, the differences that any member has found. Members that do not answer are left out, so
+    /// that stopping the one in the minority makes the cluster work again.
+    fn comparisons(&self) -> BTreeMap<&str, Comparison> {
+        let members = self.answering_members();
+        let mut found = BTreeMap::<&str, [BTreeSet<u32>; 2]>::new();
+        for data in members.values().flat_map(|seen| seen.data()) {
+            let [minority, disputed] = found.entry(&data.name).or_default();
+            minority.extend(&data.minority);
+            disputed.extend(&data.disputed);
+        }
+        let answering = |ids: &BTreeSet<u32>| {
+            let ids = ids.iter().filter(|id| members.contains_key(id));
+            Vec::from_iter(ids.copied().map(NodeId))
+        };
+        let comparison = |[minority, disputed]: [BTreeSet<u32>; 2]| {
+            let mut comparison = Comparison::default();
+            comparison.minority = answering(&minority);
+            if minority.is_empty() && answering(&disputed).len() > 1 {
+                comparison.disputed = answering(&disputed);
+            }
+            comparison
+        };
+        let found = found.into_iter();
+        found.map(|(name, ids)| (name, comparison(ids))).collect()
+    }
+
+    /// Describes the first kind of data whose copies differ.
+    pub(super) fn difference(&self) -> Option<String> {
+        self.comparisons().into_iter().find_map(|(name, found)| {
+            let remedy = match found.minority.is_empty() {
+                true => "see \"Copies that differ\" in the manual",
+                false => "stop it, move its data directory away, and run quorate member restore",
+            };
+            Some(format!("{name}: {}: {remedy}", found.describe()?))
+        })
+    }
+
+    /// Describes the first voter that follows `leader` and lacks some of its data.
+    pub(super) fn incomplete(&self, leader: u32) -> Option<String> {
+        self.answering_members().into_iter().find_map(|(id, seen)| {
+            let follows = seen.answer.as_ref().is_ok_and(|it| it.leader == leader);
+            let votes = self.voters().is_none_or(|voters| voters.contains(&id));
+            let data = seen.data().iter().find(|it| !it.incomplete.is_empty())?;
+            let (name, why) = (&data.name, &data.incomplete);
+            (follows && votes).then(|| format!("{name}: member {id} {why}"))
+        })
+    }
+
+    /// Describes the data of which a member in `leaving` has a good copy, while no other member that answers has one.
+    pub(crate) fn last_copies(&self, leaving: &BTreeSet<u32>) -> Vec<String> {
+        let members = self.answering_members();
+        let last_copy = |(name, found): (&str, Comparison)| {
+            let is_good = |id: &&u32| {
+                let mut all = members[*id].data().iter();
+                let lacks = all.any(|it| it.name == name && !it.incomplete.is_empty());
+                !lacks && !found.minority.contains(&NodeId(**id))
+            };
+            let mut staying = members.keys().filter(|id| !leaving.contains(id)).peekable();
+            // If all members are replaced, the change itself waits for the new ones.
+            staying.peek()?;
+            let owner = members.keys().find(is_good)?;
+            staying.find(is_good).is_none().then(|| {
+                format!(
+                    "{name}: member {owner} has a complete copy, and no member that stays has one"
+                )
+            })
+        };
+        self.comparisons()
+            .into_iter()
+            .filter_map(last_copy)
+            .collect()
+    }
+
+    /// The differences between members that do not keep the cluster from working: access rules, and clocks.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.different_rules());
+        warnings.extend(self.wrong_clocks());
+        warnings
+    }
+
+    fn different_rules(&self) -> Option<String> {
+        let mut by_rules = BTreeMap::<u32, Vec<String>>::new();
+        for (id, seen) in self.answering_members() {
+            if let Some(rules) = seen.details.rules {
+                by_rules.entry(rules).or_default().push(id.to_string());
+            }
+        }
+        let groups = by_rules.iter().map(|(rules, ids)| {
+            let members = if ids.len() == 1 { "member" } else { "members" };
+            match rules {
+                0 => format!("none on {members} {}", ids.join(", ")),
+                _ => format!("{rules:08x} on {members} {}", ids.join(", ")),
+            }
+        });
+        let groups = Vec::from_iter(groups).join("; ");
+        (by_rules.len() > 1).then(|| format!("the members have different access rules: {groups}"))
+    }
+
+    /// Compares each clock with the median. This machine's clock decides if the number of members is even.
+    fn wrong_clocks(&self) -> Vec<String> {
+        let members = self.answering_members().into_iter();
+        let offsets =
+            Vec::from_iter(members.filter_map(|(id, it)| Some((id, it.clock_offset_ms?))));
+        let mut sorted = Vec::from_iter(offsets.iter().map(|(_, offset)| *offset));
+        sorted.extend(sorted.len().is_multiple_of(2).then_some(0));
+        sorted.sort_unstable();
+        let median = sorted[sorted.len() / 2];
+        let wrong = offsets.into_iter().filter_map(|(id, offset)| {
+            let direction = if offset > median {
+                "ahead of"
+            } else {
+                "behind"
+            };
+            let off_ms = offset.abs_diff(median);
+            (off_ms > CLOCK_OFFSET_MAX_MS).then(|| {
+                let seconds = off_ms / 1000;
+                format!("the clock of member {id} is {seconds} s {direction} the others")
+            })
+        });
+        wrong.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::survey;
+    use super::*;
+
+    /// A cluster of three that follows member 1, in which each member reports one kind of data.
+    fn with_data(change: impl Fn(u32, &mut DataStatus)) -> Survey {
+        let mut survey = survey(&[(1, 2, 1), (2, 2, 1), (3, 2, 1)]);
+        for seen in &mut survey.members {
+            let mut data = DataStatus::default();
+            data.name = "carts".to_owned();
+            change(seen.id.unwrap(), &mut data);
+            seen.details.data = vec![data];
+        }
+        survey
+    }
+
+    #[test]
+    fn a_difference_is_a_fault_while_the_differing_member_answers() {
+        let mut survey = with_data(|id, data| data.minority.extend((id == 2).then_some(3)));
+        let verdict = survey.verdict().unwrap_err();
+        assert!(verdict.starts_with("carts: the copy of member 3 differs from the majority"));
+        survey.members[2].answer = Err("stopped".to_owned());
+        assert!(survey.verdict().is_ok());
+
+        let survey = with_data(|_, data| data.disputed = vec![1, 2, 3]);
+        let verdict = survey.verdict().unwrap_err();
+        assert!(verdict.contains("members 1, 2, 3 differ"), "{verdict}");
+    }
+
+    #[test]
+    fn incomplete_and_differing_members_are_not_counted_as_copies() {
+        let survey = with_data(|id, data| match id {
+            2 => data.incomplete = "is waiting".to_owned(),
+            _ => data.minority = vec![3],
+        });
+        assert_eq!(survey.incomplete(1).unwrap(), "carts: member 2 is waiting");
+        assert_eq!(survey.last_copies(&[1].into()).len(), 1);
+        assert!(survey.last_copies(&[2, 3].into()).is_empty());
+        assert!(survey.last_copies(&[1, 2, 3].into()).is_empty());
+    }
+
+    #[test]
+    fn the_member_whose_clock_differs_is_named_even_if_the_clients_clock_is_wrong() {
+        let mut survey = with_data(|_, _| {});
+        for (offsets_s, expected) in [
+            ([0, 2, -3], None),
+            ([900, 901, 902], None),
+            ([0, 3600, 0], Some("member 2 is 3600 s ahead of")),
+            ([900, 900, 0], Some("member 3 is 900 s behind")),
+        ] {
+            for (seen, offset_s) in survey.members.iter_mut().zip(offsets_s) {
+                seen.clock_offset_ms = Some(offset_s * 1000);
+            }
+            let expected = expected.map(|words| format!("the clock of {words} the others"));
+            assert_eq!(survey.warnings(), Vec::from_iter(expected));
+        }
+    }
+}
