@@ -6,22 +6,29 @@
 
 use crate::wire::Codec;
 use crate::{Snapshot, Token};
+use std::hash::Hasher;
 use std::num::NonZeroUsize;
 
 impl Snapshot {
     /// Returns the checksum that each bucket of keys had at `cut`, or `None` for a bucket that has changed since. `cut`
-    /// must be a vector that some replica has had. This reads all data.
+    /// must be a vector that some replica has had. This reads all data. `H` must be the same function on all replicas.
     ///
     /// There is no result if the snapshot lacks writes of `cut`, or has purged a later delete, which leaves no trace in
     /// its bucket.
-    pub fn checksums(&self, cut: &Token, buckets: NonZeroUsize) -> Option<Vec<Option<u32>>> {
+    pub fn checksums<H: Hasher + Default>(
+        &self,
+        cut: &Token,
+        buckets: NonZeroUsize,
+    ) -> Option<Vec<Option<u32>>> {
         if !self.vector.covers(cut) || !cut.covers(&self.purged) {
             return None;
         }
-        let mut sums = vec![Some(0); buckets.get()];
+        let mut sums = Vec::from_iter((0..buckets.get()).map(|_| Some(H::default())));
         let mut encoded = Vec::new();
         for (key, entry) in self.entries() {
-            let sum = &mut sums[crc32fast::hash(key) as usize % buckets];
+            let mut place = H::default();
+            place.write(key);
+            let sum = &mut sums[place.finish() as usize % buckets];
             for version in entry.versions() {
                 if !cut.contains(version.dot) {
                     *sum = None;
@@ -31,12 +38,11 @@ impl Snapshot {
                     encoded.clear();
                     key.put(&mut encoded);
                     version.put(&mut encoded);
-                    let mut hasher = crc32fast::Hasher::new_with_initial(*sum);
-                    hasher.update(&encoded);
-                    *sum = hasher.finalize();
+                    sum.write(&encoded);
                 }
             }
         }
-        Some(sums)
+        let finish = |sum: Option<H>| Some(sum?.finish() as u32);
+        Some(sums.into_iter().map(finish).collect())
     }
 }

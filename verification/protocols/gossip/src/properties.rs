@@ -7,6 +7,7 @@ use quorate_gossip::{Gossip, Message, Policy, Snapshot, Store, invariants};
 use quorate_machine::{Machine, NodeId, majority};
 use quorate_model::{Node, Property, Protocol, State, ensure};
 use std::collections::BTreeMap;
+use std::hash::DefaultHasher;
 use std::num::NonZeroUsize;
 
 type Of = State<GossipModel>;
@@ -194,7 +195,7 @@ fn of_replicas() -> Vec<Property<GossipModel>> {
         on_every_disk(
             "checksums at a replica's vector agree on all replicas",
             |state, _, _, data| {
-                let sums = |of: &Snapshot| of.checksums(data.token(), BUCKETS);
+                let sums = |of: &Snapshot| of.checksums::<DefaultHasher>(data.token(), BUCKETS);
                 let own = sums(data)?;
                 let differing = disks(state).find(|other| {
                     let mut pairs = sums(other).into_iter().flatten().zip(&own);

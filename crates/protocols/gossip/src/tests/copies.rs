@@ -3,6 +3,7 @@
 use super::{LWW, Network, replayed};
 use crate::{Gossip, Store, Token, invariants};
 use quorate_machine::Machine;
+use std::hash::DefaultHasher;
 use std::num::NonZeroUsize;
 
 #[test]
@@ -32,7 +33,12 @@ fn a_restored_replica_has_the_writes_and_deletes_of_all_peers_before_it_starts()
 /// Returns how many buckets of the replicas 1 and 2 are compared at `cut`, and how many of those differ.
 fn compare(net: &Network, cut: &Token) -> (usize, usize) {
     let buckets = NonZeroUsize::new(64).unwrap();
-    let [one, other] = [1, 2].map(|id| net.machine(id).store().data().checksums(cut, buckets));
+    let [one, other] = [1, 2].map(|id| {
+        net.machine(id)
+            .store()
+            .data()
+            .checksums::<DefaultHasher>(cut, buckets)
+    });
     let pairs = one.unwrap().into_iter().zip(other.unwrap());
     let pairs = Vec::from_iter(pairs.filter_map(|(one, other)| one.zip(other)));
     let differing = pairs.iter().filter(|(one, other)| one != other);

@@ -39,7 +39,8 @@ impl Compared for ComparedSpaces {
         let snapshot = self.0.available.snapshot(cut.clone()).await.ok()?;
         let compute = move || {
             let began = Instant::now();
-            Some((snapshot.checksums(&cut, BUCKETS)?, began.elapsed()))
+            let sums = snapshot.checksums::<crc32fast::Hasher>(&cut, BUCKETS)?;
+            Some((sums, began.elapsed()))
         };
         tokio::task::spawn_blocking(compute).await.ok()?
     }
