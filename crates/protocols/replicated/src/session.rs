@@ -67,6 +67,14 @@ pub trait StateMachine: Value {
     fn checksum_version() -> Option<u32> {
         Some(0)
     }
+
+    /// Returns commands that turn any state into this one, so the first must discard the previous contents. A backup
+    /// stores these commands, and a restore applies them one after the other. Runs on a clone, on a thread of its own.
+    ///
+    /// Equal states must return equal commands. With `None`, which is the default, backups leave this state machine out.
+    fn to_commands(&self) -> Option<Vec<Self::Command>> {
+        None
+    }
 }
 
 /// The first byte of a snapshot.

@@ -56,6 +56,23 @@ pub struct DataStatus {
     /// How often this member's copy was compared with another one; `None` for data without checksums.
     #[prost(uint64, optional, tag = "5")]
     pub comparisons: Option<u64>,
+    /// How a backup saves this data; see [`DataStatus::backup`].
+    #[prost(enumeration = "Backup", tag = "6")]
+    pub backup: i32,
+}
+
+/// How `quorate backup` saves and restores a kind of data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[non_exhaustive]
+#[repr(i32)]
+pub enum Backup {
+    /// A backup lacks this data, and says so.
+    LeftOut = 0,
+    /// A backup has the records that a member exports.
+    Records = 1,
+    /// A backup uses the calls of the built-in service, which earlier releases have too.
+    #[doc(hidden)]
+    BuiltIn = 2,
 }
 
 impl StatusDetails {

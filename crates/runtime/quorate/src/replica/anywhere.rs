@@ -158,6 +158,26 @@ where
         }
     }
 
+    /// Like [`Replica::state`], with a state that reflects every command that was answered before this call, on
+    /// whichever member. This writes one entry to the log.
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`]. The call may always be repeated.
+    pub async fn latest_state(&self) -> Result<(S, Index), RequestError> {
+        let latest = async {
+            // The entry that opens a session follows all committed ones, and needs no value of the application's types.
+            let SessionId(opened) = self.open().await?;
+            while self.last_applied().await? < Index(opened) {
+                sleep(LOOK_EVERY).await;
+            }
+            self.state().await
+        };
+        let latest = timeout(self.request_timeout(), latest).await;
+        let latest = latest.unwrap_or(Err(SubmitError::NotLeader { leader: None }));
+        latest.map_err(|error| self.explain(error))
+    }
+
     fn request_timeout(&self) -> Duration {
         self.election_timeout() * REQUEST_ELECTION_TIMEOUTS
     }
