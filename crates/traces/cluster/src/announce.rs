@@ -29,11 +29,13 @@ struct Meeting {
     to: u32,
 }
 
-/// Asks the seeds once at the start, and again for as long as some member cannot be reached.
+/// Asks the seeds once at the start, and again for as long as this node and some member do not reach each other.
 pub(crate) async fn run(shared: Arc<Shared>) {
     let node = shared.replica.node();
     let mut foreign = BTreeSet::new();
     loop {
+        let mut targets = BTreeSet::from_iter(shared.peers.addresses());
+        targets.retain(|(member, _)| shared.is_missed_by(*member));
         for (address, answer) in seeds::ask_all(&shared.options, &shared.options.join).await {
             let Ok(Introduction::Member { cluster, node: id }) = answer else {
                 continue;
@@ -46,17 +48,29 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                         node.options().cluster
                     );
                 }
-            } else if id != shared.id
-                && let Err(error) = announce(&shared, id, &address).await
-            {
+            } else if id != shared.id {
+                targets.insert((id, address));
+            }
+        }
+        for (id, address) in targets {
+            if let Err(error) = announce(&shared, id, &address).await {
                 tracing::debug!(address, %error, "cannot announce this node's address");
             }
         }
-        let answers = |member: &NodeId| shared.monitor.answers(*member);
+        let is_connected =
+            |member: &NodeId| shared.monitor.answers(*member) && !shared.is_missed_by(*member);
         sleep(INTERVAL).await;
-        while node.members().keys().all(answers) {
+        while node.members().keys().all(is_connected) {
             sleep(INTERVAL).await;
         }
+    }
+}
+
+impl Shared {
+    /// Whether a member answers, and reports that it cannot reach this node. It may still have a former address.
+    fn is_missed_by(&self, member: NodeId) -> bool {
+        let details = self.monitor.details(member);
+        self.monitor.answers(member) && details.is_some_and(|it| it.unreachable.contains(&self.id))
     }
 }
 

@@ -69,6 +69,23 @@ async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
 }
 
 #[tokio::test]
+async fn the_last_node_to_start_learns_the_new_addresses_of_all_others() {
+    let mut cluster = CollectorCluster::start(3, 2).await;
+    let [[a, b], [c, _]] = free_addresses();
+    let moved = [a, b, c];
+    for (node, peer) in moved.iter().enumerate() {
+        cluster.nodes[node].kill();
+        // No seed leads to the founder, which is the node that opens the Raft connections to all others.
+        place(&cluster, node, peer, &moved[1..]);
+    }
+    (1..3).for_each(|node| cluster.launch(node));
+    let is_ready = |status: &Value| status["notReady"].is_null();
+    cluster.until("two nodes work", is_ready).await;
+    cluster.launch(0);
+    cluster.settled().await;
+}
+
+#[tokio::test]
 async fn the_founder_moves_and_leaves_while_the_others_run_since_they_joined() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     cluster.send(0, &spans(TRACES, 1)).await;
