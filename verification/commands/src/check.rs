@@ -367,12 +367,12 @@ impl CheckArgs {
         }
         if let Some(file) = &self.json {
             let json = serde_json::to_string_pretty(runs).map_err(io::Error::from);
-            if let Err(error) = json.and_then(|json| fs::write(file, json)) {
+            if let Err(error) = json.and_then(|json| write_file(file, &json)) {
                 failed("writing", file, error);
             }
         }
         if let Some(file) = &self.junit
-            && let Err(error) = fs::write(file, junit(runs))
+            && let Err(error) = write_file(file, &junit(runs))
         {
             failed("writing", file, error);
         }
@@ -447,4 +447,12 @@ fn list(all: &[Checks]) -> Result<(), Failure> {
     let scopes = ScopeName::value_variants().iter();
     let scopes: Vec<_> = scopes.map(|scope| scope.text()).collect();
     writeln!(out, "scopes: {}", scopes.join(", ")).map_err(print)
+}
+
+/// Writes a file that the user has named; `-` is standard output.
+fn write_file(path: &Path, text: &str) -> io::Result<()> {
+    match path == Path::new("-") {
+        true => writeln!(io::stdout(), "{text}"),
+        false => fs::write(path, text),
+    }
 }

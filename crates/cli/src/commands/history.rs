@@ -308,7 +308,7 @@ fn write_diagram(path: &Path, violation: &Violation) -> Result<(), Failure> {
         true => violation.to_svg(),
         false => violation.to_html(),
     };
-    fs::write(path, text).map_err(Failure::local(format!("writing {}", path.display())))
+    quorate_tool_support::write_file(path, text)
 }
 
 fn to_text(file: &Path, plan: &Plan, findings: &[(Level, Finding<'_>)]) -> String {

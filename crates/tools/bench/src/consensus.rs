@@ -78,6 +78,10 @@ impl ConsensusArgs {
     pub(crate) fn run(self) -> Result<Outcome, Failure> {
         // A path that cannot be written should fail before minutes of measuring.
         for path in self.html.iter().chain(&self.shape.json) {
+            // Opening and closing a pipe would end its reader.
+            if path.as_os_str() == "-" || path.exists() && !path.is_file() && !path.is_dir() {
+                continue;
+            }
             let opened = fs::File::options().create(true).append(true).open(path);
             opened.map_err(Failure::local(format!("writing {}", path.display())))?;
         }
@@ -100,8 +104,7 @@ impl ConsensusArgs {
             report::write_json(&comparison, path)?;
         }
         if let Some(path) = &self.html {
-            fs::write(path, page::render(&comparison))
-                .map_err(Failure::local(format!("writing {}", path.display())))?;
+            quorate_tool_support::write_file(path, page::render(&comparison))?;
         }
         Ok(match comparison.has_errors() {
             true => Outcome::Refuted,

@@ -11,7 +11,6 @@ mod report;
 mod trace;
 mod wire;
 
-use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -169,12 +168,7 @@ impl OtlpArgs {
         let figures = Runtime::with_threads(self.threads)?.block_on(self.measure(corpus))?;
         print(&figures.figures.text())?;
         if let Some(path) = &self.json {
-            let write = || -> std::io::Result<()> {
-                let mut text = serde_json::to_string_pretty(&figures)?;
-                text.push('\n');
-                fs::write(path, text)
-            };
-            write().map_err(Failure::local(format!("writing {}", path.display())))?;
+            crate::report::write_json(&figures, path)?;
         }
         if let Some(error) = &figures.figures.first_error {
             tracing::warn!(error, "some requests failed; this is the first failure");

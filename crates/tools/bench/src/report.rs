@@ -1,6 +1,5 @@
 //! The figures of a measurement, as a table and as JSON.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -149,12 +148,9 @@ impl Report {
 
 /// Writes a report to a file as JSON.
 pub(super) fn write_json(report: &impl Serialize, path: &Path) -> Result<(), Failure> {
-    let write = || -> std::io::Result<()> {
-        let mut text = serde_json::to_string_pretty(report)?;
-        text.push('\n');
-        fs::write(path, text)
-    };
-    write().map_err(Failure::local(format!("writing {}", path.display())))
+    let text = serde_json::to_string_pretty(report).map_err(std::io::Error::from);
+    let text = text.map_err(Failure::local(format!("writing {}", path.display())))?;
+    quorate_tool_support::write_file(path, text + "\n")
 }
 
 fn row(cells: [String; 9]) -> String {

@@ -10,6 +10,6 @@ mod runtime;
 
 pub use failure::Failure;
 pub use options::{TlsArgs, parse_seconds};
-pub use output::{insert, print, text, write};
+pub use output::{insert, print, text, write, write_file};
 pub use quorate_process::outcome::Outcome;
 pub use runtime::{Runtime, runtime};

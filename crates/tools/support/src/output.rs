@@ -1,6 +1,7 @@
 //! Results on standard output.
 
 use std::io::{self, Write};
+use std::path::Path;
 
 use serde_json::{Map, Value};
 
@@ -18,6 +19,14 @@ pub fn write(bytes: &[u8]) -> Result<(), Failure> {
         .write_all(bytes)
         .and_then(|()| stdout.flush())
         .map_err(Failure::local("writing to standard output"))
+}
+
+/// Writes a file that the user has named. `-` is standard output, and pipes and links are written through.
+pub fn write_file(path: &Path, contents: impl AsRef<[u8]>) -> Result<(), Failure> {
+    if path == Path::new("-") {
+        return write(contents.as_ref());
+    }
+    std::fs::write(path, contents).map_err(Failure::local(format!("writing {}", path.display())))
 }
 
 /// Bytes for people: as they are if they are text of one line, escaped otherwise.

@@ -1,6 +1,5 @@
 //! `quorate trace export`: writes traces in formats that other programs read.
 
-use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
@@ -109,8 +108,7 @@ impl ExportArgs {
         let content = self.content(spans)?;
         match &self.output {
             None => print(content)?,
-            Some(path) => fs::write(path, content)
-                .map_err(Failure::local(format!("writing {}", path.display())))?,
+            Some(path) => quorate_tool_support::write_file(path, content)?,
         }
         Ok(outcome)
     }
