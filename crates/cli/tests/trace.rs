@@ -59,6 +59,26 @@ fn a_check_tells_by_its_status_whether_a_trace_is_whole() {
 }
 
 #[test]
+fn the_last_line_of_a_check_counts_traces_that_were_not_found() {
+    let (whole, broken) = (otlp("0000000000000001"), otlp("00000000000000ff"));
+    for (ids, file, expected) in [
+        (&[TRACE][..], &whole, "1 trace: all hold"),
+        (&["71"], &whole, "1 trace: 1 not found"),
+        (&[TRACE, "71"], &whole, "2 traces: 1 not found"),
+        (
+            &[TRACE, "71"],
+            &broken,
+            "2 traces: 1 with problems, 1 not found",
+        ),
+    ] {
+        let output = quorate(&[&["check", "--file", "-"], ids].concat(), file);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(text.lines().last(), Some(expected));
+        assert_eq!(output.status.success(), expected.ends_with("all hold"));
+    }
+}
+
+#[test]
 fn a_trace_keeps_everything_on_its_way_through_the_forms() {
     let original = otlp("0000000000000001");
     let protobuf = quorate(&["export", "--file", "-", "--format", "otlp"], &original);

@@ -26,8 +26,8 @@ pub(crate) struct CheckArgs {
 
 const HELP: &str = "\
 Checks the structure (one root, no missing parent, no cycle, no id used twice) and the times (a child
-begins after its parent; clocks of hosts agree). The exit status is 1 if a trace is not complete or has a
-problem that is not merely informational.
+begins after its parent; clocks of hosts agree). The exit status is 1 if a trace is not found, is not
+complete, or has a problem that is not merely informational.
 
 Examples:
   quorate trace check 4bf92f3577b34da6a3ce929d0e0e4736
@@ -68,10 +68,15 @@ impl CheckArgs {
         });
         let found = found.await?;
         if self.format == Format::Text {
-            print(match wrong {
-                0 => format!("{}: all hold\n", counted(checked, "trace")),
-                wrong => format!("{}: {wrong} with problems\n", counted(checked, "trace")),
-            })?;
+            let missing = (self.selection.ids.len() as u64).saturating_sub(checked);
+            let result = match (wrong, missing) {
+                (0, 0) => "all hold".to_owned(),
+                (_, 0) => format!("{wrong} with problems"),
+                (0, _) => format!("{missing} not found"),
+                _ => format!("{wrong} with problems, {missing} not found"),
+            };
+            let traces = counted(checked + missing, "trace");
+            print(format!("{traces}: {result}\n"))?;
         }
         Ok(if wrong > 0 { Outcome::Refuted } else { found })
     }
