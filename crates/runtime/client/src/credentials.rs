@@ -3,9 +3,11 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::sync::{Arc, Once, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_tls::Tls;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -16,9 +18,16 @@ use tonic::transport;
 /// The longest token. Servers limit the size of headers.
 const TOKEN_BYTES_MAX: usize = 1024;
 
+/// The interval at which the file of a [followed](Token::follow) token is read.
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+
 /// A secret that identifies a client to servers with access rules. `Debug` does not show it.
 #[derive(Clone)]
-pub struct Token(HeaderValue);
+pub struct Token {
+    header: HeaderValue,
+    /// The latest valid contents of a followed file.
+    latest: Option<Arc<Mutex<HeaderValue>>>,
+}
 
 /// Why a token cannot be used. The message never contains the token.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +62,10 @@ impl Token {
         let header = HeaderValue::try_from(format!("Bearer {secret}"));
         let mut header = header.map_err(|_| TokenError::Malformed)?;
         header.set_sensitive(true);
-        Ok(Token(header))
+        Ok(Token {
+            header,
+            latest: None,
+        })
     }
 
     /// Reads a file that contains only the token.
@@ -70,9 +82,38 @@ impl Token {
         Token::new(&text)
     }
 
-    /// The value of the header `authorization`.
+    /// Like [`Token::read`], for a token that may be replaced while its client runs. A thread reads the file once a
+    /// second until all clones are dropped, and every [`Channel`] sends the latest token. A file that cannot be used
+    /// keeps the earlier token in use, with a warning. A pipe is read only once.
+    ///
+    /// # Errors
+    ///
+    /// See [`TokenError`].
+    pub fn follow(path: impl AsRef<Path>) -> Result<Self, TokenError> {
+        let path = path.as_ref();
+        let mut token = Token::read(path)?;
+        if path.is_file() {
+            let latest = Arc::new(Mutex::new(token.header.clone()));
+            let (followed, file) = (Arc::downgrade(&latest), path.to_owned());
+            let thread = std::thread::Builder::new().name("token".to_owned());
+            let spawned = thread.spawn(move || follow_file(&file, &followed));
+            spawned.map_err(|source| TokenError::Unreadable {
+                path: path.to_owned(),
+                source,
+            })?;
+            token.latest = Some(latest);
+        }
+        Ok(token)
+    }
+
+    /// The value of the header `authorization`. For a [followed](Token::follow) file, this is the first one.
     pub fn header(&self) -> &HeaderValue {
-        &self.0
+        &self.header
+    }
+
+    fn latest_header(&self) -> HeaderValue {
+        let latest = self.latest.as_ref();
+        latest.map_or_else(|| self.header.clone(), |latest| latest.lock().clone())
     }
 
     /// Call this before the token is sent to `address` (`host:port`) without TLS. Logs a warning, once per process,
@@ -85,6 +126,29 @@ impl Token {
                     "the token is sent to {address} in plain text, and anyone in the network can copy it: use TLS"
                 );
             });
+        }
+    }
+}
+
+fn follow_file(path: &Path, latest: &Weak<Mutex<HeaderValue>>) {
+    let mut warned = false;
+    loop {
+        std::thread::sleep(FOLLOW_EVERY);
+        let Some(latest) = latest.upgrade() else {
+            return;
+        };
+        match Token::read(path) {
+            Ok(Token { header, .. }) => {
+                warned = false;
+                if std::mem::replace(&mut *latest.lock(), header.clone()) != header {
+                    tracing::info!("the changed token in {} is in use", path.display());
+                }
+            }
+            Err(error) if !std::mem::replace(&mut warned, true) => tracing::warn!(
+                "the token file {} cannot be used, the earlier token stays in use: {error}",
+                path.display()
+            ),
+            Err(_) => {}
         }
     }
 }
@@ -141,8 +205,9 @@ impl Service<Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(Token(header)) = &self.token {
-            request.headers_mut().insert(AUTHORIZATION, header.clone());
+        if let Some(token) = &self.token {
+            let header = token.latest_header();
+            request.headers_mut().insert(AUTHORIZATION, header);
         }
         self.transport.call(request)
     }

@@ -65,7 +65,7 @@ impl TlsArgs {
     pub fn token(&self) -> Result<Option<Token>, Failure> {
         let variable = std::env::var_os(TOKEN_VARIABLE).filter(|value| !value.is_empty());
         let (source, token) = match (&self.auth_token_file, variable) {
-            (Some(file), _) => ("--auth-token-file", Token::read(file)),
+            (Some(file), _) => ("--auth-token-file", Token::follow(file)),
             (None, Some(value)) => (TOKEN_VARIABLE, Token::new(&value.to_string_lossy())),
             (None, None) => return Ok(None),
         };
