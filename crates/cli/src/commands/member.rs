@@ -6,6 +6,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate::{RestoreError, Unsupported};
+use quorate_kv::Protocol;
 use quorate_server::{Config, Error, Server, Start};
 use quorate_tool_support::{Failure, Outcome, Runtime};
 
@@ -36,7 +38,7 @@ pub(crate) struct RestoreArgs {
 const RESTORE_HELP: &str = "\
 Run this on the member's machine, while the member is stopped and all others are running. It fills the member's
 empty data directory. Then start the member as usual. If the command is interrupted, run it again; the member
-cannot take part in the cluster until it has finished.
+cannot take part in the cluster until it has finished. It is refused while the membership changes.
 
 The key-value store, the registers and the feed are restored completely. The member's transaction store is not
 replicated, so it is lost, and the member cannot take part in transactions until it is removed and added again.
@@ -56,7 +58,9 @@ impl Member {
         let member = Config::read(&config)?;
         let options = member.node_options().clone();
         let runtime = Runtime::on_all_cores()?;
-        runtime.block_on(restore(member)).map_err(failure)?;
+        let consensus = member.consensus();
+        let restored = runtime.block_on(restore(member));
+        restored.map_err(|error| failure(error, consensus))?;
         eprintln!(
             "quorate: not restored: this member's store for transactions. No other member has its keys, so any that it had are lost"
         );
@@ -78,8 +82,22 @@ async fn restore(config: Config) -> Result<(), Error> {
     server.close().await
 }
 
-fn failure(error: Error) -> Failure {
+fn failure(error: Error, consensus: Protocol) -> Failure {
     match error {
+        Error::Restore(RestoreError::NoAnswer { member, .. }) => {
+            let can_replace = Unsupported::check(consensus.name(), Unsupported::MEMBERSHIP_CHANGES);
+            let way_out = match can_replace {
+                Ok(()) => "replace both members instead (quorate member replace)",
+                Err(_) => {
+                    "neither can be restored, and this consensus protocol cannot replace members: save a backup while \
+                     a majority runs (quorate backup save), and restore it into a new cluster"
+                }
+            };
+            let member = member.0;
+            Failure::Cluster(format!(
+                "{error}. If member {member} has lost its data too, {way_out}"
+            ))
+        }
         Error::Listen { .. } => {
             Failure::usage(format!("{error}. Stop the member first, if it runs"))
         }

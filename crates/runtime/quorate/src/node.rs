@@ -125,6 +125,10 @@ struct Inner {
     verdicts: Mutex<Option<Arc<Mutex<detector::Verdicts>>>>,
     /// See [`Node::data_loss`].
     data_loss: watch::Sender<Option<DataLoss>>,
+    /// See [`Node::set_stalled`].
+    stalled: Mutex<BTreeMap<&'static str, String>>,
+    /// See [`Node::refuse_restores_while`].
+    changes: Mutex<Vec<restore::IsChanging>>,
 }
 
 /// The groups and tasks that stop with the node.
@@ -248,6 +252,8 @@ impl Node {
             memory: Arc::default(),
             verdicts: Mutex::default(),
             data_loss: watch::Sender::new(None),
+            stalled: Mutex::default(),
+            changes: Mutex::default(),
         }));
         let memory = restore::Remembering(Arc::downgrade(&node.0));
         node.0.transport.remember(memory);
@@ -459,6 +465,20 @@ impl Node {
             tokio::task::spawn_blocking(move || transport.set_incarnation(member, incarnation));
         let stopped = |_| Err(ReadmitError::NotDurable("the node has stopped".to_owned()));
         changed.await.unwrap_or_else(stopped)
+    }
+
+    /// Records why `work` of this member cannot proceed, for the cluster's status; `None` once it proceeds again.
+    #[doc(hidden)]
+    pub fn set_stalled(&self, work: &'static str, why: Option<String>) {
+        let mut stalled = self.0.stalled.lock();
+        stalled.remove(work);
+        stalled.extend(why.map(|why| (work, why)));
+    }
+
+    /// The reasons that were given to [`Node::set_stalled`].
+    #[doc(hidden)]
+    pub fn stalled(&self) -> Vec<String> {
+        self.0.stalled.lock().values().cloned().collect()
     }
 
     /// This node.

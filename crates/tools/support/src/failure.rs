@@ -75,7 +75,9 @@ impl From<quorate_server::Error> for Failure {
         use quorate_server::Error;
         match error {
             Error::Io { attempt, source } => Failure::local(attempt)(source),
-            Error::Restore(RestoreError::NoAnswer { .. }) => Failure::Cluster(error.to_string()),
+            Error::Restore(RestoreError::NoAnswer { .. } | RestoreError::MembershipChanging) => {
+                Failure::Cluster(error.to_string())
+            }
             Error::Config(_) | Error::Restore(_) | Error::Data(OpenError::Identity { .. }) => {
                 Failure::usage(error.to_string())
             }

@@ -14,6 +14,8 @@ use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Weak, mpsc};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// The file of a data directory that names the groups which were not restored, one a line. There is none if all were.
 const LOST: &str = "lost-groups";
@@ -28,6 +30,16 @@ pub(super) fn release_barrier(log: &RecordLog) {
 
 /// Bytes of records that are written at once.
 const BATCH_BYTES: usize = 4 << 20;
+
+/// The time for which a restore waits for the end of a membership change.
+const CHANGE_WAIT: Duration = Duration::from_secs(5);
+
+/// The reason why a member does not take part in a restore. In a group that changes its members through views, the
+/// restored member could enter the new view without all records of the old one.
+const CHANGING: &str = "the membership is changing; restore the member when the change is complete";
+
+/// Returns whether a membership change is under way.
+pub(super) type IsChanging = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// Why a member was not restored. Its data directory is as empty as before.
 #[derive(Debug, thiserror::Error)]
@@ -64,6 +76,9 @@ pub enum RestoreError {
     /// The other members belong to different clusters.
     #[error("members {} and {} belong to different clusters", .0.0, .1.0)]
     DifferentClusters(NodeId, NodeId),
+    /// A membership change is under way, or took place during the restore.
+    #[error("{CHANGING}")]
+    MembershipChanging,
 }
 
 /// State received from the other members, kept until each group has taken its part.
@@ -73,6 +88,15 @@ pub(super) struct Returning {
     memories: BTreeMap<GroupId, Vec<Vec<Bytes>>>,
     /// The consensus protocols that wrote those records.
     protocols: Vec<(GroupId, NodeId, String)>,
+}
+
+impl RestoreError {
+    fn no_answer(member: NodeId, reason: FetchError) -> Self {
+        match reason {
+            FetchError::Refused(why) if why == CHANGING => RestoreError::MembershipChanging,
+            reason => RestoreError::NoAnswer { member, reason },
+        }
+    }
 }
 
 impl Returning {
@@ -275,7 +299,7 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
     let mut witnesses = find_witnesses(&config, tls, &own).await?;
     for (member, witness) in &mut witnesses {
         let member = *member;
-        let no_answer = |reason| RestoreError::NoAnswer { member, reason };
+        let no_answer = |reason| RestoreError::no_answer(member, reason);
         witness.readmit().await.map_err(no_answer)?;
     }
     let (mut incarnations, mut protocols) = (Vec::new(), Vec::new());
@@ -286,7 +310,7 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
         let answer = witness.fetch_records(|group, records| {
             told.entry(group).or_default().extend(records);
         });
-        let no_answer = |reason| RestoreError::NoAnswer { member, reason };
+        let no_answer = |reason| RestoreError::no_answer(member, reason);
         let peer = answer.await.map_err(no_answer)?;
         for (group, records) in told.into_iter().filter(|(_, records)| !records.is_empty()) {
             memories.entry(group).or_default().push(records);
@@ -315,6 +339,11 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
             member: options.id,
         });
     };
+    let others = roster.present().map(|(member, _)| member);
+    let others = others.filter(|member| *member != options.id);
+    if !others.eq(incarnations.iter().map(|(member, _)| *member)) || !roster.has(options.id) {
+        return Err(RestoreError::MembershipChanging);
+    }
     let replaced = |(member, incarnation): &&(NodeId, Incarnation)| {
         let latest = roster.incarnation(*member);
         latest.is_some_and(|latest| latest != *incarnation)
@@ -483,6 +512,7 @@ impl RestoreSource for Remembering {
         let node = self.node();
         Box::pin(async move {
             let node = node?;
+            node.wait_for_stable_members().await?;
             let readmitted = node.readmit(member, incarnation).await;
             readmitted.map_err(|error| error.to_string())?;
             node.write_down().await
@@ -496,6 +526,35 @@ impl RestoreSource for Remembering {
 }
 
 impl Node {
+    /// Refuses to send this member's records to one that is being restored, while `is_changing` returns true.
+    pub(crate) fn refuse_restores_while(
+        &self,
+        is_changing: impl Fn() -> bool + Send + Sync + 'static,
+    ) {
+        self.0.changes.lock().push(Box::new(is_changing));
+    }
+
+    fn check_stable_members(&self) -> Result<(), String> {
+        match self
+            .0
+            .changes
+            .lock()
+            .iter()
+            .any(|is_changing| is_changing())
+        {
+            true => Err(CHANGING.to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    async fn wait_for_stable_members(&self) -> Result<(), String> {
+        let deadline = Instant::now() + CHANGE_WAIT;
+        while self.check_stable_members().is_err() && Instant::now() < deadline {
+            sleep(CHANGE_WAIT / 100).await;
+        }
+        self.check_stable_members()
+    }
+
     /// Waits until everything is stepped that has come until now, and is durable.
     async fn write_down(&self) -> Result<(), String> {
         let settling = self.0.groups.lock().settle_all();
@@ -525,6 +584,7 @@ impl Node {
                 "another data directory of this member has been readmitted since".to_owned(),
             );
         }
+        self.wait_for_stable_members().await?;
         self.write_down().await?;
         let node = self.clone();
         let told = tokio::task::spawn_blocking(move || {
@@ -534,6 +594,9 @@ impl Node {
                 let read = log.replay(group, &mut |record| Ok(answer.tell(group, record)?));
                 read.map_err(|error| error.to_string())?;
             }
+            node.check_stable_members()?;
+            // The requesting member detects from the latest roster that a whole change has passed meanwhile.
+            let identity = node.0.transport.identity().unwrap_or(identity);
             answer.finish(identity).map_err(|error| error.to_string())
         });
         told.await.map_err(|error| error.to_string())?

@@ -3,6 +3,7 @@
 use super::members::Known;
 use super::{Replica, SubmitError};
 use crate::{NodeId, StateMachine, View, Wire};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// A group that follows the members of a replica, see [`Replica::share_members_with`]. Its machine is one of [`views`](crate::views).
@@ -21,6 +22,11 @@ where
     /// Has `follower` follow the members of this replica, from now on and in every change. The same groups have to follow on all members.
     pub fn share_members_with(&self, follower: impl MembersListener) {
         self.0.followers.lock().push(follower.settled());
+        let (replica, settled) = (Arc::downgrade(&self.0), follower.settled());
+        self.node().refuse_restores_while(move || {
+            let replica = replica.upgrade().map(Replica);
+            replica.is_some_and(|replica| replica.is_changing(*settled.borrow()))
+        });
         let mut members = self.0.shared.members();
         tokio::spawn(async move {
             loop {
@@ -33,6 +39,15 @@ where
                 }
             }
         });
+    }
+
+    /// Whether a membership change is under way, for a follower whose latest settled view is `settled`.
+    fn is_changing(&self, settled: u64) -> bool {
+        let known = self.0.shared.members().borrow().clone();
+        // After a restart, a member learns only from a majority that the last change is complete. Without a leader
+        // the majority may depend on the member that is to be restored, so the log alone decides.
+        let is_complete = known.view().is_some_and(|view| view.number <= settled);
+        !known.members.is_settled() || self.status().leader.is_some() && !is_complete
     }
 
     /// Waits until all followers have come to `view`: only then may the members change again.
