@@ -3,16 +3,24 @@
 mod owners;
 mod store;
 
+use std::future::ready;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
 use axum::Router;
 use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message;
 use quorate::Replica;
-use quorate_access::{Access, Policy, Right, Rule};
+use quorate_access::{Access, Caller, Policy, Right, Rule};
 use quorate_kv::Map;
 use quorate_register::proto as register;
 use quorate_transactions::proto as transactions;
 use quorate_transactions::proto::operation::Kind;
+use tonic::Status;
 use tonic::service::Routes;
 
+use self::owners::{Owner, Owners};
 use crate::Service;
 use crate::built_in::KV_NAME;
 
@@ -88,14 +96,39 @@ pub(crate) fn transactions() -> Policy {
     let path = |method| format!("/{service}/{method}");
     let get = |request: transactions::GetRequest| vec![Right::Read(request.key)];
     let list = |request: transactions::ListRequest| vec![read_range(request.start, request.end)];
+    // The status shows the ids of transactions in doubt, and the reason for an abort can quote a value. Only the
+    // coordinator has that reason, and only in memory, so the owners need not be stored elsewhere.
+    let owners = Arc::new(Mutex::new(Owners::default()));
+    let (runners, hasher) = (owners.clone(), RandomState::new());
+    let key = move |id: Option<transactions::Id>| hasher.hash_one(id.map(|id| id.encode_to_vec()));
+    let key_of_run = key.clone();
+    let run = move |caller: Caller, request: transactions::RunRequest| {
+        let (key, rights) = (key_of_run(request.id), run_needs(request));
+        // A request that is refused for its rights must not take an id.
+        let is_own = !rights.iter().all(|right| caller.has(right))
+            || runners.lock().claim(key, Owner::of(&caller));
+        ready(require_owner(&caller, is_own).map(|()| rights))
+    };
+    let outcome = move |caller: Caller, request: transactions::OutcomeRequest| {
+        let owner = owners.lock().get(key(request.id)).cloned();
+        let is_own = owner.is_none_or(|owner| Some(owner.client) == caller.name());
+        ready(
+            require_owner(&caller, is_own || caller.has(&read_all())).map(|()| vec![Right::Listed]),
+        )
+    };
     Policy::default()
         .route(path("NewId"), Right::Listed)
-        .route(path("Run"), Rule::by_message(run_needs))
-        .route(path("Outcome"), Right::Listed)
+        .route(path("Run"), Rule::by_check(run))
+        .route(path("Outcome"), Rule::by_check(outcome))
         .route(path("Get"), Rule::by_message(get))
         .route(path("List"), Rule::by_message(list))
         .route(path("Status"), Right::Listed)
         .route(path("HandOver"), Right::Admin)
+}
+
+fn require_owner(caller: &Caller, is_own: bool) -> Result<(), Status> {
+    let refuse = || caller.refuse("owner", "the ownership of this transaction");
+    is_own.then_some(()).ok_or_else(|| refuse().into())
 }
 
 fn run_needs(request: transactions::RunRequest) -> Vec<Right> {

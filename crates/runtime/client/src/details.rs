@@ -35,6 +35,12 @@ pub struct StatusDetails {
     /// A checksum of the access rules in force; 0 if the member has none.
     #[prost(fixed32, optional, tag = "22")]
     pub rules: Option<u32>,
+    /// Work that this member cannot do until an operator acts, each with the reason.
+    #[prost(string, repeated, tag = "40")]
+    pub stalled: Vec<String>,
+    /// The nodes that ask to join but cannot be added, each with the reason.
+    #[prost(btree_map = "uint32, string", tag = "41")]
+    pub refused_joiners: std::collections::BTreeMap<u32, String>,
 }
 
 /// What one member knows about the copies of one kind of data.

@@ -106,7 +106,8 @@ pub(crate) struct Members {
     met: Mutex<BTreeMap<NodeId, Met>>,
     /// The roster entries according to the replicated log. They take effect at once, and are written with the identity later.
     decided: Mutex<BTreeMap<NodeId, RosterEntry>>,
-    joiners: Mutex<BTreeMap<NodeId, (Joiner, Instant)>>,
+    /// Each with the time of its latest request, and its newest protocol version.
+    joiners: Mutex<BTreeMap<NodeId, (Joiner, Instant, u32)>>,
     /// Something was learned since the last [`Members::advance`].
     news: Notify,
     /// Held while the identity changes. True once it must not change any more.
@@ -177,7 +178,7 @@ impl Members {
             entry.is_some_and(|entry| entry.incarnation == Some(joiner.incarnation))
         };
         let mut joiners = self.joiners.lock();
-        joiners.retain(|_, (joiner, _)| !has_entry(joiner));
+        joiners.retain(|_, (joiner, ..)| !has_entry(joiner));
         drop(joiners);
         let mut decided = self.decided.lock();
         // The logs of several replicas report the same entries, and one of them may lag.
@@ -206,7 +207,7 @@ impl Members {
     }
 
     /// Remembers a node that is no member, if it asks to become one.
-    pub(crate) fn hear(&self, theirs: Introduced) {
+    pub(crate) fn hear(&self, theirs: Introduced, version: u32) {
         let Introduced {
             identity,
             address,
@@ -223,9 +224,9 @@ impl Members {
         };
         let now = Instant::now();
         let mut joiners = self.joiners.lock();
-        joiners.retain(|_, (_, heard)| now < *heard + JOINER_AGE_MAX);
+        joiners.retain(|_, (_, heard, _)| now < *heard + JOINER_AGE_MAX);
         if joiners.len() < JOINERS_MAX || joiners.contains_key(&joiner.member) {
-            joiners.insert(joiner.member, (joiner, now));
+            joiners.insert(joiner.member, (joiner, now, version));
         }
     }
 
@@ -234,13 +235,19 @@ impl Members {
         let now = Instant::now();
         let roster = self.roster();
         let joiners = self.joiners.lock();
-        let recent = joiners.values().filter(|(joiner, heard)| {
+        let recent = joiners.values().filter(|(joiner, heard, _)| {
             let is_member = roster
                 .as_ref()
                 .is_some_and(|roster| roster.has(joiner.member));
             now < *heard + JOINER_AGE_MAX && !is_member
         });
-        recent.map(|(joiner, _)| joiner.clone()).collect()
+        recent.map(|(joiner, ..)| joiner.clone()).collect()
+    }
+
+    pub(crate) fn joiner_version(&self, joiner: &Joiner) -> Option<u32> {
+        let joiners = self.joiners.lock();
+        let (heard, _, version) = joiners.get(&joiner.member)?;
+        (heard.incarnation == joiner.incarnation).then_some(*version)
     }
 
     pub(crate) fn identity_changes(&self) -> watch::Receiver<Identity> {
@@ -278,6 +285,7 @@ impl Members {
             address: Some(self.address.clone().into()),
             joins: self.is_joining(),
             protocols: self.protocols.lock().clone().into(),
+            version: *crate::PROTOCOL_VERSIONS.end(),
         }
     }
 

@@ -188,6 +188,7 @@ impl Witness {
                 address: None,
                 joins: false,
                 protocols: Protocols::empty().into(),
+                version: *crate::PROTOCOL_VERSIONS.end(),
             },
             protocols: Protocols::empty(),
         })

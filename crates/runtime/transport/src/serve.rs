@@ -126,12 +126,13 @@ impl Peer for Acceptor {
         let Some(members) = &shared.members else {
             return Err(Status::unimplemented("this node has no identity"));
         };
+        let version = crate::versions::newest_of(request.get_ref());
         let theirs = self.caller(request)?;
         let peer = theirs.identity.member;
         match shared.check_known(peer) {
             Ok(()) => members.learn(peer, Met::Member(theirs)),
             // A node outside of the cluster learns from the answer that it is none of its members.
-            Err(_) if members.is_founded() => members.hear(theirs),
+            Err(_) if members.is_founded() => members.hear(theirs, version),
             Err(refusal) => return Err(refused(refusal)),
         }
         Ok(Response::new(members.introduction(peer)))

@@ -223,6 +223,12 @@ impl Transport {
         members.map_or_else(Vec::new, |members| members.joiners())
     }
 
+    /// The newest protocol version of a node that asks to join; `None` if it has not asked this member.
+    #[doc(hidden)]
+    pub fn joiner_version(&self, joiner: &Joiner) -> Option<u32> {
+        self.0.members.as_ref()?.joiner_version(joiner)
+    }
+
     /// Applies the membership that a replicated log has decided. It is in effect when this returns, without waiting for
     /// the disk: call it for each change in the order of the log, and for the last one after a start.
     pub fn decide(&self, entries: BTreeMap<NodeId, RosterEntry>) {

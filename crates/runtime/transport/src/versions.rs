@@ -42,6 +42,16 @@ impl Announced {
     }
 }
 
+/// The newest protocol version of the node that sent `introduction`. Releases 0.2 and 0.3 do not state it, but only
+/// the latter lists its consensus protocols.
+pub(crate) fn newest_of(introduction: &crate::proto::Introduction) -> u32 {
+    match introduction.version {
+        0 if introduction.protocols.is_some() => 2,
+        0 => 1,
+        version => version,
+    }
+}
+
 /// Whether two members that speak these versions have one in common.
 pub(crate) fn overlap(ours: &RangeInclusive<u32>, theirs: &RangeInclusive<u32>) -> bool {
     ours.start() <= theirs.end() && theirs.start() <= ours.end()
@@ -76,6 +86,16 @@ mod tests {
         announced.record(peers[1], &(1..=2));
         announced.record(peers[2], &(2..=3));
         assert_eq!(announced.below(2, peers), peers[..1]);
+    }
+
+    #[test]
+    fn the_version_of_an_earlier_release_is_inferred_from_its_introduction() {
+        let mut introduction = crate::proto::Introduction::default();
+        assert_eq!(newest_of(&introduction), 1);
+        introduction.protocols = Some(Default::default());
+        assert_eq!(newest_of(&introduction), 2);
+        introduction.version = 3;
+        assert_eq!(newest_of(&introduction), 3);
     }
 
     #[test]

@@ -1,12 +1,14 @@
-//! Which client a session or a lease belongs to.
+//! The sessions, leases and transactions whose owners a member has checked.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use quorate_access::Caller;
+
 /// The ids that are remembered for each client. The limit is per client, so that no client can displace another's.
 const IDS_MAX: usize = 65_536;
 
-/// The client that has used an id first.
+/// The client that an id belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
     pub(super) client: Arc<str>,
@@ -14,7 +16,16 @@ pub(super) struct Owner {
     pub(super) version: u64,
 }
 
-/// The owners of ids. This table is in memory only: a new leader fills its own as clients arrive.
+impl Owner {
+    pub(super) fn of(caller: &Caller) -> Self {
+        Owner {
+            version: caller.access().version(),
+            client: caller.name().unwrap_or_default(),
+        }
+    }
+}
+
+/// The owners of ids, in memory. For an id whose owner the replicated map does not store, this is the only record.
 #[derive(Default)]
 pub(super) struct Owners {
     by_id: HashMap<u64, Owner>,

@@ -1,7 +1,8 @@
 //! The rules of the key-value store: the rights that each command needs, and the ownership of sessions and leases.
 //!
 //! The ids of sessions and leases are easy to guess. With another client's lease a caller could release its locks, and
-//! with its session it could make a write look like a repetition. So each belongs to the first client that uses it.
+//! with its session it could make a write look like a repetition. So each belongs to the client that opened it,
+//! which the replicated map stores. While a member is too old for that, it belongs to the first client that uses it.
 
 use std::sync::Arc;
 
@@ -10,9 +11,10 @@ use axum::extract::Request;
 use axum::middleware::map_request;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::{Replica, RoleName};
+use quorate::{Index, Replica, RoleName};
 use quorate_access::{Caller, Denied, Policy, Right, Rule};
 use quorate_claims::LeaseId;
+use quorate_kv::owners::{Identify, are_stored};
 use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::{self, claiming, command, compare_and_swap, pipeline_request, step};
 use quorate_kv::{Admission, Map, PipelineFilter, Query};
@@ -55,7 +57,9 @@ pub(super) fn protect(policy: Policy, routes: Router, kv: &Replica<Map>) -> (Pol
     let policy = spaces::protect(policy).route(spaces::path("ChangeSpace"), change_space);
     let add_filter = move |mut request: Request| {
         if let Some(caller) = request.extensions().get::<Caller>().cloned() {
-            let (store, writer) = (store.clone(), caller.clone());
+            let (store, writer, named) = (store.clone(), caller.clone(), caller.clone());
+            let identify = Identify::new(move || named.name().unwrap_or_default());
+            request.extensions_mut().insert(identify);
             let may_write = move |key: &Bytes| Ok(writer.require(&Right::Write(key.clone()))?);
             let filter = quorate_kv::AvailableFilter::new(may_write);
             request.extensions_mut().insert(filter);
@@ -122,8 +126,7 @@ impl Store {
         caller.require(&Right::WriteAny)?;
         let mut leases = Vec::new();
         check_command(caller, request.command.as_ref(), &mut leases)?;
-        self.check_session(caller, request.session)?;
-        Ok(self.admit_leases(caller, leases))
+        Ok(self.admit_ids(caller, Some(request.session), leases))
     }
 
     fn admit_keep_alive(
@@ -132,7 +135,7 @@ impl Store {
         request: &proto::KeepAliveRequest,
     ) -> Result<Admission, Status> {
         caller.require(&Right::WriteAny)?;
-        Ok(self.admit_leases(caller, vec![request.lease]))
+        Ok(self.admit_ids(caller, None, vec![request.lease]))
     }
 
     fn admit_delete_prefix(
@@ -145,8 +148,7 @@ impl Store {
         if let Some(guard) = &request.guard {
             read(caller, &guard.lock)?;
         }
-        self.check_session(caller, request.session)?;
-        Ok(None)
+        Ok(self.admit_ids(caller, Some(request.session), Vec::new()))
     }
 
     fn admit_change_space(
@@ -155,8 +157,7 @@ impl Store {
         request: &proto::ChangeSpaceRequest,
     ) -> Result<Admission, Status> {
         caller.require(&Right::Admin)?;
-        self.check_session(caller, request.session)?;
-        Ok(None)
+        Ok(self.admit_ids(caller, Some(request.session), Vec::new()))
     }
 
     fn admit_arrive(
@@ -170,76 +171,99 @@ impl Store {
             None => return Err(Status::invalid_argument("the kind of arrival is missing")),
         };
         write(caller, name)?;
-        self.check_session(caller, request.session)?;
-        Ok(self.admit_leases(caller, vec![lease]))
+        Ok(self.admit_ids(caller, Some(request.session), vec![lease]))
     }
 
-    /// Only a leader executes writes, so only a leader records owners.
+    /// Only a leader executes writes, so only a leader gives an id to its first user.
     fn leads(&self) -> bool {
         self.kv.status().role == RoleName::Leader
     }
 
-    fn check_session(&self, caller: &Caller, session: u64) -> Result<(), Status> {
-        let owner = owner(caller);
-        let mut sessions = self.sessions.lock();
-        let is_own = match sessions.get(session) {
-            Some(known) => known.client == owner.client,
-            None => !self.leads() || sessions.claim(session, owner),
-        };
-        drop(sessions);
-        if is_own {
+    /// Checks that a session and leases belong to the caller. Ids that were checked before are admitted at once.
+    fn admit_ids(
+        self: &Arc<Self>,
+        caller: &Caller,
+        session: Option<u64>,
+        mut leases: Vec<u64>,
+    ) -> Admission {
+        let owner = Owner::of(caller);
+        let is_own = |known: &Owner| known.client == owner.client;
+        let session = session.filter(|id| !self.sessions.lock().get(*id).is_some_and(is_own));
+        leases.retain(|id| self.leases.lock().get(*id) != Some(&owner));
+        if session.is_none() && leases.is_empty() {
+            return None;
+        }
+        let (store, caller) = (self.clone(), caller.clone());
+        Some(Box::pin(async move {
+            if let Some(session) = session {
+                store.check_session(&caller, session).await?;
+            }
+            match leases.is_empty() {
+                true => Ok(()),
+                false => store.check_leases(&caller, leases).await,
+            }
+        }))
+    }
+
+    /// The map with all writes that were acknowledged before this call, also by an earlier leader.
+    async fn latest_map(&self) -> Result<(Map, Index), Status> {
+        let read = self.kv.read_here(Query::Get { key: Bytes::new() });
+        read.await.map_err(unavailable)?;
+        self.kv.state().await.map_err(unavailable)
+    }
+
+    async fn check_session(&self, caller: &Caller, session: u64) -> Result<(), Status> {
+        let owner = Owner::of(caller);
+        let (mut map, mut applied) = self.kv.state().await.map_err(unavailable)?;
+        if !map.is_session_of(&owner.client, session) {
+            if !self.leads() && !are_stored(&self.kv, &map) {
+                return Ok(());
+            }
+            (map, applied) = self.latest_map().await?;
+        }
+        if map.is_session_of(&owner.client, session) {
+            // If the table has another client, that one used the session first while owners were not stored.
+            self.sessions.lock().claim(session, owner);
+            return Ok(());
+        }
+        // A session's id is the index at which it was opened, so a higher one would claim a future session.
+        let is_free = !are_stored(&self.kv, &map) && session <= applied.0;
+        if is_free && self.sessions.lock().claim(session, owner) {
             return Ok(());
         }
         let missing = format_args!("the ownership of session {session}");
-        // This code makes a client whose session was taken, or whose name has changed, open a new one.
+        // This code makes a client open a new session, also if its own has no owner or its name has changed.
         Err(Status::not_found(
             caller.refuse("owner", missing).to_string(),
         ))
     }
 
-    fn admit_leases(self: &Arc<Self>, caller: &Caller, mut leases: Vec<u64>) -> Admission {
-        if !leases.is_empty() {
-            let (owner, known) = (owner(caller), self.leases.lock());
-            leases.retain(|lease| known.get(*lease) != Some(&owner));
-        }
-        if leases.is_empty() || caller.has(&Right::Admin) && self.leave_to_owners(&mut leases) {
-            return None;
-        }
-        let (store, caller) = (self.clone(), caller.clone());
-        Some(Box::pin(async move { store.adopt(&caller, leases).await }))
-    }
-
-    /// Removes the leases that have an owner, which an administrator may use all the same. Returns whether none is left.
-    fn leave_to_owners(&self, leases: &mut Vec<u64>) -> bool {
-        let known = self.leases.lock();
-        leases.retain(|lease| known.get(*lease).is_none());
-        leases.is_empty()
-    }
-
-    /// Makes the caller the owner of leases that have none, if it may write all that they hold. The check is repeated
-    /// after a change of the rules, so that a client cannot keep a lock that it may no longer take.
-    async fn adopt(&self, caller: &Caller, leases: Vec<u64>) -> Result<(), Status> {
-        let owner = owner(caller);
-        let unavailable =
-            |error: quorate::SubmitError| quorate_client::elsewhere(error.to_string(), "");
-        // After a read, the state reflects all that an earlier leader has attached to the leases.
-        let read = self.kv.read_here(Query::Get { key: Bytes::new() });
-        read.await.map_err(unavailable)?;
-        let (map, _) = self.kv.state().await.map_err(unavailable)?;
+    /// Checks that the caller owns `leases` and may write all that they hold. The check is repeated after a change of the
+    /// rules, so that a client cannot keep a lock that it may no longer take. An administrator may use any lease.
+    async fn check_leases(&self, caller: &Caller, leases: Vec<u64>) -> Result<(), Status> {
+        let owner = Owner::of(caller);
+        let (map, _) = self.latest_map().await?;
         for lease in leases {
             if !map.claims().has(LeaseId(lease)) {
                 continue;
             }
-            // The refusal must not name what another client's lease holds.
             let mut attached = map.claims().attached_to(LeaseId(lease));
-            let may_write = attached.all(|name| caller.has(&Right::Write(name.clone())));
             let mut known = self.leases.lock();
-            let is_own = may_write
-                && match known.get(lease) {
-                    None if !self.leads() => true,
-                    _ => known.claim(lease, owner.clone()),
-                };
-            if !is_own {
+            let first_user = known.get(lease).map(|known| &known.client);
+            let is_allowed = match map.owner_of_lease(LeaseId(lease)).or(first_user) {
+                Some(client) if *client == owner.client => {
+                    attached.try_for_each(|name| write(caller, name))?;
+                    known.claim(lease, owner.clone());
+                    true
+                }
+                Some(_) => caller.has(&Right::Admin),
+                // The refusal must not name what another client's lease holds.
+                None => {
+                    attached.all(|name| caller.has(&Right::Write(name.clone())))
+                        && (!self.leads() || known.claim(lease, owner.clone()))
+                }
+            };
+            if !is_allowed {
                 let missing = format_args!(
                     "the ownership of lease {lease}, or the right to write all that it holds"
                 );
@@ -250,11 +274,8 @@ impl Store {
     }
 }
 
-fn owner(caller: &Caller) -> Owner {
-    Owner {
-        version: caller.access().version(),
-        client: caller.name().unwrap_or_default(),
-    }
+fn unavailable(error: quorate::SubmitError) -> Status {
+    quorate_client::elsewhere(error.to_string(), "")
 }
 
 fn read(caller: &Caller, key: &Bytes) -> Result<(), Denied> {

@@ -244,7 +244,7 @@ impl Survey {
     }
 
     /// Whether `id` is a member, and not a node that has left or is yet to join.
-    fn counts(&self, id: u32) -> bool {
+    pub(crate) fn counts(&self, id: u32) -> bool {
         self.latest().is_none() || self.has(id)
     }
 
@@ -287,7 +287,7 @@ impl Survey {
     }
 
     /// The reason why a member's access rules have refused this client.
-    fn denial(&self) -> Option<&str> {
+    pub fn denial(&self) -> Option<&str> {
         let errors = self
             .members
             .iter()
@@ -330,6 +330,9 @@ impl Survey {
             (Some(too_few), _) => Err(too_few),
             (None, Some(leader)) => match self.refuses_writes(leader) {
                 Some(why) => Err(format!("member {leader} leads, and refuses writes: {why}")),
+                None if let Some(why) = self.stalled() => {
+                    Err(format!("member {leader} leads, but {why}"))
+                }
                 None => Ok(format!(
                     "works: member {leader} leads, {answering} of {total} members answer{}",
                     self.astray(leader)

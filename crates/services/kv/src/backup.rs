@@ -22,6 +22,28 @@ use crate::state::Map;
 use bytes::BytesMut;
 use std::io::Write;
 
+/// The key that has the value [`HALF_RESTORED`] from the first write of a restore until after the last one. Sagas wait
+/// meanwhile. The key is among theirs, because a worker may have no right to read any other.
+#[doc(hidden)]
+pub const RESTORING: &str = "saga/.restoring";
+
+/// The value of [`RESTORING`], and the reason in the cluster's status.
+#[doc(hidden)]
+pub const HALF_RESTORED: &str = "a restore of a backup is running or was interrupted, and sagas wait for it: if it \
+    was interrupted, run it again, or give it up with quorate kv delete saga/.restoring";
+
+/// Whether `item` marks a restore that is not complete. A client that may only submit sagas can write nothing but JSON,
+/// so it cannot make the others wait.
+#[doc(hidden)]
+pub fn is_restore_mark(item: &crate::Item) -> bool {
+    item.key == RESTORING && item.value.starts_with(b"a restore ")
+}
+
+pub(crate) fn is_half_restored(map: &Map) -> bool {
+    let mark = map.get(&RESTORING.into());
+    mark.is_some_and(|item| is_restore_mark(&item))
+}
+
 /// Writes all of `map`, whose last change is `revision`, to `out`, which is then yet to be flushed and synced.
 ///
 /// # Errors

@@ -21,7 +21,7 @@ use crate::item::Item;
 use crate::state::{Command, Expected, WriteOptions};
 use crate::transaction::{Decided, Transaction};
 use crate::wire::{self, Invalid};
-use crate::{ANY_MEMBER, NOT_HELD, TOKEN, proto};
+use crate::{ANY_MEMBER, EXPIRING, NOT_HELD, TOKEN, proto};
 use bytes::Bytes;
 use pipeline::Stub;
 use quorate_client::{Failed, Members, cluster_id, describe};
@@ -36,7 +36,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 pub use extensions::{Deleted, is_not_upgraded};
 pub use leases::is_not_held;
 pub use levels::{Entries, Entry};
-pub use quorate_client::{ClientError, Credentials, KeyPair, Tls, Token, Tried};
+pub use quorate_client::{ClientError, Credentials, KeyPair, Tls, Token, Tried, is_denied};
 pub use spaces::{Export, SavedValue, SpaceChanged};
 pub use timeouts::refusals;
 
@@ -445,16 +445,24 @@ impl Client {
             let request = read_request(proto::SnapshotRequest {}, self.any_member);
             async move {
                 let opened = stub.snapshot(request).await?;
-                let token = opened.metadata().get(TOKEN);
-                let token = token.and_then(|token| token.to_str().ok()?.parse::<u64>().ok());
-                Ok(opened.map(|parts| (parts, token)))
+                let number = |name| {
+                    opened
+                        .metadata()
+                        .get(name)?
+                        .to_str()
+                        .ok()?
+                        .parse::<u64>()
+                        .ok()
+                };
+                let numbers = [TOKEN, EXPIRING].map(number);
+                Ok(opened.map(|parts| (parts, numbers)))
             }
         };
         let opened = self
             .readers()
             .call(self.deadline(), attempt_timeout, open)
             .await;
-        let (mut parts, token) = match opened {
+        let (mut parts, [token, expiring]) = match opened {
             Ok(opened) => opened,
             Err(failed) => {
                 // An address of something else fails here as well, and with a better explanation.
@@ -472,6 +480,7 @@ impl Client {
             revision: head.revision,
             token: token.unwrap_or(head.revision),
             keys: head.keys,
+            expiring,
             parts,
         })
     }
@@ -649,6 +658,8 @@ pub struct Snapshot {
     pub token: u64,
     /// The number of items.
     pub keys: u64,
+    /// The number of keys that are left out because they end with a lease; `None` from releases up to 0.3.
+    pub expiring: Option<u64>,
     parts: Streaming<proto::SnapshotResponse>,
 }
 

@@ -6,6 +6,7 @@
 //! [`Response::Swapped`] that has both a revision and an item, whose value is the encoded [`proto::DeletedKeys`].
 
 use crate::item::Item;
+use crate::owners::{OpenOwned, Owned, Owners};
 use crate::proto;
 use crate::recent::{BYTES_MAX, CHANGES_MAX};
 use crate::spaces::Catalog;
@@ -31,13 +32,38 @@ pub(crate) enum Extension {
     DefineSpace(proto::Space),
     /// Removes a key space.
     RemoveSpace(proto::RemoveSpace),
+    /// Stores the owner of a session or of a new lease. Needs [`owners::VERSION`](crate::owners::VERSION).
+    OpenOwned(OpenOwned),
+}
+
+/// Further fields of [`proto::LoggedExtension`]. Released programs construct that type, so it cannot get them. Release
+/// 0.3 finds no command in such an entry, and refuses to decode it.
+#[derive(Clone, PartialEq, Message)]
+struct LoggedAfter03 {
+    #[prost(message, optional, tag = "20")]
+    open_owned: Option<OpenOwned>,
+}
+
+/// Further fields of [`proto::ExtensionState`], for the same reason.
+#[derive(Clone, PartialEq, Message)]
+struct StateAfter03 {
+    #[prost(message, repeated, tag = "20")]
+    owners: Vec<Owned>,
 }
 
 impl Extension {
     /// The command for the log, fenced by the lock of `options`.
     pub(crate) fn into_command(self, options: WriteOptions) -> Command {
-        let kind = self.into_logged();
-        let value = proto::LoggedExtension { kind }.encode_to_vec();
+        let value = match self {
+            Extension::OpenOwned(open) => {
+                let open_owned = Some(open);
+                LoggedAfter03 { open_owned }.encode_to_vec()
+            }
+            released => {
+                let kind = released.into_logged();
+                proto::LoggedExtension { kind }.encode_to_vec()
+            }
+        };
         wrap(options, value.into())
     }
 
@@ -54,8 +80,11 @@ impl Extension {
     }
 
     fn decode(bytes: Bytes) -> Option<Self> {
-        let logged = proto::LoggedExtension::decode(bytes).ok()?;
-        logged.kind.map(Extension::from)
+        let logged = proto::LoggedExtension::decode(bytes.clone()).ok()?;
+        logged.kind.map(Extension::from).or_else(|| {
+            let logged = LoggedAfter03::decode(bytes).ok()?;
+            logged.open_owned.map(Extension::OpenOwned)
+        })
     }
 
     fn into_logged(self) -> Option<proto::logged_extension::Kind> {
@@ -98,7 +127,7 @@ impl Extension {
                     round,
                 })
             }
-            Extension::Claim(_) => return None,
+            Extension::Claim(_) | Extension::OpenOwned(_) => return None,
             Extension::DefineSpace(space) => Kind::DefineSpace(space),
             Extension::RemoveSpace(remove) => Kind::RemoveSpace(remove),
         })
@@ -189,6 +218,7 @@ pub(crate) struct Extended {
     /// The numbering of leases, tokens and rounds.
     pub(crate) tokens: Numbering,
     pub(crate) spaces: Catalog,
+    pub(crate) owners: Owners,
 }
 
 impl Map {
@@ -200,6 +230,15 @@ impl Map {
     /// The highest fencing token that can have been granted up to the log entry at `index`.
     pub fn token_at(&self, Index(index): Index) -> u64 {
         self.extended.tokens.at(index)
+    }
+
+    /// The protocol version that a member needs in order to read this map's log.
+    pub(crate) fn version_needed(&self) -> u32 {
+        match (self.extended.owners.in_use(), self.extended.in_use) {
+            (true, _) => crate::owners::VERSION,
+            (false, true) => VERSION,
+            (false, false) => 1,
+        }
     }
 
     pub(crate) fn apply_extension(&mut self, index: Index, extension: &Extension) -> Response {
@@ -215,6 +254,7 @@ impl Map {
             }
             Extension::DefineSpace(space) => self.define_space(index, space.clone()),
             Extension::RemoveSpace(remove) => self.remove_space(index, remove),
+            Extension::OpenOwned(open) => self.apply_owned(index, open),
             Extension::Claim(command) => {
                 let number = self.token_at(index);
                 Response::Claimed(self.claims_mut().apply_extension(number, command))
@@ -283,12 +323,15 @@ pub(crate) fn save(map: &Map) -> Vec<u8> {
             _ => {}
         }
     }
-    state.encode_to_vec()
+    let owners = map.extended.owners.save();
+    let mut bytes = state.encode_to_vec();
+    bytes.extend(StateAfter03 { owners }.encode_to_vec());
+    bytes
 }
 
 /// Adds the state of [`save`] to a map that has its claims already.
 pub(crate) fn load(map: &mut Map, bytes: Bytes) -> Option<()> {
-    let state = proto::ExtensionState::decode(bytes).ok()?;
+    let state = proto::ExtensionState::decode(bytes.clone()).ok()?;
     let numbering = |jumps: &[proto::Jump]| {
         let mut numbering = Numbering::default();
         for jump in jumps {
@@ -301,6 +344,7 @@ pub(crate) fn load(map: &mut Map, bytes: Bytes) -> Option<()> {
         revisions: numbering(&state.revisions),
         tokens: numbering(&state.tokens),
         spaces: Catalog::load(state.spaces.unwrap_or_default())?,
+        owners: Owners::load(StateAfter03::decode(bytes).ok()?.owners),
     };
     let deadline = |it: &proto::Deadline| ExtensionPart::Deadline(LeaseId(it.lease), it.at_ms);
     let renewed = |lease: &u64| ExtensionPart::Renewed(LeaseId(*lease));

@@ -27,6 +27,8 @@ mod extension;
 mod item;
 mod level;
 mod member;
+#[doc(hidden)]
+pub mod owners;
 mod pages;
 mod protocol;
 mod recent;
@@ -82,6 +84,9 @@ pub(crate) const NOT_UPGRADED: &str = "not upgraded";
 
 /// The metadata of a snapshot with the highest token at its revision.
 pub(crate) const TOKEN: &str = "quorate-highest-token";
+
+/// The metadata of a snapshot with the number of keys that it leaves out, because they end with a lease.
+pub(crate) const EXPIRING: &str = "quorate-expiring-keys";
 
 /// The longest message of the service in either direction: a range at its limit, the last item of which
 /// may be as long as an item can be.

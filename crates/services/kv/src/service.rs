@@ -4,6 +4,7 @@ mod extensions;
 mod leases;
 mod levels;
 mod members;
+mod owners;
 mod pipeline;
 mod spaces;
 
@@ -16,7 +17,7 @@ use crate::spaces::{Spaces, refused};
 use crate::state::{Command, Map, Query, RANGE_BYTES_MAX, Response as Answer};
 use crate::transaction::{Done, Step};
 use crate::wire::{Invalid, bound, detach};
-use crate::{ANY_MEMBER, MESSAGE_BYTES_MAX, NOT_HELD, TOKEN, proto};
+use crate::{ANY_MEMBER, EXPIRING, MESSAGE_BYTES_MAX, NOT_HELD, TOKEN, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
 pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
@@ -116,6 +117,22 @@ impl KvService {
 
     fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
         cluster_id::check(request, self.cluster_id())
+    }
+
+    async fn write_for(
+        &self,
+        client: Option<&crate::owners::Identify>,
+        request: proto::WriteRequest,
+    ) -> Result<proto::WriteResponse, Status> {
+        let command = request.command.ok_or(Invalid::Missing("a command"));
+        let mut command = command.and_then(Command::try_from).map_err(invalid)?;
+        self.check_known(&command)?;
+        self.check_room(&command)?;
+        if let Command::Claim(quorate_claims::Command::Open { ttl_ms }) = command {
+            command = Box::pin(self.open_lease(client, ttl_ms)).await?;
+        }
+        let answer = self.submit(request.session, request.sequence, detach(command));
+        written(answer.await?)
     }
 
     /// Applies a command once in a client's session, with the quorum and the timeout of its key spaces.
@@ -277,10 +294,12 @@ impl Kv for KvService {
 
     async fn open_session(
         &self,
-        _request: Request<proto::OpenSessionRequest>,
+        request: Request<proto::OpenSessionRequest>,
     ) -> Result<Response<proto::OpenSessionResponse>, Status> {
         let opened = self.replica.open_session().await;
         let SessionId(session) = opened.map_err(|error| self.refusal(error))?;
+        let client = request.extensions().get();
+        self.own_session(client, session).await?;
         let opened = proto::OpenSessionResponse { session };
         Ok(cluster_id::response(opened, self.cluster_id()))
     }
@@ -290,23 +309,9 @@ impl Kv for KvService {
         request: Request<proto::WriteRequest>,
     ) -> Result<Response<proto::WriteResponse>, Status> {
         self.check_cluster(&request)?;
-        let proto::WriteRequest {
-            session,
-            sequence,
-            command,
-        } = request.into_inner();
-        let command = command.ok_or(Invalid::Missing("a command"));
-        let command = command.and_then(Command::try_from).map_err(invalid)?;
-        self.check_known(&command)?;
-        self.check_room(&command)?;
-        if matches!(
-            command,
-            Command::Claim(quorate_claims::Command::Open { .. })
-        ) {
-            Box::pin(self.make_tokens_unique()).await?;
-        }
-        let answer = self.submit(session, sequence, detach(command)).await?;
-        written(answer).map(Response::new)
+        let (_, extensions, request) = request.into_parts();
+        let written = self.write_for(extensions.get(), request).await;
+        written.map(Response::new)
     }
 
     async fn get(
@@ -323,12 +328,10 @@ impl Kv for KvService {
         request: Request<Streaming<proto::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
         let filter = request.extensions().get().cloned();
+        let client = request.extensions().get().cloned();
         let cluster = cluster_id::parse(request.metadata())?;
-        Ok(Response::new(self.answer_all(
-            request.into_inner(),
-            filter,
-            cluster,
-        )))
+        let responses = self.answer_all(request.into_inner(), filter, client, cluster);
+        Ok(Response::new(responses))
     }
 
     async fn range(
@@ -391,10 +394,12 @@ impl Kv for KvService {
         let copied = self.replica.state().await;
         let (map, index) = copied.map_err(|error| self.refusal(error))?;
         let (revision, token) = (map.revision_at(index), map.token_at(index));
+        let expiring = map.claims().owned() as u64;
         let (sender, responses) = mpsc::channel(1);
         tokio::spawn(send_snapshot(map, revision, sender));
         let mut response = Response::new(ReceiverStream::new(responses));
         response.metadata_mut().insert(TOKEN, token.into());
+        response.metadata_mut().insert(EXPIRING, expiring.into());
         Ok(response)
     }
 
@@ -457,6 +462,7 @@ impl Kv for KvService {
         &self,
         _request: Request<proto::StatusRequest>,
     ) -> Result<Response<proto::StatusResponse>, Status> {
+        let map = self.map_for_status().await;
         let status = self.replica.status();
         let role = match status.role {
             RoleName::Follower => "follower",
@@ -466,22 +472,25 @@ impl Kv for KvService {
         };
         let founded = self.replica.node().check_founded();
         let not_founded = founded.map_or_else(|missing| missing.to_string(), |()| String::new());
-        Ok(self.with_details(proto::StatusResponse {
-            id: status.id.0,
-            term: status.term.0,
-            role: role.to_owned(),
-            leader: status.leader.map_or(0, |leader| leader.0),
-            leader_address: self.address(status.leader),
-            applied: status.applied.0,
-            members: self.members(),
-            not_founded,
-            applicants: self.joiners(),
-            founders: self.replica.node().founders().len() as u32,
-            refuses_writes: match self.replica.node().check_room() {
-                Ok(()) => String::new(),
-                Err(full) => full.to_string(),
+        Ok(self.with_details(
+            map.as_ref(),
+            proto::StatusResponse {
+                id: status.id.0,
+                term: status.term.0,
+                role: role.to_owned(),
+                leader: status.leader.map_or(0, |leader| leader.0),
+                leader_address: self.address(status.leader),
+                applied: status.applied.0,
+                members: self.members(),
+                not_founded,
+                applicants: self.joiners(),
+                founders: self.replica.node().founders().len() as u32,
+                refuses_writes: match self.replica.node().check_room() {
+                    Ok(()) => String::new(),
+                    Err(full) => full.to_string(),
+                },
             },
-        }))
+        ))
     }
 }
 

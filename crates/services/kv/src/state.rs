@@ -207,6 +207,7 @@ impl Map {
         for key in &applied.keys {
             self.items.remove(key);
         }
+        self.forget_owner(command);
         Response::Claimed(applied)
     }
 

@@ -97,3 +97,29 @@ fn deleting_a_prefix_lists_only_as_many_keys_as_watchers_get() {
     assert_eq!((many.count, many.keys.len()), (CHANGES_MAX as u64 + 1, 0));
     assert!(log.map.items().map(|item| item.key).eq(["a", "a0"]));
 }
+
+#[test]
+fn owners_are_in_snapshots_until_their_leases_end() {
+    let mut log = Log::default();
+    assert_eq!(log.map.version_needed(), 1);
+    let open = |session, lease_ttl_ms| {
+        Extension::OpenOwned(OpenOwned {
+            client: "shop".to_owned(),
+            session,
+            lease_ttl_ms,
+        })
+    };
+    log.extend(open(7, None));
+    log.extend(open(0, Some(1000)));
+    let mut saved = BytesMut::new();
+    state_snapshot::save(&log.map, &mut saved);
+    let loaded = state_snapshot::load(&mut saved.freeze()).unwrap();
+    assert_eq!(loaded, log.map);
+    assert_eq!(loaded.version_needed(), 3);
+    assert!(loaded.is_session_of("shop", 7) && !loaded.is_session_of("other", 7));
+
+    let lease = LeaseId(2);
+    assert_eq!(loaded.owner_of_lease(lease), Some(&"shop".into()));
+    log.apply(&Command::Claim(quorate_claims::Command::Close { lease }));
+    assert_eq!(log.map.owner_of_lease(lease), None);
+}

@@ -1,8 +1,10 @@
 //! Membership changes over gRPC.
 
 use super::KvService;
+use crate::backup::{HALF_RESTORED, is_half_restored};
 use crate::proto;
 use crate::spaces::in_minority;
+use crate::state::Map;
 use quorate::node::{Address, Incarnation, Joiner};
 use quorate::transport::Origin;
 use quorate::{ChangeError, MembersChange, NodeId};
@@ -13,6 +15,9 @@ use tonic::{Response, Status};
 
 /// A change that takes longer is answered as under way: the client asks again, and can tell how far it is.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time for which the status waits for the map. A member must report its status even if its replica is stuck.
+const MAP_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl KvService {
     /// See `ChangeMembers` in `kv.proto`.
@@ -26,6 +31,11 @@ impl KvService {
             remove: request.remove.into_iter().map(NodeId).collect(),
         };
         self.check_spaces_allow(&change)?;
+        for joiner in &change.add {
+            if let Some(why) = self.too_old(joiner, &self.map().await?) {
+                return Err(Status::failed_precondition(why));
+            }
+        }
         let changed = async {
             match request.under_way {
                 true => self.replica.wait_for_members_change(&change).await,
@@ -46,6 +56,27 @@ impl KvService {
                 voters: self.replica.voters().into_iter().map(|id| id.0).collect(),
             }),
         }
+    }
+
+    /// The reason why `joiner` could not read the log of `map`, if it is known to run too old a release.
+    fn too_old(&self, joiner: &Joiner, map: &Map) -> Option<String> {
+        let version = self.replica.node().transport().joiner_version(joiner)?;
+        (version < map.version_needed()).then(|| {
+            format!(
+                "the node that asks to become member {} runs an older release, which cannot read this cluster's log: \
+                 upgrade it first",
+                joiner.member.0
+            )
+        })
+    }
+
+    /// The map, if the status of this member depends on it.
+    pub(super) async fn map_for_status(&self) -> Option<Map> {
+        let leads = self.replica.status().role == quorate::RoleName::Leader;
+        if !leads && self.replica.node().joiners().is_empty() {
+            return None;
+        }
+        timeout(MAP_TIMEOUT, self.map()).await.ok()?.ok()
     }
 
     /// The client address of a member of the cluster, if this one has been removed from it; empty otherwise.
@@ -79,6 +110,7 @@ impl KvService {
     /// The response to `Status`, with the facts that travel as metadata.
     pub(super) fn with_details(
         &self,
+        map: Option<&Map>,
         status: proto::StatusResponse,
     ) -> Response<proto::StatusResponse> {
         let mut details = StatusDetails::default();
@@ -91,6 +123,15 @@ impl KvService {
         }
         for (peer, state) in self.replica.node().peer_states() {
             details.peer_states.insert(peer.0, state.to_string());
+        }
+        details.stalled = self.replica.node().stalled();
+        if let Some(map) = map {
+            let is_unfinished = status.leader == status.id && is_half_restored(map);
+            let why = is_unfinished.then(|| HALF_RESTORED.to_owned());
+            details.stalled.extend(why);
+            let joiners = self.replica.node().joiners().into_iter();
+            let refused = joiners.filter_map(|it| Some((it.member.0, self.too_old(&it, map)?)));
+            details.refused_joiners = refused.collect();
         }
         details.clock_ms = Some(crate::spaces::now_ms());
         if let Some(describe) = &self.describe {

@@ -2,7 +2,7 @@
 
 use super::levels::{LevelsService, bad_request};
 use super::{KvService, invalid};
-use crate::proto::kv_server::Kv;
+use crate::owners::Identify;
 use crate::proto::levels_server::Levels;
 use crate::proto::pipeline_available_response::Kind as Written;
 use crate::proto::pipeline_request::Kind as Asked;
@@ -106,17 +106,18 @@ impl KvService {
         &self,
         requests: Streaming<PipelineRequest>,
         filter: Option<PipelineFilter>,
+        client: Option<Identify>,
         cluster: Option<u64>,
     ) -> Responses {
         let (service, replica) = (Arc::new(self.clone()), self.replica.clone());
         let respond = move |request: PipelineRequest| {
-            let service = service.clone();
+            let (service, client) = (service.clone(), client.clone());
             let admission = filter.as_ref().and_then(|filter| (filter.0)(&request));
             async move {
                 let id = request.id;
                 let kind = Some(
                     service
-                        .answer(request, admission, cluster)
+                        .answer(request, admission, client, cluster)
                         .await
                         .unwrap_or_else(|status| Answered::Failure(failure(&status))),
                 );
@@ -134,6 +135,7 @@ impl KvService {
         &self,
         request: PipelineRequest,
         admission: Admission,
+        client: Option<Identify>,
         cluster: Option<u64>,
     ) -> Result<Answered, Status> {
         if let Some(admission) = admission {
@@ -143,8 +145,8 @@ impl KvService {
             Some(Asked::Write(write)) => {
                 // Gets have no numbers of a cluster, so they share the stream whatever its id.
                 quorate_client::cluster_id::compare(cluster, self.cluster_id())?;
-                let written = self.write(Request::new(write)).await?;
-                Ok(Answered::Write(written.into_inner()))
+                let written = self.write_for(client.as_ref(), write).await?;
+                Ok(Answered::Write(written))
             }
             Some(Asked::Get(get)) => Ok(Answered::Get(self.item(get, request.any_member).await?)),
             None => Err(invalid(Invalid::Missing("a write or a get"))),

@@ -1,0 +1,166 @@
+//! The clients that sessions and leases belong to, in a cluster with access rules.
+//!
+//! Their ids are easy to guess, so the owners are a part of the replicated [`Map`]: every leader knows them.
+
+use crate::state::{Map, Response};
+use imbl::{OrdMap, OrdSet};
+use quorate::{Index, Replica};
+use quorate_claims::{Answer, Command, LeaseId};
+use std::sync::Arc;
+
+/// The protocol version of the members that can read owners in the log.
+pub(crate) const VERSION: u32 = 3;
+
+/// The sessions that are remembered for each client, because the map is not notified when one expires. The limit is per
+/// client, so that no client can displace another's.
+const SESSIONS_MAX: usize = 65_536;
+
+/// Returns the name of a request's client. A layer that checks access puts it into the extensions of each call, and the
+/// service then stores that name with the sessions and leases that the call opens.
+#[derive(Clone)]
+pub struct Identify(Arc<dyn Fn() -> Arc<str> + Send + Sync>);
+
+impl Identify {
+    /// Calls `name` for each request, because the rules may change while a pipeline is open.
+    pub fn new(name: impl Fn() -> Arc<str> + Send + Sync + 'static) -> Self {
+        Identify(Arc::new(name))
+    }
+
+    pub(crate) fn name(&self) -> String {
+        (self.0)().to_string()
+    }
+}
+
+/// Whether all members can read owners in the log of `map`. From then on, each session that a client opens gets one.
+pub fn are_stored(replica: &Replica<Map>, map: &Map) -> bool {
+    map.extended.owners.in_use() || replica.node().members_below(VERSION).is_empty()
+}
+
+/// The owners of all sessions and leases that have one. A clone shares its parts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Owners {
+    /// A client keeps its entry for ever, even if its set is empty.
+    sessions: OrdMap<Arc<str>, OrdSet<u64>>,
+    leases: OrdMap<u64, Arc<str>>,
+}
+
+/// A command of the log: stores the owner of a session that was just opened, or opens a lease with its owner.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct OpenOwned {
+    #[prost(string, tag = "1")]
+    pub(crate) client: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) session: u64,
+    /// Set for a lease; `session` is then ignored.
+    #[prost(uint64, optional, tag = "3")]
+    pub(crate) lease_ttl_ms: Option<u64>,
+}
+
+/// One client's ids in a snapshot.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Owned {
+    #[prost(string, tag = "1")]
+    client: String,
+    #[prost(uint64, repeated, tag = "2")]
+    sessions: Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    leases: Vec<u64>,
+}
+
+impl Owners {
+    /// Whether the log has had an owner, which proves that all members can read them.
+    pub(crate) fn in_use(&self) -> bool {
+        !self.sessions.is_empty()
+    }
+
+    fn add_session(&mut self, client: &str, session: u64) {
+        let sessions = self.sessions.entry(client.into()).or_default();
+        sessions.insert(session);
+        if sessions.len() > SESSIONS_MAX {
+            sessions.remove_min();
+        }
+    }
+
+    pub(crate) fn save(&self) -> Vec<Owned> {
+        let owned = |(client, sessions): (&Arc<str>, &OrdSet<u64>)| {
+            let leases = self.leases.iter().filter(|(_, owner)| *owner == client);
+            Owned {
+                client: client.to_string(),
+                sessions: sessions.iter().copied().collect(),
+                leases: leases.map(|(lease, _)| *lease).collect(),
+            }
+        };
+        self.sessions.iter().map(owned).collect()
+    }
+
+    pub(crate) fn load(saved: Vec<Owned>) -> Self {
+        let mut owners = Owners::default();
+        for owned in saved {
+            let client: Arc<str> = owned.client.into();
+            let leases = owned.leases.into_iter();
+            owners.leases.extend(leases.map(|id| (id, client.clone())));
+            let sessions = owned.sessions.into_iter().collect();
+            owners.sessions.insert(client, sessions);
+        }
+        owners
+    }
+}
+
+impl Map {
+    /// Whether `client` has opened `session`.
+    #[doc(hidden)]
+    pub fn is_session_of(&self, client: &str, session: u64) -> bool {
+        let sessions = self.extended.owners.sessions.get(client);
+        sessions.is_some_and(|sessions| sessions.contains(&session))
+    }
+
+    /// The client that has opened `lease`, if that was stored.
+    #[doc(hidden)]
+    pub fn owner_of_lease(&self, lease: LeaseId) -> Option<&Arc<str>> {
+        self.extended.owners.leases.get(&lease.0)
+    }
+
+    pub(crate) fn apply_owned(&mut self, index: Index, open: &OpenOwned) -> Response {
+        let client = open.client.as_str();
+        let Some(ttl_ms) = open.lease_ttl_ms else {
+            self.extended.owners.add_session(client, open.session);
+            return Response::Written {
+                revision: 0,
+                existed: false,
+            };
+        };
+        let number = self.token_at(index);
+        let applied = self.claims_mut().apply(number, &Command::Open { ttl_ms });
+        let owners = &mut self.extended.owners;
+        owners.sessions.entry(client.into()).or_default();
+        if let Answer::Opened(LeaseId(lease)) = applied.answer {
+            owners.leases.insert(lease, client.into());
+        }
+        Response::Claimed(applied)
+    }
+
+    /// Forgets the owner of a lease that `command` has ended.
+    pub(crate) fn forget_owner(&mut self, command: &Command) {
+        if let Command::Close { lease } | Command::Expire { lease, .. } = command
+            && !self.claims().has(*lease)
+        {
+            self.extended.owners.leases.remove(&lease.0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_displaces_only_its_own_sessions() {
+        let mut map = Map::new();
+        map.extended.owners.add_session("quiet", 0);
+        for session in 1..=SESSIONS_MAX as u64 + 1 {
+            map.extended.owners.add_session("busy", session);
+        }
+        assert!(map.is_session_of("quiet", 0) && !map.is_session_of("busy", 0));
+        assert!(!map.is_session_of("busy", 1) && map.is_session_of("busy", 2));
+    }
+}

@@ -1,0 +1,57 @@
+//! Stores the [owners](crate::owners) of the sessions and leases that clients open.
+
+use super::KvService;
+use crate::extension::Extension;
+use crate::owners::{Identify, OpenOwned, are_stored};
+use crate::state::{Command, WriteOptions};
+use tonic::Status;
+
+impl KvService {
+    /// The name to store for `client`; `None` without access rules, and while a member could not read it.
+    async fn owner(&self, client: Option<&Identify>) -> Result<Option<String>, Status> {
+        let Some(client) = client else {
+            return Ok(None);
+        };
+        Ok(are_stored(&self.replica, &self.map().await?).then(|| client.name()))
+    }
+
+    /// Stores the owner of a session whose id the client has not received yet.
+    pub(super) async fn own_session(
+        &self,
+        client: Option<&Identify>,
+        session: u64,
+    ) -> Result<(), Status> {
+        let Some(client) = self.owner(client).await? else {
+            return Ok(());
+        };
+        let own = Extension::OpenOwned(OpenOwned {
+            client,
+            session,
+            lease_ttl_ms: None,
+        });
+        let owned = self
+            .replica
+            .apply(own.into_command(WriteOptions::default()));
+        // The client opens another session, and this one expires.
+        let retry = |error: quorate::RequestError| quorate_client::elsewhere(error.to_string(), "");
+        owned.await.map(drop).map_err(retry)
+    }
+
+    /// The command that opens a lease for `client`.
+    pub(super) async fn open_lease(
+        &self,
+        client: Option<&Identify>,
+        ttl_ms: u64,
+    ) -> Result<Command, Status> {
+        self.make_tokens_unique().await?;
+        let Some(client) = self.owner(client).await? else {
+            return Ok(Command::Claim(quorate_claims::Command::Open { ttl_ms }));
+        };
+        let open = Extension::OpenOwned(OpenOwned {
+            client,
+            session: 0,
+            lease_ttl_ms: Some(ttl_ms),
+        });
+        Ok(open.into_command(WriteOptions::default()))
+    }
+}
