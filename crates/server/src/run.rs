@@ -131,7 +131,7 @@ impl Server {
             async { clients_stopped.await.unwrap_or_default() },
         ));
         let (stop_worker, worker_stopped) = oneshot::channel::<()>();
-        let worker = tokio::spawn(run_sagas(self.worker, worker_stopped));
+        let worker = tokio::spawn(run_sagas(self.worker, node.clone(), worker_stopped));
         let report = self.report;
         report(self.config.ready_event());
 
@@ -178,8 +178,14 @@ impl Server {
     }
 }
 
-async fn run_sagas(worker: Option<Worker>, stop: oneshot::Receiver<()>) {
+async fn run_sagas(worker: Option<Worker>, node: Node, stop: oneshot::Receiver<()>) {
     let Some(worker) = worker else { return };
+    let report = move |error: Option<&quorate_coordination::Error>| {
+        let member = node.id().0;
+        let why = |error| format!("the saga worker of member {member} runs no sagas: {error}");
+        node.set_stalled("sagas", error.map(why));
+    };
+    let worker = worker.reporting_stalls(report.clone());
     let log = |name: &str, result: &RunResult| {
         match result {
             RunResult::Stuck(why) => {
@@ -192,6 +198,7 @@ async fn run_sagas(worker: Option<Worker>, stop: oneshot::Receiver<()>) {
     };
     if let Err(error) = worker.run(log, stop).await {
         tracing::error!("this member runs no more sagas: {error}");
+        report(Some(&error));
     }
 }
 

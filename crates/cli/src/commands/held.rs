@@ -8,8 +8,8 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_coordination::Session;
 use quorate_coordination::program::{Exit, Notice, Program};
+use quorate_coordination::{Error, Session};
 use quorate_kv::{Client, ClientOptions};
 use quorate_process::signals::Signals;
 use quorate_tool_support::{Failure, Outcome, runtime};
@@ -142,8 +142,14 @@ pub(super) async fn in_session(
 ) -> Result<Outcome, Failure> {
     let session = Session::open(store, ttl).await?;
     let ended = body(&session).await;
+    let why_over = session.why_over();
     close(session, ttl).await;
-    ended?.outcome()
+    match (ended?, why_over) {
+        (Ended::Lost, Error::Client(denial)) => {
+            Err(Failure::Cluster(format!("the session has ended: {denial}")))
+        }
+        (ended, _) => ended.outcome(),
+    }
 }
 
 /// Closes a session, without waiting long for a cluster that is unavailable.

@@ -120,7 +120,7 @@ impl Sagas {
     }
 
     fn token(&self) -> Result<Option<Token>, Error> {
-        let token = self.auth_token_file.as_ref().map(Token::read).transpose();
+        let token = self.auth_token_file.as_ref().map(Token::follow).transpose();
         token.map_err(|error| Error::Config(format!("sagas.auth_token_file: {error}")))
     }
 
@@ -136,17 +136,15 @@ impl Sagas {
         let participants = open("participant_tls", self.participant_tls.as_ref())?;
         let timeout = Duration::from_secs(self.timeout_seconds.into());
         let credentials = Credentials::new(cluster, self.token()?);
-        let store = Client::with_credentials(endpoints, ClientOptions::default(), credentials)
-            .map_err(|error| Error::Config(format!("sagas: {error}")))?;
+        let connect = move || {
+            Client::with_credentials(&endpoints, ClientOptions::default(), credentials.clone())
+        };
+        let store = connect().map_err(|error| Error::Config(format!("sagas: {error}")))?;
         let caller = Caller::new(self.attempts, timeout, participants);
         let allowed = Allowed::Origins(self.participants.clone().into());
         let ttl = Duration::from_secs(self.ttl_seconds.into());
-        Ok(Worker::new(
-            store,
-            caller.limited_to(&allowed),
-            ttl,
-            self.concurrency,
-        ))
+        let worker = Worker::new(store, caller.limited_to(&allowed), ttl, self.concurrency);
+        Ok(worker.reconnecting_by(connect))
     }
 }
 

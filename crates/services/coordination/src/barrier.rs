@@ -174,7 +174,7 @@ impl Barrier {
             let waited = self.session.plain_store().wait(Subject::Party(party));
             let answer = tokio::select! {
                 answer = waited => answer,
-                () = self.session.over() => return Err(Error::SessionOver),
+                () = self.session.over() => return Err(self.session.why_over()),
             };
             match answer {
                 Ok(Kind::Place(place)) => match Place::from(place) {

@@ -118,6 +118,11 @@ impl Retained {
 }
 
 impl Hold {
+    /// See [`Session::why_over`].
+    pub(crate) fn why_lost(&self) -> Error {
+        self.session.why_over()
+    }
+
     pub(crate) fn retain(&self) -> Retained {
         Retained(Arc::clone(&self.claim))
     }
@@ -151,7 +156,7 @@ impl Hold {
                     }));
                 }
                 ClaimStatus::None if session.remaining().is_zero() => {
-                    return Err(Error::SessionOver);
+                    return Err(session.why_over());
                 }
                 ClaimStatus::None => {
                     claim.is_open.store(false, Ordering::Relaxed);
@@ -238,7 +243,7 @@ async fn wait(session: &Session, id: ClaimId) -> Result<ClaimStatus, Error> {
         let waited = session.plain_store().wait(Subject::Claim(id.into()));
         let answer = tokio::select! {
             answer = waited => answer,
-            () = session.over() => return Err(Error::SessionOver),
+            () = session.over() => return Err(session.why_over()),
         };
         match answer {
             Ok(Kind::Claim(status)) => match ClaimStatus::from(status) {

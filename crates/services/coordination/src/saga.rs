@@ -31,6 +31,7 @@ use self::execution::{Attempt, Reply, Slot, encoded_as_started, execute};
 use crate::waiting::warn_if_long;
 use crate::{Error, Hold, LockRequest, Session};
 use bytes::Bytes;
+use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::client::{Client, ClientError};
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
@@ -149,6 +150,9 @@ async fn create(
             ClientError::Invalid(format!("the name of a saga has at most {most} bytes")).into(),
         );
     }
+    if place(name) == RESTORING {
+        return Err(ClientError::Invalid(format!("the name {name} is reserved")).into());
+    }
     let kept = StoredSaga {
         progress: Saga::new(u32::try_from(steps.len()).unwrap_or(u32::MAX)),
         steps,
@@ -182,7 +186,7 @@ async fn list_where(
     let mut start = Bytes::from(PREFIX);
     loop {
         let page = store.range(start, AFTER, 0).await?;
-        for item in &page.items {
+        for item in page.items.iter().filter(|item| !is_restore_mark(item)) {
             let name = String::from_utf8_lossy(&item.key[PREFIX.len()..]).into_owned();
             match read(&item.value) {
                 Ok(kept) => all.extend(wanted(&kept).then_some((name, kept))),

@@ -6,7 +6,7 @@ use crate::{Error, Hold, LockRequest};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_claims::{Answer, ClaimId, Command, LeaseId};
-use quorate_kv::client::{Client, ClientError};
+use quorate_kv::client::{Client, ClientError, is_denied};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +22,12 @@ const SIGNS: u32 = 4;
 
 /// A sign that was not answered is repeated after this time.
 const AGAIN: Duration = Duration::from_millis(100);
+
+/// A keep-alive that was denied is repeated after this time, since a new token or new rules may allow it.
+const AGAIN_IF_DENIED: Duration = Duration::from_millis(500);
+
+/// The refusal of a session's latest answered keep-alive by the access rules.
+type Denial = Arc<Mutex<Option<ClientError>>>;
 
 /// A session with the cluster. Cheap to clone; it ends when it is closed, or when all its clones and holds are dropped.
 ///
@@ -39,6 +45,7 @@ struct Inner {
     rounds: Mutex<BTreeMap<Bytes, u64>>,
     /// Until when the cluster keeps it, at least; zero once it has ended.
     until: watch::Sender<Duration>,
+    denial: Denial,
 }
 
 impl Session {
@@ -65,8 +72,10 @@ impl Session {
             numbers: AtomicU64::new(1),
             rounds: Mutex::default(),
             until,
+            denial: Denial::default(),
         });
-        tokio::spawn(give_signs(store, lease, ttl, inner.until.clone()));
+        let (until, denial) = (inner.until.clone(), inner.denial.clone());
+        tokio::spawn(give_signs(store, lease, ttl, until, denial));
         Ok(Session { inner })
     }
 
@@ -99,6 +108,13 @@ impl Session {
             // Short, since a timer stands still while the machine is suspended.
             let _ = timeout(left.min(AGAIN), until.changed()).await;
         }
+    }
+
+    /// The error for a session that is [over](Session::over): [`Error::Client`] with the refusal if access rules did not
+    /// allow its lease to be renewed, and [`Error::SessionOver`] otherwise.
+    pub fn why_over(&self) -> Error {
+        let denial = self.inner.denial.lock().clone();
+        denial.map_or(Error::SessionOver, Error::Client)
     }
 
     /// Ends the session at once, so that others need not wait for its lease to expire.
@@ -155,7 +171,7 @@ impl Session {
     /// Ends the session because the cluster reports that its lease has expired.
     pub(crate) fn expired(&self) -> Error {
         self.inner.until.send_replace(Duration::ZERO);
-        Error::SessionOver
+        self.why_over()
     }
 
     pub(crate) fn plain_store(&self) -> &Client {
@@ -177,7 +193,7 @@ impl Session {
             let changed = request();
             let answer = tokio::select! {
                 answer = changed => answer,
-                () = self.over() => return Err(Error::SessionOver),
+                () = self.over() => return Err(self.why_over()),
             };
             match answer {
                 Ok(Answer::NoLease) => return Err(self.expired()),
@@ -227,7 +243,13 @@ fn extended(until: Duration, now: Duration, renewed: Duration) -> Duration {
     if now < until { renewed } else { Duration::ZERO }
 }
 
-async fn give_signs(store: Client, lease: LeaseId, ttl: Duration, until: watch::Sender<Duration>) {
+async fn give_signs(
+    store: Client,
+    lease: LeaseId,
+    ttl: Duration,
+    until: watch::Sender<Duration>,
+    denial: Denial,
+) {
     let mut pause = ttl / SIGNS;
     loop {
         let mut ended = until.subscribe();
@@ -245,6 +267,7 @@ async fn give_signs(store: Client, lease: LeaseId, ttl: Duration, until: watch::
         pause = ttl / SIGNS;
         match timeout(left, store.keep_alive(lease)).await {
             Ok(Ok(true)) => {
+                *denial.lock() = None;
                 until.send_modify(|until| *until = extended(*until, now(), sent + trusted(ttl)));
             }
             Ok(Ok(false)) => {
@@ -253,6 +276,12 @@ async fn give_signs(store: Client, lease: LeaseId, ttl: Duration, until: watch::
                 );
                 until.send_replace(Duration::ZERO);
                 return;
+            }
+            Ok(Err(error)) if is_denied(&error) => {
+                if denial.lock().replace(error.clone()).is_none() {
+                    tracing::warn!("the session ends unless its lease can be renewed: {error}");
+                }
+                pause = pause.min(AGAIN_IF_DENIED);
             }
             Ok(Err(error)) => {
                 tracing::debug!("cannot renew the session's lease: {error}");

@@ -1,5 +1,7 @@
 //! Members and a collector with access rules.
 
+mod owners;
+
 use bytes::Bytes;
 use quorate_certificates::Authority;
 use quorate_client::is_denied;

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kv::Expected;
+use quorate_kv::backup::{RESTORING, is_restore_mark};
+use quorate_kv::client::is_denied;
 use quorate_saga::Saga;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -21,6 +24,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const ASKED_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The time for which a participant can postpone one step or compensation.
 const POSTPONED_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// The interval at which a saga checks whether the restore of a backup is complete.
+const RESTORE_POLL: Duration = Duration::from_millis(250);
 
 /// One request for a step or its compensation.
 pub struct Attempt<'a> {
@@ -183,27 +189,107 @@ pub(super) async fn execute(
     hold: &Hold,
     name: &str,
     participants: &impl Participants,
-    is_new: bool,
+    mut is_new: bool,
     mut slot: Slot,
 ) -> Result<RunResult, Error> {
-    let store = hold.store();
-    let Some(item) = store.get(place(name)).await? else {
-        return Ok(RunResult::Unknown);
+    loop {
+        if let Some(result) = execute_stored(hold, name, participants, is_new, &mut slot).await? {
+            return Ok(result);
+        }
+        is_new = false;
+        tokio::select! {
+            biased;
+            () = hold.lost() => return Err(hold.why_lost()),
+            waited = wait_for_restore(hold, name) => waited?,
+        }
+    }
+}
+
+/// Whether a backup is being restored. A client that may run only some sagas cannot find out.
+async fn is_restoring(hold: &Hold) -> Result<bool, Error> {
+    match hold.store().get(RESTORING).await {
+        Err(error) if is_denied(&error) => Ok(false),
+        mark => Ok(mark?.is_some_and(|item| is_restore_mark(&item))),
+    }
+}
+
+async fn wait_for_restore(hold: &Hold, name: &str) -> Result<(), Error> {
+    let mut warned = false;
+    while is_restoring(hold).await? {
+        if !std::mem::replace(&mut warned, true) {
+            tracing::warn!("saga {name} waits until the restore of a backup is complete");
+        }
+        sleep(RESTORE_POLL).await;
+    }
+    Ok(())
+}
+
+/// The key of a saga, at the revision that its runner has last read or written. A restore does not take the saga's lock,
+/// so the runner must notice that the key was replaced.
+struct Place<'a> {
+    hold: &'a Hold,
+    key: String,
+    revision: u64,
+}
+
+impl Place<'_> {
+    /// Stores `value`, unless the key was replaced.
+    async fn update(&mut self, value: Vec<u8>) -> Result<bool, Error> {
+        let (store, expected) = (self.hold.store(), Expected::Revision(self.revision));
+        let swapped = store.compare_and_swap(self.key.clone(), expected, value);
+        let revision = swapped.await?.revision;
+        self.revision = revision.unwrap_or(self.revision);
+        Ok(revision.is_some())
+    }
+
+    /// Whether a restore has begun, or a whole one has replaced the key.
+    async fn is_outdated(&self) -> Result<bool, Error> {
+        let item = self.hold.store().get(self.key.clone()).await?;
+        Ok(item.is_none_or(|item| item.revision != self.revision)
+            || is_restoring(self.hold).await?)
+    }
+}
+
+/// Reads a saga and runs it. Returns `None` if a restore has begun or the saga's key was replaced.
+async fn execute_stored(
+    hold: &Hold,
+    name: &str,
+    participants: &impl Participants,
+    is_new: bool,
+    slot: &mut Slot,
+) -> Result<Option<RunResult>, Error> {
+    let item = hold.store().get(place(name)).await?;
+    // This comes second, because a restore that has written the key has set its mark before.
+    if is_restoring(hold).await? {
+        return Ok(None);
+    }
+    let Some(item) = item else {
+        return Ok(Some(RunResult::Unknown));
+    };
+    let (key, revision) = (place(name), item.revision);
+    let mut stored = Place {
+        hold,
+        key,
+        revision,
     };
     let mut kept = read(&item.value)?;
     let mark: Mark = serde_json::from_slice(&item.value).unwrap_or_default();
     let is_untouched = !mark.started && kept.progress == Saga::new(kept.progress.steps());
-    if is_untouched && kept.stuck.is_none() && kept.progress.next().is_ok() {
-        store.put(place(name), encoded_as_started(&kept)).await?;
+    if is_untouched
+        && kept.stuck.is_none()
+        && kept.progress.next().is_ok()
+        && !stored.update(encoded_as_started(&kept)).await?
+    {
+        return Ok(None);
     }
     let mut is_resumed = !is_new && !is_untouched;
     loop {
         if let Some(why) = kept.stuck {
-            return Ok(RunResult::Stuck(why));
+            return Ok(Some(RunResult::Stuck(why)));
         }
         let next = match kept.progress.next() {
             Ok(next) => next,
-            Err(end) => return Ok(RunResult::Ended(end)),
+            Err(end) => return Ok(Some(RunResult::Ended(end))),
         };
         let (Next::Do(number) | Next::Undo(number)) = next;
         let step = kept.steps.get(number as usize).map_or("", String::as_str);
@@ -223,14 +309,20 @@ pub(super) async fn execute(
                 }
                 match retries.decide(reply, next, Instant::now()) {
                     Decision::Retry(pause) => slot.pause(pause).await,
-                    decision => return decision,
+                    decision => return Ok::<_, Error>(Some(decision)),
+                }
+                if stored.is_outdated().await? {
+                    return Ok(None);
                 }
             }
         };
         let decision = tokio::select! {
             biased;
-            () = hold.lost() => return Err(Error::SessionOver),
-            decision = requests => decision,
+            () = hold.lost() => return Err(hold.why_lost()),
+            decision = requests => decision?,
+        };
+        let Some(decision) = decision else {
+            return Ok(None);
         };
         match (decision, next) {
             (Decision::Done, _) => kept.progress.succeeded(next),
@@ -246,7 +338,10 @@ pub(super) async fn execute(
             }
             (Decision::Retry(_), _) => continue,
         }
-        store.put(place(name), encoded(&kept)).await?;
+        let has_more = kept.stuck.is_none() && kept.progress.next().is_ok();
+        if !stored.update(encoded(&kept)).await? || has_more && is_restoring(hold).await? {
+            return Ok(None);
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kv::client::is_denied;
 use quorate_kv::{Client, ClientError};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet, yield_now};
@@ -20,6 +21,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before a new session is opened.
 const RECONNECT: Duration = Duration::from_millis(500);
 
+/// The time after which a worker that was denied counts as working again. It may have the right to read sagas but not to
+/// run them, which shows only when it tries.
+const PROBATION: Duration = Duration::from_secs(2);
+
 /// The limit on a worker's sagas, including those that wait to retry. Each is a claim, and a lease has at most 1024.
 const SAGAS_MAX: usize = 1000;
 
@@ -29,7 +34,12 @@ pub struct Worker {
     caller: Caller,
     ttl: Duration,
     concurrency: u16,
+    reconnect: Option<Box<Connect>>,
+    report_stall: Box<ReportStall>,
 }
+
+type Connect = dyn Fn() -> Result<Client, ClientError> + Send + Sync;
+type ReportStall = dyn Fn(Option<&Error>) + Send + Sync;
 
 /// Why work in a session has ended.
 enum Ended<E> {
@@ -58,6 +68,31 @@ impl Worker {
             caller: caller.with_own_programs(),
             ttl,
             concurrency,
+            reconnect: None,
+            report_stall: Box::new(|_| {}),
+        }
+    }
+
+    /// Replaces the client by the result of `connect` after access was denied. An open connection keeps the certificate
+    /// that it began with, so only a new one presents a renewed certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reconnecting_by(
+        self,
+        connect: impl Fn() -> Result<Client, ClientError> + Send + Sync + 'static,
+    ) -> Self {
+        let reconnect = Some(Box::new(connect) as Box<Connect>);
+        Worker { reconnect, ..self }
+    }
+
+    /// Calls `report` with the error when the worker is denied or cannot open a session, and with `None` when it works.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reporting_stalls(self, report: impl Fn(Option<&Error>) + Send + Sync + 'static) -> Self {
+        let report_stall = Box::new(report);
+        Worker {
+            report_stall,
+            ..self
         }
     }
 
@@ -95,20 +130,45 @@ impl Worker {
         current: &mut Option<Session>,
         report: &impl Fn(&str, &RunResult) -> Result<(), E>,
     ) -> E {
-        let mut warned = false;
+        let mut store = self.store.clone();
+        let (mut warned, mut was_denied) = (false, false);
         loop {
-            let Err(ended) = match Session::open(&self.store, self.ttl).await {
+            let Err(ended) = match Session::open(&store, self.ttl).await {
                 Ok(session) => {
-                    warned = false;
-                    self.work_in(current.insert(session), report).await
+                    let recovered = async {
+                        if was_denied {
+                            sleep(PROBATION).await;
+                        }
+                        warned = false;
+                        (self.report_stall)(None);
+                        std::future::pending().await
+                    };
+                    tokio::select! {
+                        ended = self.work_in(&store, current.insert(session), report) => ended,
+                        never = recovered => never,
+                    }
                 }
-                Err(error) => Err(error.into()),
+                Err(error) => {
+                    (self.report_stall)(Some(&error));
+                    Err(error.into())
+                }
             };
+            was_denied = matches!(&ended, Ended::Cluster(Error::Client(error)) if is_denied(error));
             match ended {
                 Ended::Report(error) => return error,
                 Ended::Cluster(
                     error @ Error::Client(ClientError::Endpoint { .. } | ClientError::Invalid(_)),
                 ) => return error.into(),
+                Ended::Cluster(error) if was_denied => {
+                    if !warned {
+                        tracing::warn!(
+                            "sagas wait until this worker is allowed to run them: {error}"
+                        );
+                    }
+                    (self.report_stall)(Some(&error));
+                    let connected = self.reconnect.as_ref().and_then(|connect| connect().ok());
+                    store = connected.unwrap_or(store);
+                }
                 Ended::Cluster(error) if warned => tracing::debug!("sagas still wait: {error}"),
                 Ended::Cluster(error) => {
                     tracing::warn!("sagas wait until the cluster answers: {error}")
@@ -125,10 +185,11 @@ impl Worker {
     /// Runs pending sagas until the session or the connection is lost.
     async fn work_in<E>(
         &self,
+        store: &Client,
         session: &Session,
         report: &impl Fn(&str, &RunResult) -> Result<(), E>,
     ) -> Result<Infallible, Ended<E>> {
-        let mut pending = Pending::watch(&self.store).await?;
+        let mut pending = Pending::watch(store).await?;
         let mut tasks = JoinSet::new();
         let mut warned = false;
         let mut running = BTreeSet::new();
@@ -176,7 +237,7 @@ impl Worker {
                         Err(error) => return Err(error.into()),
                     }
                 }
-                () = session.over() => return Err(Error::SessionOver.into()),
+                () = session.over() => return Err(session.why_over().into()),
             }
         }
     }
