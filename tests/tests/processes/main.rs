@@ -43,6 +43,7 @@ mod process;
 mod python_client;
 mod rebuilt;
 mod registers;
+mod restores;
 mod retention;
 mod returning;
 mod sagas;

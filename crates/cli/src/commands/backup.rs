@@ -8,7 +8,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorate::SalvageError;
 use quorate_admin::Cluster;
 use quorate_admin::backup::{
-    self, BackupError, Contents, Groups, Restore, Restored, Scope, Source,
+    self, BackupError, Conflict, Contents, Groups, Restore, Restored, Scope, Source,
+    is_standard_output,
 };
 use quorate_kv::{Client, ClientOptions};
 use quorate_server::{AVAILABLE, Config, FEED, KV, REGISTERS};
@@ -33,8 +34,8 @@ A backup contains the key-value store with its key spaces, the registers, and th
 contain the transaction stores, locks, keys with a time to live or a lease, or state machines that a program has added.
 
 `restore` writes into a running cluster, usually a new one; stop its clients first. An interrupted restore continues when it is
-run again. If the cluster has other data than the file, nothing is written and the exit status is 1. Files of
-`quorate kv snapshot save` are accepted too.
+run again, and sagas wait until it is complete. If the cluster has other data than the file, nothing is written and the exit
+status is 1. Files of `quorate kv snapshot save` are accepted too.
 
 Examples:
   quorate backup save monday
@@ -46,7 +47,7 @@ Examples:
 enum Request {
     /// Save the key-value store, the registers and the feed in a file.
     Save {
-        /// The backup file; an existing one is replaced once the new one is complete.
+        /// The backup file; an existing one is replaced once the new one is complete. `-` is standard output.
         file: PathBuf,
         /// Read the data directory of the stopped member that has this configuration, without any cluster.
         #[arg(long, value_name = "CONFIG")]
@@ -62,7 +63,7 @@ enum Request {
     },
     /// Check the integrity of a file, and print a summary.
     Status {
-        /// The file.
+        /// The file; `-` is standard input.
         file: PathBuf,
     },
 }
@@ -117,6 +118,7 @@ impl BackupArgs {
         contents: &Contents,
         restored: Option<&Restored>,
     ) -> Result<Outcome, Failure> {
+        let is_taken = matches!(self.request, Request::Save { .. }) && is_standard_output(file);
         let (keys, revision) = (contents.store.keys, contents.store.revision);
         let (file, registers, messages) = (file.display(), contents.registers, contents.messages);
         let mut line = format!(
@@ -128,7 +130,7 @@ impl BackupArgs {
             "keys": keys,
             "registers": registers,
             "messages": messages,
-            "left_out": contents.scope.left_out(),
+            "left_out": contents.left_out(),
         });
         if contents.spaces > 0 {
             let (spaces, values) = (contents.spaces, contents.available_values);
@@ -152,10 +154,14 @@ impl BackupArgs {
             object["deleted"] = done.deleted.into();
             object["skipped"] = done.skipped.iter().map(ToString::to_string).collect();
         }
-        print(&match self.client.json {
+        let summary = match self.client.json {
             true => object.to_string(),
             false => line,
-        })?;
+        };
+        match is_taken {
+            true => eprintln!("{summary}"),
+            false => print(&summary)?,
+        }
         Ok(Outcome::Holds)
     }
 }
@@ -178,7 +184,7 @@ pub(super) async fn save(
     let saved = backup::save(&source, scope, file, &|done, all| show(&bar, done, all)).await;
     bar.finish_and_clear();
     let contents = saved.map_err(failure)?;
-    name_left_out(scope);
+    name_left_out(&contents);
     if member.is_some() {
         eprintln!("quorate: writes that reached only other members are not in the file either");
     }
@@ -195,14 +201,18 @@ pub(super) async fn restore(
         .apply(file, &|done, all| show(&bar, done, all))
         .await;
     bar.finish_and_clear();
-    if let Err(error @ BackupError::Differs(_)) = &restored {
+    if let Err(error @ BackupError::Differs(conflict)) = &restored {
+        let first = match conflict {
+            Conflict::Unreached(..) => "start them",
+            _ => "restore into a new cluster",
+        };
         eprintln!(
-            "quorate: {error}; restore into a new cluster, or delete and overwrite the keys of this one with --replace"
+            "quorate: {error}; {first}, or delete and overwrite the keys of this cluster with --replace"
         );
         return Ok(None);
     }
     let restored = restored.map_err(failure)?;
-    name_left_out(restored.contents.scope);
+    name_left_out(&restored.contents);
     for conflict in &restored.skipped {
         eprintln!("quorate: not restored: {conflict}");
     }
@@ -217,13 +227,16 @@ pub(super) async fn restore(
 /// Verifies a file.
 pub(super) fn inspect(file: &Path) -> Result<Contents, Failure> {
     let contents = backup::inspect(file).map_err(failure)?;
-    name_left_out(contents.scope);
+    name_left_out(&contents);
     Ok(contents)
 }
 
-fn name_left_out(scope: Scope) {
-    eprintln!("quorate: not in the file: {}", scope.left_out().join("; "));
-    if scope != Scope::All {
+fn name_left_out(contents: &Contents) {
+    eprintln!(
+        "quorate: not in the file: {}",
+        contents.left_out().join("; ")
+    );
+    if contents.scope != Scope::All {
         eprintln!("quorate: to save registers and the feed too, use quorate backup save");
     }
 }
@@ -252,6 +265,8 @@ fn failure(error: BackupError) -> Failure {
         } => Failure::local(format!("{action} {}", path.display()))(source),
         BackupError::Client(error) => error.into(),
         BackupError::IsDirectory(_)
+        | BackupError::IsTerminal
+        | BackupError::NotRegular(_)
         | BackupError::WouldNarrow(_)
         | BackupError::Salvage(SalvageError::Unsupported(_)) => Failure::usage(error.to_string()),
         BackupError::Salvage(SalvageError::Nothing { data, group: KV }) => Failure::fault(format!(

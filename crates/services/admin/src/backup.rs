@@ -12,10 +12,12 @@ mod keys;
 mod restore;
 mod save;
 mod spaces;
+mod target;
 
 pub use file::inspect;
 pub use restore::{Restore, Restored};
 pub use save::{Groups, Source, save};
+pub use target::is_standard_output;
 
 use std::io;
 use std::path::PathBuf;
@@ -37,6 +39,8 @@ pub enum Scope {
     KeyValueStore,
 }
 
+const LEASED: &str = "locks and keys with a time to live or a lease";
+
 impl Scope {
     /// Descriptions of the data that a file of this scope lacks.
     pub fn left_out(self) -> &'static [&'static str] {
@@ -44,7 +48,7 @@ impl Scope {
             "registers",
             "the feed",
             "the stores for transactions",
-            "locks and keys with a time to live or a lease",
+            LEASED,
             "state machines that a program has added",
         ];
         match self {
@@ -74,6 +78,23 @@ pub struct Contents {
     pub available_values: u64,
     /// The number of members whose latest writes in available key spaces may be missing, because the backup did not reach them.
     pub unreached: u64,
+    /// The number of keys that were left out because they had a time to live or a lease; `None` if the file does not
+    /// record it.
+    pub expiring: Option<u64>,
+}
+
+impl Contents {
+    /// Like [`Scope::left_out`], with the number of the keys that are missing.
+    pub fn left_out(&self) -> Vec<String> {
+        let counted = |what: &&str| match self.expiring {
+            _ if *what != LEASED => (*what).to_owned(),
+            None => format!("{LEASED}, if there were any"),
+            Some(0) => "locks".to_owned(),
+            Some(1) => "locks, and 1 key with a time to live or a lease".to_owned(),
+            Some(keys) => format!("locks, and {keys} keys with a time to live or a lease"),
+        };
+        self.scope.left_out().iter().map(counted).collect()
+    }
 }
 
 /// Receives the number of keys that are done and their total, while the key-value store is saved or restored.
@@ -98,6 +119,14 @@ pub enum Conflict {
     /// The cluster cannot have the file's key space with this prefix, for this reason.
     #[error("the definition of the key space {}: {}", printable(.0), .1)]
     ImpossibleSpace(Bytes, String),
+    /// These members may have writes in the available key space with this prefix, and did not send them.
+    #[error("members that were not reached may have other writes in the key space {}: {}", printable(.0), list(.1))]
+    Unreached(Bytes, Vec<u32>),
+}
+
+fn list(members: &[u32]) -> String {
+    let ids = members.iter().map(|id| format!("member {id}"));
+    ids.collect::<Vec<_>>().join(", ")
 }
 
 /// Why a backup was not saved, read or restored.
@@ -125,6 +154,15 @@ pub enum BackupError {
     /// The path to save to is a directory.
     #[error("{} is a directory: name a file", .0.display())]
     IsDirectory(PathBuf),
+    /// The path to save to is a terminal.
+    #[error("a backup is not written to a terminal: name a file, or redirect standard output")]
+    IsTerminal,
+    /// The file to restore is a pipe or standard input.
+    #[error("{} is not a regular file, and a restore reads its backup several times: copy it to a file first", .0.display())]
+    NotRegular(PathBuf),
+    /// The cluster is not saved, because it has only a part of an earlier backup.
+    #[error("nothing is saved, because {}", quorate_kv::backup::HALF_RESTORED)]
+    HalfRestored,
     /// A backup of the key-value store alone would replace this backup of all services.
     #[error("{} is a backup of all services, whose registers and feed would be lost: name another file", .0.display())]
     WouldNarrow(PathBuf),
@@ -152,6 +190,12 @@ pub enum BackupError {
     /// A write failed. Repeating the restore continues it.
     #[error("the restore is not complete, run it again to continue: {0}")]
     Incomplete(ClientError),
+    /// The member at this address has not received all values of the available key spaces. Repeating the restore
+    /// continues it.
+    #[error(
+        "the restore is not complete, run it again to continue: the member at {0} lacks values of AP key spaces"
+    )]
+    NotReplicated(String),
 }
 
 impl BackupError {
@@ -164,15 +208,24 @@ impl BackupError {
     }
 }
 
+/// Asks for the status of a cluster that must have a majority.
+async fn survey(
+    cluster: &crate::Cluster,
+    timeout: std::time::Duration,
+) -> Result<crate::Survey, BackupError> {
+    let survey = crate::Survey::take(cluster, timeout.min(crate::STATUS_TIMEOUT)).await?;
+    match survey.not_founded().or(survey.too_few("majority")) {
+        Some(why) => Err(BackupError::Unavailable(why)),
+        None => Ok(survey),
+    }
+}
+
 /// Connects to all members that answer, not only to the endpoints.
 async fn connect(
     cluster: &crate::Cluster,
     timeout: std::time::Duration,
 ) -> Result<(quorate_register::Client, quorate_feed::Client), BackupError> {
-    let survey = crate::Survey::take(cluster, timeout.min(crate::STATUS_TIMEOUT)).await?;
-    if let Some(why) = survey.not_founded().or(survey.too_few("majority")) {
-        return Err(BackupError::Unavailable(why));
-    }
+    let survey = survey(cluster, timeout).await?;
     let answering = survey.members.iter().filter(|seen| seen.answer.is_ok());
     let addresses = answering.map(|seen| &seen.address);
     let options = quorate_client::ClientOptions {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use quorate_admin::Cluster;
-use quorate_admin::backup::{Restore, Scope, Source};
+use quorate_admin::backup::{Restore, Scope, Source, is_standard_output};
 use quorate_kv::Client;
 use quorate_tool_support::{Failure, Outcome};
 
@@ -19,7 +19,7 @@ pub(super) enum Snapshot {
     /// Save all keys and values, as they are at one moment, in a file. Keys with a time to live or a lease are left out, and
     /// so are registers and the feed: see `quorate backup`.
     Save {
-        /// The backup file; an existing one is replaced once the new one is complete.
+        /// The backup file; an existing one is replaced once the new one is complete. `-` is standard output.
         file: PathBuf,
         #[command(flatten)]
         readers: Readers,
@@ -37,7 +37,7 @@ pub(super) enum Snapshot {
     },
     /// Check the integrity of a file, and print a summary.
     Status {
-        /// The file.
+        /// The file; `-` is standard input.
         file: PathBuf,
     },
 }
@@ -66,6 +66,10 @@ impl Snapshot {
                     eprintln!(
                         "quorate: key spaces and the keys of AP spaces are saved only by quorate backup save"
                     );
+                }
+                if is_standard_output(&file) {
+                    eprintln!("quorate: saved; keys: {}", saved.store.keys);
+                    return Ok(Outcome::Holds);
                 }
                 printer.snapshot("saved", &file, saved.store)
             }

@@ -14,9 +14,13 @@
 //! One of kind 3 has no name, and its value is an upper bound on the cluster's fencing tokens (8 bytes). One of kind 4
 //! has no name and the definition of a key space. One of kind 5 is a key of an available space and one of its values. One
 //! of kind 6 has no name and no value, and stands for a member that was not reached for those keys.
+//!
+//! The number of keys that were left out for their leases is an entry of kind 3 before the one with the tokens, with the
+//! highest bit set. Release 0.3 refuses unknown kinds but uses only the last entry of this one, so it reads such files.
 
 use std::fs::File;
 use std::io::{self, BufReader, Chain, Cursor, Read, Write};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -39,6 +43,9 @@ const SPACE: u8 = 4;
 const VALUE: u8 = 5;
 const UNREACHED: u8 = 6;
 
+/// Marks an entry of the kind [`TOKEN`] that counts keys. No token is this high.
+const EXPIRING_BIT: u64 = 1 << 63;
+
 /// The longest encoded value of an available space, or definition of a space.
 const ENCODED_BYTES_MAX: usize = 8 << 20;
 
@@ -53,6 +60,8 @@ pub(super) enum Entry {
     Space(Space),
     Value(SavedValue),
     Unreached,
+    /// The number of keys that were left out because they end with a lease.
+    Expiring(u64),
 }
 
 /// Writes the part of a file that precedes the key-value store.
@@ -74,6 +83,7 @@ impl<W: Write> Writer<W> {
             Entry::Register(key, value) => (REGISTER, &key[..], &value[..]),
             Entry::Message(author, body) => (MESSAGE, author.as_bytes(), &body[..]),
             Entry::Token(token) => (TOKEN, &[][..], &token.to_le_bytes()[..]),
+            Entry::Expiring(keys) => (TOKEN, &[][..], &(keys | EXPIRING_BIT).to_le_bytes()[..]),
             Entry::Space(space) => (SPACE, &[][..], &space.to_bytes()[..]),
             Entry::Value(value) => (VALUE, &value.key[..], &value.version[..]),
             Entry::Unreached => (UNREACHED, &[][..], &[][..]),
@@ -149,7 +159,10 @@ impl<R: Read> Reader<R> {
             [TOKEN] => {
                 let token = self.pair(0, size_of::<u64>())?.1.try_into();
                 let token = token.map_err(|_| SnapshotError::Damaged("a token is too short"))?;
-                Ok(Some(Entry::Token(u64::from_le_bytes(token))))
+                Ok(Some(match u64::from_le_bytes(token) {
+                    token if token < EXPIRING_BIT => Entry::Token(token),
+                    marked => Entry::Expiring(marked - EXPIRING_BIT),
+                }))
             }
             [SPACE] => {
                 let space = Space::from_bytes(&self.pair(0, ENCODED_BYTES_MAX)?.1);
@@ -189,6 +202,7 @@ impl<R: Read> Reader<R> {
     fn check(mut self) -> Result<Contents, SnapshotError> {
         let (mut registers, mut messages, mut token) = (0, 0, 0);
         let (mut spaces, mut available_values, mut unreached) = (0, 0, 0);
+        let mut expiring = None;
         while let Some(entry) = self.next_entry()? {
             match entry {
                 Entry::Register(..) => registers += 1,
@@ -197,6 +211,7 @@ impl<R: Read> Reader<R> {
                 Entry::Space(_) => spaces += 1,
                 Entry::Value(_) => available_values += 1,
                 Entry::Unreached => unreached += 1,
+                Entry::Expiring(keys) => expiring = Some(keys),
             }
         }
         Ok(Contents {
@@ -208,6 +223,7 @@ impl<R: Read> Reader<R> {
             spaces,
             available_values,
             unreached,
+            expiring,
         })
     }
 
@@ -249,7 +265,11 @@ pub(super) type FileReader = Reader<BufReader<File>>;
 pub(super) type StoreReader = SnapshotReader<Rewound<BufReader<File>>>;
 
 pub(super) fn open(path: &Path) -> Result<FileReader, BackupError> {
-    let file = File::open(path).map_err(BackupError::io("reading", path))?;
+    let file = match path == Path::new("-") {
+        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        false => File::open(path),
+    };
+    let file = file.map_err(BackupError::io("reading", path))?;
     Reader::new(BufReader::with_capacity(BUFFER_BYTES, file)).map_err(unreadable(path))
 }
 
@@ -263,7 +283,7 @@ pub(super) fn unreadable(path: &Path) -> impl FnOnce(SnapshotError) -> BackupErr
     }
 }
 
-/// Verifies a whole backup file of either [`Scope`], and returns its summary.
+/// Verifies a whole backup file of either [`Scope`], and returns its summary. `-` is standard input.
 ///
 /// # Errors
 ///
@@ -299,7 +319,8 @@ mod tests {
         let entry = prop_oneof![
             (bytes(), bytes()).prop_map(|(key, value)| Entry::Register(key, value)),
             ("\\PC{0,4}", bytes()).prop_map(|(author, body)| Entry::Message(author, body)),
-            any::<u64>().prop_map(Entry::Token),
+            (0..EXPIRING_BIT).prop_map(Entry::Token),
+            (0..EXPIRING_BIT).prop_map(Entry::Expiring),
         ];
         prop::collection::vec(entry, 0..5)
     }
@@ -314,7 +335,7 @@ mod tests {
             let read: Vec<_> = std::iter::from_fn(|| reader.next_entry().unwrap()).collect();
             prop_assert_eq!(&read, &entries);
             let contents = check(&file).unwrap();
-            let data = entries.iter().filter(|entry| !matches!(entry, Entry::Token(_)));
+            let data = entries.iter().filter(|entry| !matches!(entry, Entry::Token(_) | Entry::Expiring(_)));
             prop_assert_eq!(contents.registers + contents.messages, data.count() as u64);
             prop_assert_eq!(contents.store.revision, 9);
         }

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use bytes::Bytes;
+use futures_util::{TryStreamExt, stream};
+use quorate_kv::backup::{RESTORING, SnapshotError};
 use quorate_kv::client::key_after;
 use quorate_kv::{Client, Expected, Item};
 use tokio::task::JoinSet;
@@ -21,6 +23,24 @@ pub(super) async fn check(client: &Client, path: &Path) -> Result<(), BackupErro
         }
     }
     Ok(())
+}
+
+/// Sets every key of the file again, which detaches it from a lease that it has got since the backup.
+pub(super) async fn rewrite(client: &Client, path: &Path) -> Result<(), BackupError> {
+    let mut file = open(path)?.into_store().map_err(unreadable(path))?;
+    let items = std::iter::from_fn(|| next_saved(&mut file).map_err(unreadable(path)).transpose());
+    let put = |item| carry_out(client.clone(), Step::Overwrite(item), true);
+    stream::iter(items)
+        .try_for_each_concurrent(REQUESTS_AHEAD, put)
+        .await
+}
+
+/// The next item of the file. A backup of an earlier release or of a stopped member may have the mark of a restore.
+fn next_saved(file: &mut StoreReader) -> Result<Option<Item>, SnapshotError> {
+    match file.next_item()? {
+        Some(item) if item.key == RESTORING => file.next_item(),
+        item => Ok(item),
+    }
 }
 
 /// Makes the store match the file, and returns the numbers of keys that were written and deleted.
@@ -139,10 +159,10 @@ impl<'c> Merge<'c> {
 
     async fn next(&mut self) -> Result<Option<Step>, BackupError> {
         if self.saved.is_none() {
-            self.saved = self.file.next_item().map_err(unreadable(self.path))?;
+            self.saved = next_saved(&mut self.file).map_err(unreadable(self.path))?;
             self.read += u64::from(self.saved.is_some());
         }
-        if self.stored.is_none() {
+        while self.stored.is_none() && (self.start.is_some() || !self.page.is_empty()) {
             // Keys that are written meanwhile sort before the next page.
             if self.page.is_empty()
                 && let Some(start) = self.start.take()
@@ -152,7 +172,7 @@ impl<'c> Merge<'c> {
                 self.start = last.map(|last| key_after(&last.key));
                 self.page = page.items.into();
             }
-            self.stored = self.page.pop_front();
+            self.stored = self.page.pop_front().filter(|item| item.key != RESTORING);
         }
         Ok(Step::next(&mut self.saved, &mut self.stored))
     }

@@ -1,6 +1,7 @@
 //! Restoring a backup into a running cluster.
 //!
-//! A restore skips data that is already there, so it can be interrupted and repeated.
+//! A restore skips data that is already there, so it can be interrupted and repeated. From its first write until its
+//! last one, the store has a mark that makes sagas wait and shows in the cluster's status.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use quorate_feed::{BODY_BYTES_MAX, Message, REQUEST_BYTES_MAX};
+use quorate_kv::backup::{HALF_RESTORED, RESTORING};
 use quorate_kv::client::{ClientError, is_not_upgraded};
 use quorate_register::Held;
 use tokio::time::{Instant, sleep};
@@ -72,6 +74,10 @@ impl<'r> Restore<'r> {
     ///
     /// See [`BackupError`]. Nothing is written if the file is not intact, or the cluster has other data.
     pub async fn apply(&self, path: &Path, report: Report<'_>) -> Result<Restored, BackupError> {
+        let is_stream = |found: std::fs::Metadata| !found.is_file() && !found.is_dir();
+        if path == Path::new("-") || path.metadata().is_ok_and(is_stream) {
+            return Err(BackupError::NotRegular(path.to_owned()));
+        }
         let contents = inspect(path)?;
         let others = match contents.scope {
             Scope::All => Some(connect(self.cluster, self.timeout).await?),
@@ -93,7 +99,7 @@ impl<'r> Restore<'r> {
         if !self.replace {
             keys::check(self.store, path).await?;
         }
-        let spaces = SavedSpaces::read(self.store, path)?;
+        let spaces = SavedSpaces::read(self.cluster, self.store, self.timeout, path)?;
         // A file of the key-value store alone says nothing about spaces.
         let differing = match contents.scope {
             Scope::All => spaces.differing().await?,
@@ -104,9 +110,19 @@ impl<'r> Restore<'r> {
         }
 
         let not_raised = self.continue_above(&contents).await?;
-        spaces.remove(differing).await?;
+        let marked = self.store.put(RESTORING, HALF_RESTORED).await;
+        marked.map_err(BackupError::Incomplete)?;
+        let differing = differing.into_iter().map(|(space, _)| space);
+        spaces.remove(differing.collect()).await?;
         let report = |done| report(done, contents.store.keys);
         let (written, deleted) = keys::restore(self.store, path, self.replace, report).await?;
+        if written < contents.store.keys && not_raised.is_none() {
+            // A key that was kept for its value may end with a lease. Snapshots count only the others, and the mark.
+            let lasting = self.store.snapshot().await;
+            if lasting.map_err(BackupError::Incomplete)?.keys <= contents.store.keys {
+                keys::rewrite(self.store, path).await?;
+            }
+        }
         skipped.extend(spaces.restore().await?);
         if let Some((registers, feed)) = &others {
             let differing = propose(registers, path).await?;
@@ -116,6 +132,8 @@ impl<'r> Restore<'r> {
             skipped.extend(differing);
             publish(feed, &unpublished).await?;
         }
+        let unmarked = self.store.delete(RESTORING).await;
+        unmarked.map_err(BackupError::Incomplete)?;
         Ok(Restored {
             contents,
             written,

@@ -1,18 +1,18 @@
 //! Saving a backup. A file appears under its name only when it is complete and durable.
 
-use std::fs::{self, OpenOptions};
 use std::io::{BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use quorate::storage::{Disk, Options, RecordLog};
 use quorate::{GroupId, Replica, SalvageError};
+use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::backup::{SnapshotError, SnapshotWriter, Summary, write_map};
 use quorate_kv::client::Snapshot;
 use quorate_kv::{Client, Map};
 
 use super::file::{self, BUFFER_BYTES, Entry, Writer};
+use super::target::{Target, is_standard_output};
 use super::{BackupError, Contents, Report, Scope, connect};
 use crate::Cluster;
 
@@ -61,7 +61,9 @@ pub enum Source<'s> {
     Directory(&'s Path, Groups),
 }
 
-/// Saves the services of `scope` in the file `path`, which is replaced if it exists.
+/// Saves the services of `scope` in the file `path`, which is replaced if it exists. A symbolic link is followed. A
+/// pipe, a device or `-` for [standard output](is_standard_output) is written directly, and gets a truncated backup if
+/// this fails.
 ///
 /// # Errors
 ///
@@ -72,20 +74,13 @@ pub async fn save(
     path: &Path,
     report: Report<'_>,
 ) -> Result<Contents, BackupError> {
-    if path.is_dir() {
-        return Err(BackupError::IsDirectory(path.to_owned()));
-    }
     let has_all = || path.is_file() && file::open(path).is_ok_and(|old| old.scope == Scope::All);
-    if scope != Scope::All && has_all() {
+    if scope != Scope::All && !is_standard_output(path) && has_all() {
         return Err(BackupError::WouldNarrow(path.to_owned()));
     }
-    let part = Part::of(path);
-    let unwritten = || BackupError::io("writing", &part.0);
-    let mut options = OpenOptions::new();
-    // Other users of this machine must not read the cluster's data.
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let out = options.open(&part.0).map_err(unwritten())?;
-    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let target = Target::open(path)?;
+    let unwritten = || BackupError::io("writing", &target.path);
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, &target.file);
     let (mut registers, mut messages) = (0, 0);
     let (mut spaces, mut available_values, mut unreached) = (0, 0, 0);
     let (store, token) = if scope == Scope::All {
@@ -101,16 +96,20 @@ pub async fn save(
         source.entries(&mut write).await?;
         let (store, token) = source.store().await?;
         source.salvage_spaces(&store, write)?;
-        writer.write(&Entry::Token(token)).map_err(unwritten())?;
+        let expiring = store.expiring().map(Entry::Expiring);
+        for entry in expiring.into_iter().chain([Entry::Token(token)]) {
+            writer.write(&entry).map_err(unwritten())?;
+        }
         writer.finish().map_err(unwritten())?;
         (store, token)
     } else {
         (source.store().await?.0, 0)
     };
-    let store = store.write(&mut out, &part.0, report).await?;
-    let synced = out.flush().and_then(|()| out.get_ref().sync_all());
-    synced.map_err(unwritten())?;
-    quorate_process::disk::rename(&part.0, path).map_err(BackupError::io("renaming", &part.0))?;
+    let expiring = store.expiring();
+    let store = store.write(&mut out, &target.path, report).await?;
+    out.flush().map_err(unwritten())?;
+    drop(out);
+    target.finish()?;
     Ok(Contents {
         scope,
         store,
@@ -120,26 +119,8 @@ pub async fn save(
         spaces,
         available_values,
         unreached,
+        expiring,
     })
-}
-
-/// A file that is not complete yet. It is removed on drop, unless it was renamed.
-struct Part(PathBuf);
-
-impl Part {
-    /// Each process has its own name, because two may save at the same time.
-    fn of(path: &Path) -> Self {
-        let mut name = path.as_os_str().to_owned();
-        name.push(format!(".{}.part", std::process::id()));
-        Part(name.into())
-    }
-}
-
-impl Drop for Part {
-    fn drop(&mut self) {
-        // The error that ended the backup matters more than this one.
-        let _ = fs::remove_file(&self.0);
-    }
 }
 
 impl Source<'_> {
@@ -217,6 +198,10 @@ impl Source<'_> {
         match *self {
             Source::Cluster { store, .. } => {
                 let snapshot = store.snapshot().await?;
+                let mark = store.get(RESTORING).await?;
+                if mark.is_some_and(|item| is_restore_mark(&item)) {
+                    return Err(BackupError::HalfRestored);
+                }
                 let token = snapshot.token;
                 Ok((Store::Streamed(Box::new(snapshot)), token))
             }
@@ -236,6 +221,14 @@ enum Store {
 }
 
 impl Store {
+    /// The number of keys that are not saved, because they end with a lease.
+    fn expiring(&self) -> Option<u64> {
+        match self {
+            Store::Streamed(snapshot) => snapshot.expiring,
+            Store::Salvaged(map, _) => Some(map.claims().owned() as u64),
+        }
+    }
+
     /// Writes all items to `out`, which is the file `part`.
     async fn write(
         self,
