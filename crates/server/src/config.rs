@@ -174,6 +174,16 @@ impl Config {
         Ok(Some(access))
     }
 
+    /// Whether the configuration has `[access]`.
+    pub fn has_access_rules(&self) -> bool {
+        self.access.is_some()
+    }
+
+    /// Whether the configuration has `[tls.clients]`.
+    pub fn has_client_tls(&self) -> bool {
+        self.security.has_client_tls()
+    }
+
     /// The member's cluster, id, peers and directories.
     pub fn node_options(&self) -> &NodeOptions {
         &self.node

@@ -3,6 +3,7 @@
 use crate::process::run;
 use quorate_tests::cluster::Cluster;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use std::fs;
 use std::io::{BufRead, BufReader, Lines};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Stdio};
@@ -17,6 +18,8 @@ struct Local {
     process: Child,
     lines: Lines<BufReader<ChildStdout>>,
     members: Vec<Pid>,
+    /// The line about the state of the cluster.
+    verdict: String,
 }
 
 impl Local {
@@ -30,12 +33,14 @@ impl Local {
             process,
             lines,
             members: Vec::new(),
+            verdict: String::new(),
         };
         for _ in 0..3 {
             let line = local.read_until(": process ");
             let pid = line.split([' ', ',']).nth(3).unwrap().parse().unwrap();
             local.members.extend(Pid::from_raw(pid));
         }
+        local.verdict = local.read_until("the cluster ");
         local.read_until("quorate kv put");
         local
     }
@@ -97,4 +102,35 @@ fn a_local_cluster_continues_with_its_directory() {
     assert_eq!(run("cluster local --data kept --members 5").0, 2);
     let _local = Local::start(dir.path(), "--data kept");
     assert_eq!(run(&format!("{kv} get a")), (0, "1\n".to_owned()));
+}
+
+#[test]
+fn a_local_cluster_with_access_rules_starts_with_and_without_a_token() {
+    let (dir, base) = (tempfile::tempdir().unwrap(), free_base_port());
+    let path = |name: &str| dir.path().join(name);
+    drop(Local::start(
+        dir.path(),
+        &format!("--data kept --base-port {base}"),
+    ));
+    // The SHA-256 of the token.
+    let hash = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
+    fs::write(path("token"), "secret").unwrap();
+    let rules = format!("[clients.admin]\ntoken_sha256 = ['{hash}']\nroles = ['admin']");
+    fs::write(path("rules"), rules).unwrap();
+    for id in 1..=3 {
+        let config = path(&format!("kept/n{id}.toml"));
+        let text = fs::read_to_string(&config).unwrap();
+        fs::write(
+            config,
+            format!("{text}[access]\nrules = {:?}", path("rules")),
+        )
+        .unwrap();
+    }
+    for (options, expected) in [
+        ("--data kept --auth-token-file token", "works"),
+        ("--data kept", "access denied"),
+    ] {
+        let verdict = Local::start(dir.path(), options).verdict.clone();
+        assert!(verdict.contains(expected), "{verdict}");
+    }
 }

@@ -62,7 +62,7 @@ impl ClusterArgs {
         };
         match request {
             #[cfg(feature = "tools")]
-            Request::Local(local) => local.run(),
+            Request::Local(local) => local.run(|| client.cluster()),
             Request::Status => {
                 let (mut survey, cluster, runtime) = survey()?;
                 runtime.block_on(survey.check_readiness(&cluster, max_wait));

@@ -64,8 +64,12 @@ Examples:
   quorate cluster local --members 5 --data cluster --base-port 8100";
 
 impl LocalArgs {
-    /// Runs the members until a signal arrives, or until all of them have ended.
-    pub fn run(self) -> Result<Outcome, Failure> {
+    /// Runs the members until a signal arrives, or until all of them have ended. `client` returns the user's TLS and token,
+    /// which are needed only if the kept configurations have TLS or access rules.
+    pub fn run(
+        self,
+        client: impl FnOnce() -> Result<Cluster, Failure>,
+    ) -> Result<Outcome, Failure> {
         runtime()?.block_on(async {
             // First, so that no signal leaves a directory or a process behind.
             let mut signals =
@@ -85,9 +89,10 @@ impl LocalArgs {
             };
             let _lock = lock(&dir)?;
             let endpoints = self.configure(&dir)?;
+            let client = client_of(&dir, &endpoints, client)?;
             let mut cluster = LocalCluster::start(dir, endpoints)?;
             tokio::select! {
-                ended = cluster.supervise() => return ended,
+                ended = cluster.supervise(&client) => return ended,
                 _ = signals.next() => {}
             }
             tokio::select! {
@@ -183,8 +188,8 @@ impl LocalCluster {
     }
 
     /// Waits for a leader, and then reports members that end. Returns when none is left.
-    async fn supervise(&mut self) -> Result<Outcome, Failure> {
-        let verdict = self.wait_for_leader().await?;
+    async fn supervise(&mut self, client: &Cluster) -> Result<Outcome, Failure> {
+        let verdict = self.wait_for_leader(client).await?;
         for (id, process) in &self.processes {
             let (pid, client) = (process.0.id(), &self.endpoints[id]);
             print(&format!("member {id}: process {pid}, clients at {client}"))?;
@@ -211,12 +216,11 @@ impl LocalCluster {
         Err(Failure::Cluster("all members have ended".to_owned()))
     }
 
-    async fn wait_for_leader(&mut self) -> Result<String, Failure> {
-        let cluster = Cluster::new(self.endpoints.values().cloned().collect(), None);
+    async fn wait_for_leader(&mut self, client: &Cluster) -> Result<String, Failure> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
             sleep(POLL).await;
-            let survey = Survey::take(&cluster, Duration::from_secs(1)).await?;
+            let survey = Survey::take(client, Duration::from_secs(1)).await?;
             while let Some((id, status)) = self.take_ended() {
                 let log = last_lines(id, &self.log(id));
                 let ended = format!("member {id} has ended ({status}){log}");
@@ -226,8 +230,18 @@ impl LocalCluster {
                     false => return Err(Failure::fault(ended)),
                 }
             }
+            let verdict = survey.verdict().or_else(|why| match survey.leader() {
+                None if survey.denial().is_some() => Ok(format!(
+                    "runs, but does not show its status without a token (--auth-token-file): {why}"
+                )),
+                // An operator can only fix stalled work in a cluster that runs.
+                Some(_) if survey.stalled().is_some_and(|it| why.ends_with(&it)) => {
+                    Ok(format!("runs: {why}"))
+                }
+                _ => Err(why),
+            });
             // Another cluster on the same ports answers too, so these processes must have reported that they serve.
-            match survey.verdict() {
+            match verdict {
                 Ok(verdict)
                     if self
                         .processes
@@ -271,6 +285,29 @@ impl LocalCluster {
             }
         }
     }
+}
+
+/// How to reach the members. Credentials in the environment may be meant for another cluster, so they are used only if
+/// the configuration asks for some.
+fn client_of(
+    dir: &Path,
+    endpoints: &BTreeMap<u32, String>,
+    user: impl FnOnce() -> Result<Cluster, Failure>,
+) -> Result<Cluster, Failure> {
+    let mut client = Cluster::new(endpoints.values().cloned().collect(), None);
+    let config = Config::read(config_path(dir, 1))?;
+    if config.has_access_rules() || config.has_client_tls() {
+        let user = user()?;
+        client.token = user.token;
+        client.tls = user.tls.filter(|_| config.has_client_tls());
+    }
+    if config.has_client_tls() && client.tls.is_none() {
+        return Err(Failure::usage(format!(
+            "the members in {} use TLS for clients: name their CA with --tls-ca",
+            dir.display()
+        )));
+    }
+    Ok(client)
 }
 
 /// Keeps a second run out of the directory for as long as the file is open.
