@@ -468,7 +468,10 @@ impl Cluster {
                 process.is_ready_for_sigterm().then_some(())
             })
             .await;
-            self.signal(id, Signal::TERM);
+            // A member that was removed ends by itself.
+            if process.runs() {
+                self.signal(id, Signal::TERM);
+            }
             let ended = self.ended(id).await;
             assert_eq!(ended.code, Some(0), "member {id} ends in good order");
         }
