@@ -197,8 +197,20 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: bad}
             exp_annotations:
-              summary: The copies of some slots have not been compared for a day
+              summary: The comparison of some copies has been overdue for a day
               runbook: docs/operations/runbook.md#quoratecopiesnotcompared
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_outbox_lag_seconds{instance="bad"}', values: 0+60x20}
+      - {series: 'quorate_cluster_outbox_lag_seconds{instance="good"}', values: 1+0x20}
+    alert_rule_test:
+      - alertname: QuorateOutboxDelayed
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: Acknowledged spans have had only one copy for five minutes
+              runbook: docs/operations/runbook.md#quorateoutboxdelayed
   - interval: 1m
     input_series:
       - {series: 'quorate_cluster_warnings{instance="bad"}', values: 1+0x90}

@@ -114,8 +114,15 @@ groups:
         for: 24h
         labels: {severity: warning}
         annotations:
-          summary: The copies of some slots have not been compared for a day
+          summary: The comparison of some copies has been overdue for a day
           runbook: docs/operations/runbook.md#quoratecopiesnotcompared
+      - alert: QuorateOutboxDelayed
+        expr: quorate_cluster_outbox_lag_seconds > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Acknowledged spans have had only one copy for five minutes
+          runbook: docs/operations/runbook.md#quorateoutboxdelayed
       - alert: QuorateClusterWarning
         expr: quorate_cluster_warnings > 0
         for: 30m

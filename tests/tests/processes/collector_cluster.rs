@@ -7,6 +7,7 @@ mod conform;
 mod copies;
 mod impaired;
 mod joining;
+mod recovery;
 mod upgrade;
 
 use std::collections::BTreeSet;

@@ -270,7 +270,7 @@ async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_of_the_alerts_and_the_dashboard_exists() {
     let (_member, _collector, [member, _]) = crate::monitoring::servers().await;
-    let cluster = CollectorCluster::start(1, 1).await;
+    let cluster = CollectorCluster::with(1, "", "copies = 1\nmode = \"ap\"\n").await;
     // Only a process with TLS has this one, and the tests of TLS check it.
     let mut served = "# TYPE quorate_certificate_expiry_timestamp_seconds gauge\n".to_owned();
     for address in [&member, &cluster.nodes[0].query] {

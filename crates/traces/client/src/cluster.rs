@@ -108,7 +108,7 @@ pub fn activity(status: &Status) -> Vec<String> {
     if lines.is_empty() {
         lines.push(match status.settled {
             true => "all traces have all their copies, and nothing is moving".to_owned(),
-            false => "all traces have all their copies; the nodes are changing".to_owned(),
+            false => "all traces have all their copies; some nodes are down or changing".to_owned(),
         });
     }
     lines

@@ -4,6 +4,10 @@ use crate::{Cluster, Shared, Slot, Table};
 use quorate::{NodeId, RequestError};
 use quorate_ownership::copies::{Claim, Obstacle};
 use quorate_ownership::{Command, Refusal, Response};
+use std::time::{Duration, Instant};
+
+/// How long a lower number of copies waits for comparisons. The command line gives up after a minute.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Why a change was not made.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -40,6 +44,12 @@ pub enum AdminError {
          status` names first"
     )]
     ShortCopies(usize),
+    /// A store may be an old copy, until it has been compared with the others.
+    #[error(
+        "the copies of {0} slots have not been compared since one of their holders started, so the ones that remain might \
+         lack traces. Try again when `quorate collector status` says that all slots were compared"
+    )]
+    NotCompared(usize),
 }
 
 impl Shared {
@@ -120,6 +130,9 @@ impl Cluster {
     ///
     /// See [`AdminError`].
     pub async fn set_copies(&self, copies: u8) -> Result<(), AdminError> {
+        if copies < self.table().copies() {
+            self.await_comparison().await?;
+        }
         let table = self.table();
         let shortfall = self.shortfall(&table);
         let is_endangered = |slot: &Slot| {
@@ -130,6 +143,28 @@ impl Cluster {
         match table.slots().filter(is_endangered).count() {
             slots @ 1.. if copies < table.copies() => Err(AdminError::ShortCopies(slots)),
             _ => self.change(Command::Copies(copies)).await,
+        }
+    }
+
+    /// Waits until all copies have been compared, if that is possible. A cluster with a node that is down may need fewer
+    /// copies in order to work at all.
+    async fn await_comparison(&self) -> Result<(), AdminError> {
+        let (monitor, begun) = (&self.0.monitor, Instant::now());
+        let compares = |node: &NodeId| {
+            let details = monitor.details(*node);
+            monitor.answers(*node) && details.is_some_and(|it| !it.stock.is_damaged)
+        };
+        loop {
+            let table = self.table();
+            let is_open = |slot: &Slot| self.compared_secs(&table, *slot).is_none();
+            let slots = table.slots().filter(is_open).count();
+            if slots == 0 || !table.members().keys().all(compares) {
+                return Ok(());
+            }
+            if begun.elapsed() > COMPARISON_TIMEOUT {
+                return Err(AdminError::NotCompared(slots));
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
 

@@ -110,7 +110,8 @@ impl Newcomer {
         }
         Err(StartError::directory(format!(
             "{} has traces, which a cluster would not find. Start this node without --join, as the first node of a \
-             cluster, or join with a new directory",
+             cluster, or join with a new directory. If it is a recovered survivor, add it to the other one with `quorate \
+             collector recover --add`",
             options.dir.display()
         )))
     }
@@ -153,6 +154,7 @@ impl Newcomer {
                     count => count,
                 });
         let (begun, mut has_warned) = (Instant::now(), false);
+        collector.waiting(&format!("looking for the cluster at {}", listed.join(",")));
         loop {
             let answers = self.ask(listed).await;
             let seeds = Vec::from_iter(answers.iter().map(|answer| self.seed(answer)));
@@ -242,7 +244,7 @@ impl Newcomer {
     fn check_name(&self, cluster: &str) -> Result<(), CallError> {
         match &self.options.name {
             Some(name) if !is_named(cluster, name) => Err(CallError::new(format!(
-                "the node belongs to the cluster {cluster}, not to {name}"
+                "that node belongs to the cluster {cluster}, not to {name}"
             ))),
             _ => Ok(()),
         }
@@ -320,7 +322,9 @@ impl node_server::Node for Newcomer {
             }
             _ => {}
         }
-        Err(serve::still_starting())
+        Err(tonic::Status::unavailable(
+            "a node with a new directory waits at this address. If a majority has lost its disks, see `quorate collector recover`",
+        ))
     }
 
     async fn deliver(

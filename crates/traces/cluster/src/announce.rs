@@ -9,11 +9,13 @@ use quorate::NodeId;
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 use tonic::codegen::http::uri::PathAndQuery;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while all members are connected, at which a second cluster among the seeds is found.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The transport's call in which members exchange their rosters.
@@ -29,18 +31,22 @@ struct Meeting {
     to: u32,
 }
 
-/// Asks the seeds once at the start, and again for as long as this node and some member do not reach each other.
+/// Asks the seeds now and then, and often while this node and some member do not reach each other.
 pub(crate) async fn run(shared: Arc<Shared>) {
     let node = shared.replica.node();
     let mut foreign = BTreeSet::new();
     loop {
         let mut targets = BTreeSet::from_iter(shared.peers.addresses());
         targets.retain(|(member, _)| shared.is_missed_by(*member));
+        let mut rivals = BTreeSet::new();
         for (address, answer) in seeds::ask_all(&shared.options, &shared.options.join).await {
             let Ok(Introduction::Member { cluster, node: id }) = answer else {
                 continue;
             };
             if cluster != node.options().cluster {
+                if seeds::have_one_name(&cluster, &node.options().cluster) {
+                    rivals.insert(cluster.escape_debug().to_string());
+                }
                 if foreign.insert(address.clone()) {
                     tracing::warn!(
                         "the node at {address} belongs to the cluster {}, and this one to {}; ignoring that entry of --join",
@@ -52,6 +58,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                 targets.insert((id, address));
             }
         }
+        *shared.rivals.lock() = rivals;
         for (id, address) in targets {
             if let Err(error) = announce(&shared, id, &address).await {
                 tracing::debug!(address, %error, "cannot announce this node's address");
@@ -59,8 +66,9 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         }
         let is_connected =
             |member: &NodeId| shared.monitor.answers(*member) && !shared.is_missed_by(*member);
+        let asked = Instant::now();
         sleep(INTERVAL).await;
-        while node.members().keys().all(is_connected) {
+        while node.members().keys().all(is_connected) && asked.elapsed() < IDLE_INTERVAL {
             sleep(INTERVAL).await;
         }
     }

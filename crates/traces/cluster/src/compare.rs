@@ -4,6 +4,7 @@
 //! their oldest traces at different moments, so their digests would hardly ever be equal.
 
 use crate::call::{Listing, Request};
+use crate::contact::{Contact, Holding};
 use crate::inventory::before_now;
 use crate::monitor::Stage;
 use crate::peers::CallError;
@@ -69,20 +70,18 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         if *shared.stage.borrow() != Stage::Running {
             continue;
         }
-        let mut slots = Slots::ALL;
-        let is_round = verified.is_none_or(|at| at.elapsed() >= shared.options.compare_interval);
-        if is_round {
-            pace = Pace::with_allowance(BURST);
-            shared.verify(&mut pace).await;
-            verified = Some(Instant::now());
-        } else {
-            slots = slots - shared.inventory.confirmed();
+        if verified.is_some_and(|at| at.elapsed() < shared.options.compare_interval) {
+            let slots = Slots::ALL - shared.inventory.confirmed();
+            shared.compare(slots, &mut pace).await;
+            continue;
         }
-        shared.compare(slots, &mut pace).await;
-        if is_round {
-            let worked_ms = pace.worked.as_millis() as u64;
-            tracing::info!(worked_ms, "the store is verified and compared");
-        }
+        // Comparing comes first: it is faster, and a store that has just been started may be an old copy.
+        pace = Pace::with_allowance(BURST);
+        shared.compare(Slots::ALL, &mut pace).await;
+        shared.verify(&mut pace).await;
+        verified = Some(Instant::now());
+        let worked_ms = pace.worked.as_millis() as u64;
+        tracing::info!(worked_ms, "the store is compared and verified");
     }
 }
 
@@ -128,7 +127,17 @@ impl Shared {
             Some(_) => self.shortfall(&table).of(self.id),
             None => return,
         };
-        if let Err(error) = self.inventory.set_complete(complete - short) {
+        let contact = Contact {
+            cluster: self.replica.node().options().cluster.clone(),
+            former_cluster: None,
+            peers: self.peers.addresses().into_values().collect(),
+            copies: Some(table.copies()),
+            holding: Some(Holding {
+                complete: complete - short,
+                next_ledger: table.view().next,
+            }),
+        };
+        if let Err(error) = contact.write(&self.options.dir) {
             tracing::debug!(%error, "cannot record the complete slots");
         }
     }

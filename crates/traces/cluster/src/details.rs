@@ -26,6 +26,8 @@ pub(crate) struct Details {
     pub(crate) clock_ms: i64,
     /// How long a sync takes, if the disk is slow.
     pub(crate) slow_sync_ms: Option<u64>,
+    /// The latest error, if writes to the data directory keep failing although the disk has room.
+    pub(crate) write_error: Option<String>,
     /// The members whose probes keep failing.
     pub(crate) unreachable: Vec<NodeId>,
     pub(crate) replaces: Vec<Claim>,
@@ -58,6 +60,7 @@ impl Shared {
         Details {
             clock_ms: clock_ms(),
             slow_sync_ms: self.syncs.slow().map(|time| time.as_millis() as u64),
+            write_error: self.write_error(),
             unreachable: self.monitor.silent_nodes(),
             replaces: self.replaces.clone(),
             has_outbox: self.options.has_outbox,
@@ -66,6 +69,12 @@ impl Shared {
             settings: settings.map(digest).collect(),
             ..self.inventory.details(self.options.max_age)
         }
+    }
+
+    fn write_error(&self) -> Option<String> {
+        let all = [&self.syncs.failures, &self.traces.failures];
+        let error = all.iter().find_map(|it| it.lasting(Instant::now()))?;
+        (!self.collector.load().is_disk_full).then_some(error)
     }
 
     /// The stock of each member, apart from those of release 0.3.

@@ -117,14 +117,8 @@ impl Identity {
         }
     }
 
-    /// The cluster that `dir` belongs to, even if some of its folders are missing.
+    /// The cluster that the directory of a [member](is_member) belongs to, even if some of its folders are missing.
     pub(crate) fn cluster_of(dir: &Path) -> Result<String, StartError> {
-        if !is_member(dir) {
-            return Err(StartError::directory(format!(
-                "{} is not the data directory of a node of a cluster, or has been recovered already",
-                dir.display()
-            )));
-        }
         let path = dir.join(FILE);
         let read =
             fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Identity>(&bytes)?));

@@ -14,6 +14,7 @@ const SUSPENSION_MAX: Duration = Duration::from_secs(300);
 /// Why a node should be left out. The worst reasons come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Impairment {
+    FailingDisk,
     SlowDisk {
         sync_ms: u64,
     },
@@ -29,6 +30,7 @@ impl Impairment {
     /// The name in the status and in metrics.
     pub(crate) fn name(self) -> &'static str {
         match self {
+            Impairment::FailingDisk => "failing_disk",
             Impairment::SlowDisk { .. } => "slow_disk",
             Impairment::BrokenLink { .. } => "broken_link",
             Impairment::Suspended => "suspended",
@@ -40,6 +42,7 @@ impl Impairment {
 impl fmt::Display for Impairment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Impairment::FailingDisk => f.write_str("it cannot write to its data directory"),
             Impairment::SlowDisk { sync_ms } => {
                 write!(f, "its disk takes {sync_ms} ms for a sync")
             }
@@ -71,6 +74,9 @@ impl Shared {
             let Some(details) = self.monitor.details(node) else {
                 continue;
             };
+            if details.write_error.is_some() {
+                all.push((Impairment::FailingDisk, node));
+            }
             let sync_ms = details.slow_sync_ms;
             slow.extend(sync_ms.map(|sync_ms| (Impairment::SlowDisk { sync_ms }, node)));
             all.extend(

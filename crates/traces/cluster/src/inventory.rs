@@ -26,8 +26,6 @@ struct Saved {
     store: Horizon,
     horizon: Horizon,
     is_damaged: bool,
-    /// The slots of which the node has all traces, for a recovery without the table.
-    complete: Option<Slots>,
 }
 
 #[derive(Default)]
@@ -134,15 +132,6 @@ impl Inventory {
     /// Records the result of a verification; blocks.
     pub(crate) fn set_damaged(&self, is_damaged: bool) -> io::Result<()> {
         self.save(|saved| saved.is_damaged = is_damaged)
-    }
-
-    pub(crate) fn complete(&self) -> Option<Slots> {
-        self.state.lock().saved.complete
-    }
-
-    /// Records the slots of which the node has all traces; blocks.
-    pub(crate) fn set_complete(&self, slots: Slots) -> io::Result<()> {
-        self.save(|saved| saved.complete = Some(slots))
     }
 
     /// The change takes effect even if it cannot be written.

@@ -28,7 +28,7 @@
 //! | `impairment.rs`, `leader.rs` | nodes that are left out; the changes that the Raft leader makes |
 //! | `reads.rs`, `archive.rs` | what queries and the shared archive need from the cluster |
 //! | `status.rs`, `warnings.rs`, `admin.rs` | what an operator sees and asks for |
-//! | `recover.rs` | a new cluster from the survivors of a lost majority |
+//! | `recover.rs`, `contact.rs` | a new cluster from the survivors of a lost majority |
 //! | `zone.rs` | recording the node's zone |
 //! | `hand_over_trace.rs` | traces of the cluster's own hand-overs |
 //! | `recording.rs` | the event log of the ledger machine |
@@ -42,11 +42,13 @@ mod archive;
 mod backfill;
 mod call;
 mod compare;
+mod contact;
 mod deliver;
 mod details;
 mod directory;
 mod engine;
 mod epochs;
+mod failures;
 mod hand_over_trace;
 mod impairment;
 mod inventory;
@@ -195,6 +197,8 @@ struct Shared {
     is_removed: watch::Sender<bool>,
     /// A member of the cluster that this node should have joined instead of founding one.
     superseded_by: watch::Sender<Option<String>>,
+    /// The other clusters with this one's name to which the seeds lead.
+    rivals: parking_lot::Mutex<std::collections::BTreeSet<String>>,
     /// The copy that this node is making, for the status.
     copying: Mutex<Option<backfill::Progress>>,
     tasks: tokio::sync::Mutex<JoinSet<()>>,

@@ -4,14 +4,17 @@
 //! their unsealed spans as requests. Every step can be repeated, and the directory stays bound to the old cluster until the
 //! last one.
 
-use crate::directory::{FILE, Identity};
-use crate::inventory::Inventory;
+use crate::call::Introduction;
+use crate::contact::{Contact, Holding};
+use crate::directory::{FILE, Identity, is_member};
 use crate::journal::Journal;
 use crate::traces::Traces;
-use crate::{LedgerId, Slots, StartError, epochs};
+use crate::{LedgerId, Slots, StartError, epochs, seeds};
+use futures_util::future::join_all;
 use quorate::GroupId;
 use quorate::storage::{Disk, Options, RecordLog};
-use quorate_trace_store::{EmbeddedStore, TraceStore, decode_fragments};
+use quorate_trace_store::{Bookmark, EmbeddedStore, StoreError, TraceStore, decode_fragments};
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs;
 use std::io::ErrorKind;
@@ -36,28 +39,112 @@ pub struct Recovered {
     /// The slots for which no survivor had all traces when it was last in contact with a majority; `None` if no survivor has
     /// recorded that.
     pub incomplete: Option<Slots>,
+    /// The number of copies that the cluster had, if the directory has recorded it.
+    pub copies: Option<u8>,
+    /// The export queues of the added directories. Traces that wait in them are stored, but are not exported.
+    pub left_queues: Vec<PathBuf>,
 }
 
 /// Turns the directory `dir` of a stopped node into that of a single collector, and adds the traces of the directories of
-/// `others`. Blocks.
+/// `others`. Any of them may have been recovered before. Blocks, apart from asking whether the cluster has stopped.
 ///
 /// # Errors
 ///
-/// If a directory is in use, belongs to no cluster or to another one, or cannot be read or written.
-pub fn recover(dir: &Path, others: &[PathBuf]) -> Result<Recovered, StartError> {
-    let cluster = Identity::cluster_of(dir)?;
+/// If a node of the cluster still runs, or if a directory belongs to no cluster or to another one, or cannot be read or
+/// written.
+pub async fn recover(dir: &Path, others: &[PathBuf]) -> Result<Recovered, StartError> {
+    let mut contact = contact_of(dir)?;
+    let (mut peers, mut is_one_cluster) = (BTreeSet::from_iter(contact.peers.clone()), true);
+    let mut holdings = vec![contact.holding];
     for other in others {
-        if Identity::cluster_of(other)? != cluster {
-            let other = other.display();
-            let problem = format!("{other} does not belong to the cluster {cluster}");
-            return Err(StartError::directory(problem));
+        let (theirs, name) = (contact_of(other)?, other.display());
+        if fs::canonicalize(other).ok() == fs::canonicalize(dir).ok() {
+            return Err(StartError::directory(format!(
+                "{name} cannot be added to itself"
+            )));
         }
+        if theirs.cluster != contact.cluster {
+            is_one_cluster = false;
+            if contact.former_cluster != Some(theirs.cluster) {
+                let problem = format!("{name} does not belong to the cluster {}", contact.cluster);
+                return Err(StartError::directory(problem));
+            }
+        }
+        holdings.push(theirs.holding);
+        peers.extend(theirs.peers);
     }
-    let rebuilt = rebuild(dir, others);
+    check_stopped(&contact.cluster, &peers).await?;
+
+    let all = std::iter::once(dir).chain(others.iter().map(PathBuf::as_path));
+    let intact = all.map(is_intact).collect::<Result<Vec<bool>, _>>()?;
+    // Intact copies would not replace the damaged ones that the store believes it has.
+    if let Some(at @ 1..) = intact.iter().position(|is_intact| *is_intact) {
+        let (damaged, intact) = (dir.display(), others[at - 1].display());
+        return Err(StartError::directory(format!(
+            "the store in {damaged} is damaged, so nothing was changed. Use --data {intact} --add {damaged}"
+        )));
+    }
+    let counted = holdings
+        .into_iter()
+        .zip(intact)
+        .filter(|(_, is_intact)| *is_intact && is_one_cluster);
+    contact.holding = counted
+        .filter_map(|(holding, _)| holding)
+        .reduce(Holding::with);
+    let rebuilt = rebuild(dir, others, contact);
     rebuilt.map_err(|error| StartError::directory(format!("recovering {}: {error}", dir.display())))
 }
 
-fn rebuild(dir: &Path, others: &[PathBuf]) -> Result<Recovered, Box<dyn Error>> {
+/// Reads the whole store of a data directory.
+fn is_intact(dir: &Path) -> Result<bool, StartError> {
+    let failed = |error| StartError::directory(format!("reading {}: {error}", dir.display()));
+    let store = EmbeddedStore::open(&dir.join("store")).map_err(failed)?;
+    let mut next = Some(Bookmark::default());
+    while let Some(from) = next {
+        next = match store.verify(&from) {
+            Err(StoreError::Damaged { .. }) => return Ok(false),
+            other => other.map_err(failed)?,
+        };
+    }
+    Ok(true)
+}
+
+/// What the directory of a member, or one that has been recovered, knows of its cluster.
+fn contact_of(dir: &Path) -> Result<Contact, StartError> {
+    let recorded = Contact::read(dir);
+    if !is_member(dir) {
+        let problem = format!(
+            "{} is not the data directory of a node of a cluster",
+            dir.display()
+        );
+        return recorded.ok_or(StartError::directory(problem));
+    }
+    let cluster = Identity::cluster_of(dir)?;
+    Ok(match recorded {
+        Some(recorded) if recorded.cluster == cluster => recorded,
+        earlier => Contact {
+            cluster,
+            former_cluster: earlier.map(|it| it.cluster),
+            ..Contact::default()
+        },
+    })
+}
+
+/// Keeps a recovery from splitting a cluster that works. A node with TLS does not answer this question.
+async fn check_stopped(cluster: &str, peers: &BTreeSet<String>) -> Result<(), StartError> {
+    let answers = join_all(peers.iter().map(|peer| seeds::ask(peer, None))).await;
+    for (peer, answer) in peers.iter().zip(answers) {
+        if matches!(answer, Ok(Introduction::Member { cluster: theirs, .. }) if theirs == cluster) {
+            return Err(StartError::directory(format!(
+                "a node of the cluster {cluster} still runs at {peer}, so nothing was changed. If a majority of the nodes \
+                 has its data, start them: no recovery is needed. Otherwise stop all survivors first"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn rebuild(dir: &Path, others: &[PathBuf], contact: Contact) -> Result<Recovered, Box<dyn Error>> {
     // The store's lock shows whether the node still runs.
     let store: Arc<dyn TraceStore> = Arc::new(EmbeddedStore::open(&dir.join("store"))?);
     let [log, new, old] = ["log", NEW_LOG, OLD_LOG].map(|name| dir.join(name));
@@ -68,31 +155,30 @@ fn rebuild(dir: &Path, others: &[PathBuf]) -> Result<Recovered, Box<dyn Error>> 
         ignore_missing(fs::remove_dir_all(leftover))?;
     }
     let traces = Traces::open(dir, Arc::clone(&store))?;
-    let mut complete = Inventory::open(dir, Arc::clone(&store)).complete();
     let new_log = open_log(&new)?;
     let mut requests = copy_log(&log, &new_log, &traces)?;
     for other in others {
-        let theirs: Arc<dyn TraceStore> = Arc::new(EmbeddedStore::open(&other.join("store"))?);
-        copy_store(&*theirs, &traces)?;
+        let theirs = EmbeddedStore::open(&other.join("store"))?;
+        copy_store(&theirs, &traces)?;
         requests += copy_log(&other.join("log"), &new_log, &traces)?;
-        let theirs = Inventory::open(other, theirs).complete();
-        complete = complete
-            .into_iter()
-            .chain(theirs)
-            .reduce(|one, other| one | other);
     }
     new_log.close()?;
     quorate_process::disk::rename(&log, &old)?;
     quorate_process::disk::rename(&new, &log)?;
     fs::remove_dir_all(old)?;
+    let incomplete = contact.holding.map(|it| Slots::ALL - it.complete);
+    let copies = contact.copies;
+    contact.write(dir)?;
     Identity::delete_member(dir)?;
     ignore_missing(fs::remove_file(dir.join(epochs::FILE)))?;
-    fs::remove_file(dir.join(FILE))?;
+    ignore_missing(fs::remove_file(dir.join(FILE)))?;
     fs::File::open(dir)?.sync_all()?;
     Ok(Recovered {
         traces: store.figures().traces,
         requests,
-        incomplete: complete.map(|complete| Slots::ALL - complete),
+        incomplete,
+        copies,
+        left_queues: Vec::new(),
     })
 }
 
@@ -136,11 +222,16 @@ fn copy_store(from: &dyn TraceStore, traces: &Traces) -> Result<(), Box<dyn Erro
     while let Some(position) = next {
         let changes = from.changes(position..from.position(), &|_| true)?;
         let lacking = traces.lacking(changes.traces, None)?.into_iter();
-        let wanted = std::collections::BTreeSet::from_iter(lacking.map(|(trace, _)| trace));
+        let wanted = BTreeSet::from_iter(lacking.map(|(trace, _)| trace));
         // One put for many traces, because each put is a sync.
         let (mut fragments, mut bytes, mut stored_at) = (Vec::new(), 0, None);
         for trace in wanted {
-            if let Some(copy) = from.copy(trace)? {
+            let copy = match from.copy(trace) {
+                // The slots of a damaged store do not count as complete.
+                Err(StoreError::Damaged { .. }) => None,
+                other => other?,
+            };
+            if let Some(copy) = copy {
                 bytes += copy
                     .fragments
                     .iter()

@@ -48,6 +48,12 @@ pub(crate) fn is_named(id: &str, name: &str) -> bool {
     id == name || id.rsplit_once('-').is_some_and(|(own, _)| own == name)
 }
 
+/// Whether two clusters have the same name.
+pub(crate) fn have_one_name(id: &str, other: &str) -> bool {
+    id.rsplit_once('-')
+        .is_some_and(|(name, _)| is_named(other, name))
+}
+
 /// What a probe means to a node that has neither data nor seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Prober {

@@ -127,6 +127,7 @@ impl Cluster {
             has_left: Default::default(),
             is_removed: Default::default(),
             superseded_by: Default::default(),
+            rivals: Default::default(),
             copying: Default::default(),
             tasks: Default::default(),
             options,

@@ -280,7 +280,7 @@ impl Cluster {
         }
     }
 
-    fn compared_secs(&self, table: &Table, slot: Slot) -> Option<u64> {
+    pub(crate) fn compared_secs(&self, table: &Table, slot: Slot) -> Option<u64> {
         let age = |node: &NodeId| {
             let received = self.0.monitor.received(*node)?;
             let details = received.details?;

@@ -1,10 +1,12 @@
-//! Measures how long the disk takes for a sync.
+//! Measures how long the disk takes for a sync, and whether it takes writes at all.
 //!
 //! The node syncs a small file of its own. The log would do only while the node holds ledgers, and a slow node holds none.
 
+use crate::failures::Failures;
 use crate::{Shared, blocking};
 use parking_lot::Mutex;
 use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,7 +21,10 @@ const SLOW: Duration = Duration::from_secs(1);
 const RECENT: usize = 5;
 
 #[derive(Default)]
-pub(crate) struct Syncs(Mutex<State>);
+pub(crate) struct Syncs {
+    state: Mutex<State>,
+    pub(crate) failures: Failures,
+}
 
 #[derive(Default)]
 struct State {
@@ -30,20 +35,21 @@ struct State {
 impl Syncs {
     /// The time that a sync takes, if the disk is slow.
     pub(crate) fn slow(&self) -> Option<Duration> {
-        let state = self.0.lock();
+        let state = self.state.lock();
         let pending = state.pending_since.map(|since| since.elapsed());
         let longest = state.recent.into_iter().chain(pending).max()?;
         let slow = state.recent.iter().filter(|time| **time >= SLOW).count();
         (longest >= STALL || slow > RECENT / 2).then_some(longest)
     }
 
-    fn measure(&self, sync: impl FnOnce()) {
+    fn measure(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let begun = Instant::now();
-        self.0.lock().pending_since = Some(begun);
-        sync();
-        let mut state = self.0.lock();
+        self.state.lock().pending_since = Some(begun);
+        let synced = sync();
+        let mut state = self.state.lock();
         state.recent.rotate_right(1);
         (state.recent[0], state.pending_since) = (begun.elapsed(), None);
+        synced
     }
 }
 
@@ -53,10 +59,15 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         blocking(move || {
             let mut options = File::options();
             let file = options.write(true).create(true).truncate(false);
-            // The log reports a disk that fails or is full.
-            if let Ok(file) = file.open(own.options.dir.join(FILE)) {
+            let synced = file.open(own.options.dir.join(FILE)).and_then(|file| {
                 let sync = || file.write_all_at(&[0], 0).and_then(|()| file.sync_data());
-                own.syncs.measure(|| drop(sync()));
+                own.syncs.measure(sync)
+            });
+            own.syncs.failures.note(&synced, Instant::now());
+            // The directory is gone. The store may still answer from open files, but only until the process ends.
+            if synced.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+                // This takes effect although it cannot be written.
+                let _ = own.inventory.set_damaged(true);
             }
         })
         .await;

@@ -5,6 +5,7 @@
 
 use crate::call::{Fetched, Listing, PAGE_BYTES, Revision};
 use crate::epochs::Epochs;
+use crate::failures::Failures;
 use crate::inventory::before_now;
 use crate::{StartError, slot_of};
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The store with its epochs.
 pub(crate) struct Traces {
@@ -27,6 +28,7 @@ pub(crate) struct Traces {
     epochs: Mutex<Epochs>,
     /// Revisions whose number the store had already, with other spans.
     conflicts: AtomicU64,
+    pub(crate) failures: Failures,
 }
 
 impl Traces {
@@ -38,6 +40,7 @@ impl Traces {
             store,
             epochs: Mutex::new(epochs.map_err(StartError::io(attempt))?),
             conflicts: AtomicU64::new(0),
+            failures: Failures::default(),
         })
     }
 
@@ -70,6 +73,17 @@ impl Traces {
     /// Stores the spans of `fragments` that the store lacks; blocks. They were sealed in ledger `epoch` or earlier.
     /// `stored_at` is the time from which the age of copies is counted.
     pub(crate) fn merge(
+        &self,
+        fragments: &[Fragment],
+        epoch: LedgerId,
+        stored_at: Option<SystemTime>,
+    ) -> Result<(), StoreError> {
+        let merged = self.put_missing(fragments, epoch, stored_at);
+        self.failures.note(&merged, Instant::now());
+        merged
+    }
+
+    fn put_missing(
         &self,
         fragments: &[Fragment],
         epoch: LedgerId,

@@ -2,7 +2,9 @@
 
 use crate::impairment::{Impaired, Impairment};
 use crate::{AdminError, NodeId, Shared, Table};
+use quorate_ownership::Health;
 use quorate_ownership::copies::Shortfall;
+use std::collections::BTreeSet;
 
 impl Shared {
     pub(crate) fn warnings(
@@ -15,6 +17,15 @@ impl Shared {
         for (node, member) in table.members() {
             let id = node.0;
             warnings.extend(self.store_warning(*node, shortfall));
+            if let Some(error) = self
+                .monitor
+                .details(*node)
+                .and_then(|it| it.write_error.clone())
+            {
+                warnings.push(format!(
+                    "node {id} cannot write to its data directory: {error}"
+                ));
+            }
             warnings.extend(self.settings_warning(*node));
             let lead_ms = self.clock_lead_ms(*node);
             if let Some(lead_ms) = lead_ms.filter(|it| *it != 0 && self.monitor.answers(*node)) {
@@ -31,6 +42,9 @@ impl Shared {
                     "node {id} delays spans, and no other node can take its place: {reason}"
                 ));
             }
+            if member.health == Health::Lost && !self.monitor.answers(*node) {
+                warnings.push(format!("node {id} has been down for longer than the repair delay. Start it or remove it"));
+            }
             let has_left = member.is_leaving && table.needed_for(*node).is_empty();
             if (has_left || self.is_replaced(table, *node))
                 && let Err(error) = self.check_removal(table, *node)
@@ -45,6 +59,9 @@ impl Shared {
             }
         }
         warnings.extend(self.zone_warnings(table));
+        warnings.extend(self.rivals.lock().iter().map(|rival| {
+            format!("--join also leads to the cluster {rival}, which has the same name. Neither finds the other's traces")
+        }));
         warnings
     }
 
@@ -64,6 +81,16 @@ impl Shared {
             {
                 warnings.push(format!("node {} has no zone, although others have", node.0));
             }
+        }
+        let zones =
+            BTreeSet::from_iter(table.members().keys().filter_map(|node| table.zone(*node)));
+        for zone in &zones {
+            let twin = zones
+                .iter()
+                .find(|it| *it > zone && it.eq_ignore_ascii_case(zone));
+            warnings.extend(
+                twin.map(|twin| format!("the zones {zone:?} and {twin:?} differ only in case")),
+            );
         }
         if let slots @ 1.. = table.slots_sharing_a_zone().len() {
             warnings.push(format!(

@@ -8,6 +8,7 @@ mod routes;
 mod settings;
 mod shares;
 mod source;
+mod survivors;
 
 use std::error::Error;
 use std::sync::atomic::Ordering;
@@ -26,12 +27,13 @@ use crate::StartError;
 use crate::pipeline::{Pipeline, REQUESTS};
 
 pub(crate) use barrier::{keep_barrier, overdue_markers};
-pub(crate) use outbox::{IntakeOutbox, concatenate, deliver_outbox};
+pub(crate) use outbox::{FOLDER as OUTBOX_FOLDER, IntakeOutbox, concatenate, deliver_outbox};
 pub(crate) use respond::Turns;
 pub(crate) use routes::{Problem, router};
 pub(crate) use settings::PeerCertificates;
 pub use settings::{ClusterSettings, Mode};
 pub(crate) use source::source;
+pub use survivors::recover_cluster;
 
 /// The pause before spans of the time before the cluster are offered to it again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -290,7 +292,14 @@ pub(crate) fn metrics(cluster: &Cluster, metrics: &mut Metrics) {
     metrics.gauges(
         "quorate_cluster_nodes_impaired",
         "Nodes that answer, but should hold no ledgers",
-        ["slow_disk", "broken_link", "suspended", "damaged_store"].map(impaired),
+        [
+            "failing_disk",
+            "slow_disk",
+            "broken_link",
+            "suspended",
+            "damaged_store",
+        ]
+        .map(impaired),
     );
     metrics.counter(
         "quorate_cluster_repaired_traces",

@@ -71,7 +71,7 @@ mod summary;
 mod telemetry;
 
 pub use access::Settings;
-pub use cluster::{ClusterSettings, Mode};
+pub use cluster::{ClusterSettings, Mode, recover_cluster};
 #[allow(deprecated)]
 pub use compat::decode_text;
 pub use config::{
@@ -79,6 +79,6 @@ pub use config::{
     ForwardProtocol, Intake, Listen, Sampling, ServerTls, Store, Telemetry, Tls,
 };
 pub use http_port::serve_http;
-pub use quorate_cluster::{Recovered, recover as recover_cluster};
+pub use quorate_cluster::Recovered;
 pub use region::{RegionPeer, RegionSettings};
 pub use server::{Addresses, Collector, StartError, Starting};

@@ -417,6 +417,11 @@ fn open(
     let store: Arc<dyn TraceStore> = Arc::new(store);
     let region = Region::open(config, region, &store, runtime)
         .map_err(StartError::data("the outbox for other regions"))?;
+    if node.is_none() && dir.join(cluster::OUTBOX_FOLDER).exists() {
+        tracing::warn!(
+            "spans may wait in the outbox of this directory, which only a node of a cluster delivers: start it with --peer"
+        );
+    }
     let outbox = node.map_or(Ok(None), |node| IntakeOutbox::open(config, node));
     let parts = Parts {
         log,

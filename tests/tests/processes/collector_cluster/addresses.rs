@@ -186,6 +186,19 @@ async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
 }
 
 #[tokio::test]
+async fn a_second_cluster_with_the_same_name_among_the_seeds_is_a_warning() {
+    let mut one = CollectorCluster::start(1, 1).await;
+    let other = CollectorCluster::start(1, 1).await;
+    one.nodes[0].kill();
+    place(&one, 0, &one.peers[0], &other.peers);
+    one.launch(0);
+    let warns = || has_warning(&one, 0, "which has the same name");
+    until("the status names the other cluster", warns).await;
+    drop(other);
+    until("the warning has ended", || !warns()).await;
+}
+
+#[tokio::test]
 async fn a_node_learns_that_its_peer_address_is_wrong() {
     let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n", None);
     cluster.launch(0);

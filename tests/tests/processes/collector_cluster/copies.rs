@@ -1,11 +1,10 @@
-//! Stores that have less than the table believes, and the way back from a lost majority.
+//! Stores that have less than the table believes, and zones.
 
 use std::fs;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_tests::binary;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
 use quorate_tests::nemesis::Clock;
 use quorate_tests::spans::{attribute, request, span};
@@ -25,7 +24,7 @@ fn assert_all_found(cluster: &CollectorCluster, node: usize) {
     assert_eq!(count, TRACES.count(), "{found}");
 }
 
-async fn all_compared(cluster: &CollectorCluster) {
+pub(super) async fn all_compared(cluster: &CollectorCluster) {
     let is_compared = |status: &Value| {
         let ages = status["slotComparedSecs"].as_array().unwrap();
         status["settled"] == true && ages.iter().filter(|age| age.is_u64()).count() == 256
@@ -120,9 +119,14 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     cluster.launch(1);
     cluster.nodes[1].ready().await;
     all_have(&cluster, TRACES, 1, 1).await;
-    all_compared(&cluster).await;
-    cluster.lose_disk(2);
-    all_have(&cluster, TRACES, 1, 1).await;
+    // The command waits for the comparison, after which the only copy of some traces is in that store.
+    until("the copies are lowered", || {
+        cluster.command(0, &["copies", "1"]).status.success()
+    })
+    .await;
+    cluster.settled().await;
+    assert!(metric(&cluster, 1, "quorate_store_traces") > Some(0));
+    assert_all_found(&cluster, 0);
 }
 
 #[tokio::test]
@@ -220,7 +224,11 @@ async fn the_copies_of_a_damaged_store_are_made_again_on_other_nodes() {
     assert!(has_warning(&cluster, 0, "is damaged"));
     assert_all_found(&cluster, 1);
 
-    cluster.nodes[1].kill();
+    (0..3).for_each(|node| cluster.nodes[node].kill());
+    let refused = super::recovery::recover(&cluster, &[1, 0]).unwrap_err();
+    assert!(refused.contains("is damaged, so nothing"), "{refused}");
+    cluster.launch(0);
+    cluster.launch(2);
     fs::write(store.join("version"), "other").unwrap();
     is_refused(&mut cluster.nodes[1], "start the node with --join").await;
     cluster.lose_disk(1);
@@ -247,10 +255,16 @@ async fn the_loss_of_a_zone_loses_no_span_and_refuses_none_after_the_hand_over()
             until("the status says that one zone has all copies", warns).await;
             cluster.send(0, &spans(TRACES, 1)).await;
         }
+        if node == 2 {
+            let says = || said(&cluster.command(0, &["status"])).contains("the loss of zone a");
+            until("the status says that one zone has the majority", says).await;
+        }
     }
     cluster.settled().await;
     assert!(!has_warning(&cluster, 0, "zone"));
-    assert!(said(&cluster.command(0, &["status"])).contains("nodes in zone a: 1, 2"));
+    let status = said(&cluster.command(0, &["status"]));
+    assert!(status.contains("zone a has the node ids 1, 2"), "{status}");
+    assert!(!status.contains("the loss of"), "{status}");
     cluster.send(0, &spans(100..140, 1)).await;
     (0..2).for_each(|node| cluster.lose_disk(node));
     let is_handed_over = |status: &Value| {
@@ -267,47 +281,4 @@ async fn the_loss_of_a_zone_loses_no_span_and_refuses_none_after_the_hand_over()
     for traces in [TRACES, 100..140, 200..240] {
         all_have(&cluster, traces, 1, 1).await;
     }
-}
-
-#[tokio::test]
-async fn survivors_of_a_lost_majority_become_a_new_cluster() {
-    let sections = "[assembly]\nquiet = \"300ms\"\ndeadline = \"10m\"\n";
-    let mut cluster = CollectorCluster::with(3, sections, "").await;
-    cluster.send(0, &spans(TRACES, 1)).await;
-    cluster.all_sealed().await;
-    // These lack their roots, so they stay open.
-    cluster.send(0, &spans(100..140, 2)).await;
-    all_compared(&cluster).await;
-    let data = [0, 1].map(|node| cluster.nodes[node].data());
-    let recover = |arguments: &[&Path]| {
-        let mut command = Command::new(binary::quorate());
-        let command = command
-            .args(["collector", "recover", "--data"])
-            .args(arguments);
-        command.output().unwrap()
-    };
-    let refused = recover(&[&data[0]]);
-    assert!(said(&refused).contains("in use"), "{}", said(&refused));
-    (0..3).for_each(|node| cluster.nodes[node].kill());
-
-    let alone = said(&recover(&[&cluster.nodes[2].data()]));
-    assert!(alone.contains("traces may be missing in 8"), "{alone}");
-    let both = recover(&[&data[0], Path::new("--add"), &data[1]]);
-    assert!(both.status.success(), "{}", said(&both));
-    assert!(said(&both).contains("had all 256 slots"), "{}", said(&both));
-    (1..3).for_each(|node| cluster.lose_disk(node));
-    let join = format!("join = {:?}", cluster.peers);
-    cluster.configure(0, |text| text.replace("join = []", &join));
-    (0..3).for_each(|node| cluster.launch(node));
-    cluster.settled().await;
-    all_have(&cluster, TRACES, 1, 1).await;
-    let are_open = || {
-        (0..3)
-            .filter_map(|node| metric(&cluster, node, "quorate_open_spans"))
-            .sum::<u64>()
-            >= 40
-    };
-    until("the open traces have their owners", are_open).await;
-    cluster.send(1, &spans(100..140, 1)).await;
-    all_have(&cluster, 100..140, 1, 2).await;
 }

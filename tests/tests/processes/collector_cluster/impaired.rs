@@ -90,6 +90,24 @@ async fn one_end_of_a_broken_link_between_followers_is_left_out() {
 }
 
 #[tokio::test]
+async fn a_node_that_cannot_write_is_left_out_and_its_copies_are_made_again() {
+    let cluster = CollectorCluster::start(3, 2).await;
+    let [leader, broken, _] = by_role(&cluster);
+    let (id, data) = (cluster.id(broken), cluster.nodes[broken].data());
+    std::fs::rename(&data, data.with_extension("gone")).unwrap();
+    until("the others have its slots and copies", || {
+        let status = cluster.status(leader).unwrap_or_default();
+        let node = node_with(&status, id);
+        node["heldSlots"] == 0 && node["health"] == "lost" && status["slotsUnderReplicated"] == 0
+    })
+    .await;
+    let status = cluster.command(leader, &["status"]);
+    assert_eq!(status.status.code(), Some(3));
+    let warning = format!("node {id} cannot write");
+    assert!(said(&status).contains(&warning), "{}", said(&status));
+}
+
+#[tokio::test]
 async fn status_gives_up_on_a_paused_node() {
     let cluster = CollectorCluster::start(1, 1).await;
     cluster.nodes[0].signal(Signal::STOP);

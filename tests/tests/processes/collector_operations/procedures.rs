@@ -253,8 +253,6 @@ impl Collectors {
         let output = self.interrupt_if_drawn(&mut command);
         let incomplete = match output.map_or_else(|| self.run(&mut command), Ok) {
             Ok(output) => named_slots(&output),
-            // The command was killed between its last change and its report.
-            Err(output) if output.contains("recovered already") => Slots::ALL,
             Err(output) => self.script.violation(Check::CommandsAreTrue, &output),
         };
         self.script

@@ -50,8 +50,9 @@ others restore the number of copies. If this command is interrupted, the removal
     },
     /// Make the first node of a new cluster from the survivors of one that has lost its majority for good.
     #[command(after_help = "\
-Stop all surviving nodes first. The command keeps their sealed and open traces, and names the slots that may lack some.
-Then start the node in --data, and the other nodes with new directories. If it is interrupted, run it again.")]
+Stop all surviving nodes first. The command keeps their sealed and open traces and their outboxes, and names the slots that
+may lack some. Then start the node in --data, and the other nodes with new directories. If it is interrupted, or to add
+another survivor, run it again.")]
     Recover {
         /// The data directory of a survivor.
         #[arg(long, value_name = "DIR")]
@@ -106,7 +107,7 @@ impl ClusterAction {
                 ClusterAction::Remove { node, force, at } => {
                     remove(&at.connect().await?, node, force).await
                 }
-                ClusterAction::Recover { data, add } => recover(&data, &add),
+                ClusterAction::Recover { data, add } => recover(&data, &add).await,
                 ClusterAction::Regions { compare, at, json } => {
                     regions(&at.connect().await?, compare, json).await
                 }
@@ -142,8 +143,20 @@ async fn status(at: &AnyNode, json: bool) -> Result<Outcome, Failure> {
             .nodes
             .iter()
             .filter(|node| node.zone.as_ref() == Some(zone));
-        let ids = Vec::from_iter(nodes.map(|node| node.id.to_string())).join(", ");
-        lines.push(format!("nodes in zone {}: {ids}", zone.escape_debug()));
+        let ids = Vec::from_iter(nodes.map(|node| node.id.to_string()));
+        let zone = zone.escape_debug();
+        lines.push(format!("zone {zone} has the node ids {}", ids.join(", ")));
+        if ids.len() * 2 >= status.nodes.len() {
+            lines.push(format!(
+                "note: the loss of zone {zone} would leave no majority, and stop the cluster"
+            ));
+        }
+    }
+    if status.nodes.len() == 2 {
+        lines.push(
+            "note: the loss of either node would leave no majority, and stop the cluster"
+                .to_owned(),
+        );
     }
     lines.extend(describe_comparison(&status.slot_compared_secs));
     lines.extend(warnings(&status.warnings));
@@ -179,8 +192,8 @@ fn warnings(warnings: &[String]) -> impl Iterator<Item = String> {
     printable.map(|warning| format!("warning: {warning}"))
 }
 
-fn recover(data: &Path, others: &[PathBuf]) -> Result<Outcome, Failure> {
-    let recovered = quorate_collector::recover_cluster(data, others);
+async fn recover(data: &Path, others: &[PathBuf]) -> Result<Outcome, Failure> {
+    let recovered = quorate_collector::recover_cluster(data, others).await;
     let recovered = recovered.map_err(|error| Failure::fault(error.to_string()))?;
     let slots = match recovered.incomplete {
         None => {
@@ -196,13 +209,23 @@ fn recover(data: &Path, others: &[PathBuf]) -> Result<Outcome, Failure> {
             format!("traces may be missing in {count} of 256 slots: {numbers}")
         }
     };
+    let copies = recovered
+        .copies
+        .map(|copies| format!(", with --copies {copies}"));
     print(&format!(
         "{} has {} stored traces, and {} requests with open ones\n{slots}\n\
-         start this node first, and then the other nodes with new directories",
+         start this node first{}, and then the other nodes with new directories and a --join that includes this node",
         data.display(),
         recovered.traces,
-        recovered.requests
+        recovered.requests,
+        copies.unwrap_or_default()
     ))?;
+    for queue in &recovered.left_queues {
+        let queue = queue.display();
+        eprintln!(
+            "quorate: traces that still wait in the queue {queue} are stored, but will not be exported"
+        );
+    }
     Ok(Outcome::Holds)
 }
 

@@ -26,6 +26,16 @@ const USUAL_LAG: Duration = Duration::from_secs(2);
 /// How long a node that stops waits for its outbox to be delivered.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The outbox's folder in the data directory.
+pub(crate) const FOLDER: &str = "outbox";
+
+pub(super) fn options(capacity_bytes: u64) -> Options {
+    let mut options = Options::new(vec!["the owners of the spans".to_owned()]);
+    options.capacity_bytes = capacity_bytes;
+    options.longest_pause = Duration::from_secs(1);
+    options
+}
+
 /// The outbox of a node that is in AP mode, or was.
 pub(crate) struct IntakeOutbox {
     outbox: Outbox,
@@ -38,13 +48,14 @@ impl IntakeOutbox {
         config: &Config,
         settings: &ClusterSettings,
     ) -> Result<Option<Self>, OpenError> {
-        let dir = config.data.dir.join("outbox");
+        let dir = config.data.dir.join(FOLDER);
         if settings.mode == Mode::Cp && !dir.exists() {
             return Ok(None);
         }
-        let mut options = Options::new(vec!["the owners of the spans".to_owned()]);
-        options.capacity_bytes = disk::queue_bytes(&config.data.dir, settings.outbox.as_u64());
-        options.longest_pause = Duration::from_secs(1);
+        let options = options(disk::queue_bytes(
+            &config.data.dir,
+            settings.outbox.as_u64(),
+        ));
         let (outbox, mode) = (Outbox::open(&dir, options)?, settings.mode);
         Ok(Some(IntakeOutbox { outbox, mode }))
     }

@@ -1,0 +1,65 @@
+//! The file `contact.json`: what a node knew when it was last in contact with a majority.
+//!
+//! A [recovery](crate::recover) reads it, because the table cannot be read without a majority.
+
+use crate::{LedgerId, Slots};
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::path::Path;
+
+const FILE: &str = "contact.json";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Contact {
+    pub(crate) cluster: String,
+    /// The cluster from whose survivors this directory was recovered.
+    pub(crate) former_cluster: Option<String>,
+    /// The peer addresses of the members.
+    pub(crate) peers: Vec<String>,
+    pub(crate) copies: Option<u8>,
+    pub(crate) holding: Option<Holding>,
+}
+
+/// The slots of which a node had all traces, up to a certain ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Holding {
+    pub(crate) complete: Slots,
+    /// The first ledger that the node did not know.
+    pub(crate) next_ledger: LedgerId,
+}
+
+impl Holding {
+    /// What two nodes have together. A node that missed the later ledgers may lack traces in any slot.
+    pub(crate) fn with(self, other: Holding) -> Holding {
+        match self.next_ledger.cmp(&other.next_ledger) {
+            std::cmp::Ordering::Less => other,
+            std::cmp::Ordering::Greater => self,
+            std::cmp::Ordering::Equal => Holding {
+                complete: self.complete | other.complete,
+                ..self
+            },
+        }
+    }
+}
+
+impl Contact {
+    /// `None` if the file is missing or damaged.
+    pub(crate) fn read(dir: &Path) -> Option<Contact> {
+        serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()
+    }
+
+    /// Replaces the file if it has other contents; blocks.
+    pub(crate) fn write(mut self, dir: &Path) -> io::Result<()> {
+        if let Some(earlier) = Contact::read(dir) {
+            self.former_cluster = match earlier.cluster == self.cluster {
+                true => earlier.former_cluster.clone(),
+                false => Some(earlier.cluster.clone()),
+            };
+            if self == earlier {
+                return Ok(());
+            }
+        }
+        quorate_process::disk::replace(&dir.join(FILE), &serde_json::to_vec(&self)?)
+    }
+}

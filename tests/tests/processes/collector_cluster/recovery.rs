@@ -1,0 +1,105 @@
+//! The way back from a lost majority.
+
+use std::process::Command;
+
+use quorate_tests::binary;
+use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::wait::until;
+use serde_json::Value;
+
+use super::{TRACES, all_have, metric, said, spans};
+
+/// Recovers the first node's directory, and adds those of the others. Returns the output.
+pub(super) fn recover(cluster: &CollectorCluster, nodes: &[usize]) -> Result<String, String> {
+    let mut command = Command::new(binary::quorate());
+    command.args(["collector", "recover"]);
+    for (at, node) in nodes.iter().enumerate() {
+        command.arg(if at == 0 { "--data" } else { "--add" });
+        command.arg(cluster.nodes[*node].data());
+    }
+    let output = command.output().unwrap();
+    match output.status.success() {
+        true => Ok(said(&output)),
+        false => Err(said(&output)),
+    }
+}
+
+/// Waits until the running nodes have recorded the present ledgers, and the slots that they hold.
+async fn all_recorded(cluster: &CollectorCluster) {
+    let has_recorded = |status: &Value| {
+        let is_own = |node: &usize| status["node"] == cluster.id(*node);
+        let node = cluster.running().into_iter().find(is_own).unwrap();
+        let text = std::fs::read(cluster.nodes[node].data().join("contact.json"));
+        let contact: Value = serde_json::from_slice(&text.unwrap_or_default()).unwrap_or_default();
+        let ledgers = status["ledgers"].as_array().unwrap().iter();
+        let last = ledgers.map(|ledger| ledger["id"].as_u64()).max().flatten();
+        contact["holding"]["next_ledger"].as_u64() > last
+    };
+    cluster
+        .until("the ledgers are recorded", has_recorded)
+        .await;
+}
+
+/// Starts the first node, and the others with new directories.
+async fn start_new_cluster(cluster: &mut CollectorCluster) {
+    (1..3).for_each(|node| cluster.lose_disk(node));
+    let join = format!("join = {:?}", cluster.peers);
+    cluster.configure(0, |text| text.replace("join = []", &join));
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.settled().await;
+}
+
+#[tokio::test]
+async fn survivors_of_a_lost_majority_become_a_new_cluster() {
+    let sections = "[assembly]\nquiet = \"300ms\"\ndeadline = \"10m\"\n";
+    let mut cluster = CollectorCluster::with(3, sections, "").await;
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.all_sealed().await;
+    // These lack their roots, so they stay open.
+    cluster.send(0, &spans(100..140, 2)).await;
+    super::copies::all_compared(&cluster).await;
+    all_recorded(&cluster).await;
+    (0..2).for_each(|node| cluster.nodes[node].kill());
+    let refused = recover(&cluster, &[0]).unwrap_err();
+    assert!(refused.contains("still runs at"), "{refused}");
+    cluster.nodes[2].kill();
+
+    // Directories that were recovered one by one can still be merged.
+    for node in 0..2 {
+        let alone = recover(&cluster, &[node]).unwrap();
+        assert!(alone.contains("traces may be missing in"), "{alone}");
+    }
+    let both = recover(&cluster, &[0, 1]).unwrap();
+    assert!(both.contains("had all 256 slots"), "{both}");
+    start_new_cluster(&mut cluster).await;
+    all_have(&cluster, TRACES, 1, 1).await;
+    let are_open = || {
+        let open = (0..3).filter_map(|node| metric(&cluster, node, "quorate_open_spans"));
+        open.sum::<u64>() >= 40
+    };
+    until("the open traces have their owners", are_open).await;
+    cluster.send(1, &spans(100..140, 1)).await;
+    all_have(&cluster, 100..140, 1, 2).await;
+}
+
+#[tokio::test]
+async fn a_recovery_keeps_all_outboxes_and_does_not_count_a_survivor_that_was_behind() {
+    let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, "mode = \"ap\"\n").await;
+    super::copies::all_compared(&cluster).await;
+    all_recorded(&cluster).await;
+    let behind = cluster.id(1);
+    cluster.nodes[1].kill();
+    let is_left_out = |status: &Value| super::node_with(status, behind)["heldSlots"] == 0;
+    cluster.until("the others take over", is_left_out).await;
+    all_recorded(&cluster).await;
+    (0..3).for_each(|node| cluster.nodes[node].kill());
+    cluster.nodes[1].run().await;
+    cluster.send(1, &spans(TRACES, 1)).await;
+    cluster.nodes[1].kill();
+
+    // The first node has not copied the slots for which it stands in, and the second one lacks their latest ledgers.
+    let output = recover(&cluster, &[0, 1]).unwrap();
+    assert!(output.contains("traces may be missing in"), "{output}");
+    start_new_cluster(&mut cluster).await;
+    all_have(&cluster, TRACES, 1, 1).await;
+}
