@@ -161,6 +161,28 @@ async fn sagas_wait_until_an_interrupted_restore_is_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_is_restored_into_a_cluster_that_cannot_have_key_spaces_yet() {
+    let old = Cluster::start(Setup::default());
+    let client = old.retrying_client();
+    eventually("all members are connected", || async {
+        client.delete_prefix("none").await.ok()
+    })
+    .await;
+    done(&old, "kv space define carts/ --kind ap");
+    done(&old, "kv put key value");
+    done(&old, "backup save file");
+
+    let mut new = Cluster::create(Setup::default());
+    for id in [1, 2] {
+        new.start_member_under(id, &["sh", "-c", r#"exec "$0" "$@" --found-without 3"#]);
+    }
+    new.leader().await;
+    let (code, _, errors) = run(&new, &old, "backup restore file --timeout 120");
+    assert!(code == 3 && errors.contains("not upgraded"), "{errors}");
+    assert_eq!(done(&new, "kv range"), "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_with_a_time_to_live_are_counted_and_restored_keys_have_none() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

@@ -158,7 +158,10 @@ impl<'r> Restore<'r> {
                 Err(error) if is_not_upgraded(&error) && Instant::now() < deadline => {
                     sleep(CONNECT_WAIT / 20).await;
                 }
-                Err(error) if is_not_upgraded(&error) => return Ok(Some(error)),
+                // Defining a key space would be refused for the same reason, after the keys were written.
+                Err(error) if is_not_upgraded(&error) && contents.spaces == 0 => {
+                    return Ok(Some(error));
+                }
                 raised => return Ok(raised.map(|()| None)?),
             }
         }
