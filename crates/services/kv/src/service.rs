@@ -483,7 +483,7 @@ impl Kv for KvService {
                 applied: status.applied.0,
                 members: self.members(),
                 not_founded,
-                applicants: self.joiners(),
+                applicants: self.joiners(map.as_ref()),
                 founders: self.replica.node().founders().len() as u32,
                 refuses_writes: match self.replica.node().check_room() {
                     Ok(()) => String::new(),

@@ -150,9 +150,14 @@ impl KvService {
         }
     }
 
-    /// The nodes that ask to become members.
-    pub(super) fn joiners(&self) -> Vec<proto::Applicant> {
-        let joiners = self.replica.node().joiners().into_iter();
+    /// The nodes that ask to become members. Without `map` the status cannot refuse those of earlier releases, so it
+    /// omits them.
+    pub(super) fn joiners(&self, map: Option<&Map>) -> Vec<proto::Applicant> {
+        let node = self.replica.node();
+        let is_current =
+            |it: &Joiner| node.transport().joiner_version(it) >= Some(crate::owners::VERSION);
+        let joiners = node.joiners().into_iter();
+        let joiners = joiners.filter(|it| map.is_some() || is_current(it));
         let joiners = joiners.map(|joiner| proto::Applicant {
             id: joiner.member.0,
             incarnation: joiner.incarnation.get(),
