@@ -6,6 +6,7 @@ use axum::Router;
 use axum::routing::any;
 use quorate::driver::{Divergence, ReplayReport, replay};
 use quorate::{GroupId, Replica, RoleName};
+use quorate_client::Backup;
 use quorate_feed::{Feed, FeedService};
 use quorate_kv::Map;
 use quorate_register::{RegisterService, Registers};
@@ -13,7 +14,7 @@ use quorate_transactions::{Groups, Store, Transactions, TransactionsService};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::data::{DataTable, InViews, Replicated};
+use crate::data::{DataTable, InViews, KeyValueStore};
 use crate::{Config, Error, Metrics, Service, access};
 
 /// The group of the key-value store. Its log also decides the members of the cluster.
@@ -105,12 +106,8 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
 
 fn key_value_store(name: &str, kv: &Replica<Map>) -> Service {
     let (current, awaited) = (kv.clone(), kv.clone());
-    let data = Replicated {
-        replica: kv.clone(),
-        decides_members: true,
-    };
     Service::of_replica(name, kv)
-        .data(name, data)
+        .data(name, KeyValueStore(kv.clone()))
         .descriptors(quorate_kv::proto::FILE_DESCRIPTOR_SET)
         .metrics(move |metrics| leadership_metrics(&current, metrics))
         .metrics_async(move |metrics| log_metrics(awaited.clone(), metrics))
@@ -147,7 +144,7 @@ fn registers(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     let registers = Registers::start(kv.node(), REGISTERS).map_err(Error::service(name))?;
     let watched = registers.clone();
     Ok(Service::new(name)
-        .data(name, InViews(registers.clone()))
+        .data(name, InViews(registers.clone(), Backup::BuiltIn))
         .grpc(RegisterService::new(registers.clone()).into_server())
         .descriptors(quorate_register::proto::FILE_DESCRIPTOR_SET)
         .policy(access::registers())
@@ -165,7 +162,7 @@ fn feed(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     let options = quorate_feed::Options::default();
     let feed = Feed::start(kv.node(), FEED, &options).map_err(Error::service(name))?;
     Ok(Service::new(name)
-        .data(name, InViews(feed.clone()))
+        .data(name, InViews(feed.clone(), Backup::BuiltIn))
         .grpc(FeedService::new(feed.clone()).into_server())
         .descriptors(quorate_feed::proto::FILE_DESCRIPTOR_SET)
         .policy(access::feed())
@@ -191,7 +188,7 @@ fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     };
     let watched = transactions.clone();
     Ok(Service::new(name)
-        .data(name, InViews(transactions.clone()))
+        .data(name, InViews(transactions.clone(), Backup::LeftOut))
         .grpc(TransactionsService::new(transactions.clone(), store.clone()).into_server())
         .descriptors(quorate_transactions::proto::FILE_DESCRIPTOR_SET)
         .policy(access::transactions())

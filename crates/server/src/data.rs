@@ -1,22 +1,32 @@
 //! The contract of every kind of data that a member keeps, and the table of all of them.
 //!
-//! Readiness, the status, metrics and membership changes go through this table, and name no service.
+//! Readiness, the status, metrics, membership changes and backups go through this table, and name no service.
+
+mod machines;
+mod records;
+
+pub(crate) use machines::{AddedMachine, KeyValueStore};
+pub(crate) use records::service;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::RwLock;
-use quorate::{Comparison, MembersListener, NodeId, Replica, StateMachine, Wire};
+use quorate::{Comparison, MembersListener, NodeId, Replica};
 use quorate_access::Access;
-use quorate_client::{DataStatus, StatusDetails};
+use quorate_client::{Backup, DataStatus, StatusDetails};
 use quorate_kv::Map;
 use quorate_kv::spaces::Spaces;
+use tonic::Status;
 
 use crate::Metrics;
 
 /// A kind of data of which every member keeps a copy. Register it with [`Service::data`](crate::Service::data).
 /// [`Server::replicate`](crate::Server::replicate) does that for a state machine of your own.
 ///
-/// The functions are called several times a second, and must not block.
+/// The synchronous functions are called several times a second, and must not block. To implement the others, put
+/// `#[tonic::async_trait]` on your `impl`.
+#[tonic::async_trait]
 pub trait Data: Send + Sync + 'static {
     /// Returns the reason why this member's copy is incomplete, as the continuation of "member 3", such as "has not
     /// received its copy yet". Until it is complete, the member is not ready, `quorate cluster status` fails, and the
@@ -34,32 +44,62 @@ pub trait Data: Send + Sync + 'static {
     /// Arranges that each membership change of `store` copies this data to the new members before it ends: see
     /// [`Replica::share_members_with`]. It is called once, before the member connects.
     fn copy_with_members_of(&self, store: &Replica<Map>);
+
+    /// How `quorate backup` treats this data. [`Backup::Records`] requires [`Data::export`] and [`Data::import`].
+    fn backup(&self) -> Backup;
+
+    /// Returns a state that reflects every write that was answered before this call, on whichever member. Equal states
+    /// must have equal records. It is called only while this member's copy is complete.
+    ///
+    /// # Errors
+    ///
+    /// After `FAILED_PRECONDITION` the backup fails at once, and after `UNAVAILABLE` it asks another member.
+    async fn export(&self) -> Result<Export, Status> {
+        Err(no_records())
+    }
+
+    /// Checks a record of a backup. A restore checks all records before it writes anything.
+    ///
+    /// # Errors
+    ///
+    /// `INVALID_ARGUMENT` if [`Data::import`] would refuse it.
+    fn check_record(&self, _record: Bytes) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// Applies one record of an export, and returns when it is durable on a majority of the members.
+    ///
+    /// # Errors
+    ///
+    /// After `UNAVAILABLE` from [`quorate_client::elsewhere`] the record goes to another member, so it must have had no
+    /// effect. Other errors end the restore.
+    async fn import(&self, _record: Bytes) -> Result<(), Status> {
+        Err(no_records())
+    }
 }
 
-/// The state machine of a replica.
-pub(crate) struct Replicated<S: StateMachine> {
-    pub(crate) replica: Replica<S>,
-    /// Whether this is the store, whose log decides the members.
-    pub(crate) decides_members: bool,
+/// The state of some [`Data`] as records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Export {
+    /// One or more records of at most 4 MiB each. Importing them in order turns any state into this one.
+    pub records: Vec<Bytes>,
+    /// Whether this is the state of a new cluster, which a restore may overwrite without `--replace`.
+    pub is_initial: bool,
 }
 
-impl<S: StateMachine<Command: Wire, Query: Wire>> Data for Replicated<S> {
-    fn check_complete(&self) -> Result<(), String> {
-        match self.replica.has_caught_up() {
-            true => Ok(()),
-            false => Err("has not caught up with the leader since it started".to_owned()),
+impl Export {
+    /// An export with these fields.
+    pub fn new(records: Vec<Bytes>, is_initial: bool) -> Self {
+        Export {
+            records,
+            is_initial,
         }
     }
+}
 
-    fn comparison(&self) -> Option<Comparison> {
-        S::checksum_version().map(|_| self.replica.comparison())
-    }
-
-    fn copy_with_members_of(&self, store: &Replica<Map>) {
-        if !self.decides_members {
-            self.replica.follow_members_of(store);
-        }
-    }
+fn no_records() -> Status {
+    Status::failed_precondition("this data is not saved as records")
 }
 
 impl Data for Spaces {
@@ -73,10 +113,14 @@ impl Data for Spaces {
 
     /// [`Spaces::start`] has arranged that.
     fn copy_with_members_of(&self, _: &Replica<Map>) {}
+
+    fn backup(&self) -> Backup {
+        Backup::BuiltIn
+    }
 }
 
 /// The data of a protocol that runs in [`views`](quorate::views).
-pub(crate) struct InViews<L>(pub(crate) L);
+pub(crate) struct InViews<L>(pub(crate) L, pub(crate) Backup);
 
 impl<L: MembersListener + Clone + Sync> Data for InViews<L> {
     /// A member takes no part in a view before it has the data of the previous one, and a restore copies that data.
@@ -92,10 +136,25 @@ impl<L: MembersListener + Clone + Sync> Data for InViews<L> {
     fn copy_with_members_of(&self, store: &Replica<Map>) {
         store.share_members_with(self.0.clone());
     }
+
+    fn backup(&self) -> Backup {
+        self.1
+    }
 }
 
 /// A kind of data with its name.
 pub(crate) type Named = (String, Arc<dyn Data>);
+
+/// Returns the reason why the member `me` does not count as a copy of this data.
+fn check((name, data): &Named, me: NodeId) -> Result<(), String> {
+    let checked = match data.comparison() {
+        Some(found) if found.minority.contains(&me) => {
+            Err("has a copy that differs from the majority".to_owned())
+        }
+        _ => data.check_complete(),
+    };
+    checked.map_err(|why| format!("{name}: member {} {why}", me.0))
+}
 
 /// All data of one member. Cheap to clone; the clones are one table.
 #[derive(Clone)]
@@ -112,22 +171,24 @@ impl DataTable {
         }
     }
 
+    pub(crate) fn find(&self, name: &str) -> Option<Named> {
+        self.rows.read().iter().find(|row| row.0 == name).cloned()
+    }
+
+    /// Panics if the name is taken, because the status and backups identify data by its name.
     pub(crate) fn add(&self, row: Named, store: &Replica<Map>) {
+        assert!(
+            self.find(&row.0).is_none(),
+            "two kinds of data are named {}",
+            row.0
+        );
         row.1.copy_with_members_of(store);
         self.rows.write().push(row);
     }
 
     /// Returns the first reason why the member `me` does not count as a copy of all data.
     pub(crate) fn check(&self, me: NodeId) -> Result<(), String> {
-        self.rows.read().iter().try_for_each(|(name, data)| {
-            let checked = match data.comparison() {
-                Some(found) if found.minority.contains(&me) => {
-                    Err("has a copy that differs from the majority".to_owned())
-                }
-                _ => data.check_complete(),
-            };
-            checked.map_err(|why| format!("{name}: member {} {why}", me.0))
-        })
+        self.rows.read().iter().try_for_each(|row| check(row, me))
     }
 
     fn statuses(&self) -> Vec<DataStatus> {
@@ -136,6 +197,7 @@ impl DataTable {
             let mut status = DataStatus::default();
             status.name.clone_from(name);
             status.incomplete = data.check_complete().err().unwrap_or_default();
+            status.set_backup(data.backup());
             if let Some(found) = data.comparison() {
                 (status.minority, status.disputed) = (ids(found.minority), ids(found.disputed));
                 status.comparisons = Some(found.rounds);

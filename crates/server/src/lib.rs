@@ -53,10 +53,11 @@ mod spaces;
 
 pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};
 pub use config::Config;
-pub use data::Data;
+pub use data::{Data, Export};
 pub use error::Error;
 pub use event::Event;
 pub use quorate_access::{Caller, Denied, Right, Rule};
+pub use quorate_client::Backup;
 pub use quorate_process::metrics::Metrics;
 pub use recording::{GroupReplay, Recording};
 pub use server::{FIRST_USER_GROUP, Server, Start};

@@ -13,7 +13,7 @@ use quorate_kv::Map;
 use tokio::net::TcpListener;
 
 use crate::built_in::{BUILT_IN, KV, KV_NAME};
-use crate::data::{DataTable, Replicated};
+use crate::data::{AddedMachine, DataTable};
 use crate::{Config, Error, Event, Service, access};
 
 /// The lowest group number for your own machines. Lower ones are reserved for built-in services.
@@ -181,6 +181,7 @@ impl Server {
         let data = DataTable::new(access.clone());
         let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv, &data));
         let mut services: Vec<_> = services.collect::<Result<_, _>>()?;
+        services.push(crate::data::service(data.clone(), node.clone()));
         match &access {
             Some(access) => services.push(access::upkeep(access.clone())),
             None => warn_if_reachable(
@@ -223,7 +224,8 @@ impl Server {
     ///
     /// Every member must make the same call: the same `group`, and the same `genesis` as the state before the first
     /// command. The replica follows every membership change of the cluster. The member is ready only while the replica
-    /// knows a leader and its [data](crate::Data) is complete, and stops if the state machine panics.
+    /// knows a leader and its [data](crate::Data) is complete, and stops if the state machine panics. Backups include
+    /// the state under `name` if the machine implements [`StateMachine::to_commands`].
     ///
     /// # Errors
     ///
@@ -264,17 +266,24 @@ impl Server {
             return Err(self.not_restored(group));
         }
         let (tuning, reads) = (self.config.raft.clone(), self.config.reads);
+        let for_backups = AddedMachine::genesis_for_backups(&genesis);
         let replica = Replica::start_on::<M>(self.node(), group, tuning, reads, genesis);
         let replica = replica.map_err(Error::replica(name))?;
-        let data = Replicated {
-            replica: replica.clone(),
-            decides_members: false,
+        let data = AddedMachine::new(replica.clone(), for_backups);
+        // Earlier releases accepted one name for several machines.
+        let data_name = match self.data.find(name) {
+            Some(_) => format!("{name} (group {})", group.0),
+            None => name.to_owned(),
         };
-        self.add(Service::of_replica(name, &replica).data(name, data));
+        self.add(Service::of_replica(name, &replica).data(data_name, data));
         Ok(replica)
     }
 
     /// Registers a service of your own.
+    ///
+    /// # Panics
+    ///
+    /// If the service declares [data](Service::data) under a name that is taken.
     pub fn add(&mut self, mut service: Service) {
         for row in service.data.drain(..) {
             self.data.add(row, &self.kv);

@@ -4,6 +4,7 @@
 // What helpers of tests unwrap fails the test, as it should; what they print is shown if it fails.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod added_machines;
 mod backups;
 mod clients;
 mod collector;

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate::SalvageError;
-use quorate_admin::Cluster;
 use quorate_admin::backup::{
     self, BackupError, Conflict, Contents, Groups, Restore, Restored, Scope, Source,
     is_standard_output,
 };
+use quorate_admin::{Cluster, STATUS_TIMEOUT, Survey};
 use quorate_kv::{Client, ClientOptions};
 use quorate_server::{AVAILABLE, Config, FEED, KV, REGISTERS};
 use quorate_tool_support::{Failure, Outcome, print, runtime};
@@ -30,8 +30,8 @@ pub(crate) struct BackupArgs {
 }
 
 const HELP: &str = "\
-A backup contains the key-value store with its key spaces, the registers, and the messages that the feed retains. It does not
-contain the transaction stores, locks, keys with a time to live or a lease, or state machines that a program has added.
+A backup contains the key-value store with its key spaces, the registers, the messages that the feed retains, and a program's own
+state machines if they support backups. It does not contain the transaction stores, locks, or keys with a time to live or a lease.
 
 `restore` writes into a running cluster, usually a new one; stop its clients first. An interrupted restore continues when it is
 run again, and sagas wait until it is complete. If the cluster has other data than the file, nothing is written and the exit
@@ -93,8 +93,9 @@ impl BackupArgs {
                     store,
                     timeout,
                 };
-                let contents = save(running, config.as_deref(), Scope::All, file).await?;
-                self.print("saved", file, &contents, None)
+                let (contents, left_out) =
+                    save(running, config.as_deref(), Scope::All, file).await?;
+                self.print("saved", file, &contents, &left_out, None)
             }
             Request::Restore { file, replace } => {
                 match restore(
@@ -103,11 +104,17 @@ impl BackupArgs {
                 )
                 .await?
                 {
-                    Some(done) => self.print("restored", file, &done.contents, Some(&done)),
+                    Some(done) => {
+                        let left_out = done.contents.left_out();
+                        self.print("restored", file, &done.contents, &left_out, Some(&done))
+                    }
                     None => Ok(Outcome::Refuted),
                 }
             }
-            Request::Status { file } => self.print("intact", file, &inspect(file)?, None),
+            Request::Status { file } => {
+                let contents = inspect(file)?;
+                self.print("intact", file, &contents, &contents.left_out(), None)
+            }
         }
     }
 
@@ -116,6 +123,7 @@ impl BackupArgs {
         state: &str,
         file: &Path,
         contents: &Contents,
+        left_out: &[String],
         restored: Option<&Restored>,
     ) -> Result<Outcome, Failure> {
         let is_taken = matches!(self.request, Request::Save { .. }) && is_standard_output(file);
@@ -130,7 +138,7 @@ impl BackupArgs {
             "keys": keys,
             "registers": registers,
             "messages": messages,
-            "left_out": contents.left_out(),
+            "left_out": left_out,
         });
         if contents.spaces > 0 {
             let (spaces, values) = (contents.spaces, contents.available_values);
@@ -138,6 +146,10 @@ impl BackupArgs {
             object["spaces"] = spaces.into();
             object["available_values"] = values.into();
             object["unreached_members"] = contents.unreached.into();
+        }
+        if contents.added > 0 {
+            line += &format!("; added state machines: {}", contents.added);
+            object["added"] = contents.added.into();
         }
         if contents.unreached > 0 {
             eprintln!(
@@ -166,13 +178,14 @@ impl BackupArgs {
     }
 }
 
-/// Saves the stopped member that has the configuration `config`, or else the `running` cluster.
+/// Saves the stopped member that has the configuration `config`, or else the `running` cluster. Also returns what the file
+/// lacks.
 pub(super) async fn save(
     running: Source<'_>,
     config: Option<&Path>,
     scope: Scope,
     file: &Path,
-) -> Result<Contents, Failure> {
+) -> Result<(Contents, Vec<String>), Failure> {
     let member = config.map(Config::read).transpose()?;
     let source = member.as_ref().map_or(running, |member| {
         Source::Directory(
@@ -184,11 +197,17 @@ pub(super) async fn save(
     let saved = backup::save(&source, scope, file, &|done, all| show(&bar, done, all)).await;
     bar.finish_and_clear();
     let contents = saved.map_err(failure)?;
-    name_left_out(&contents);
+    let mut left_out = contents.left_out();
+    if let (Source::Cluster { cluster, .. }, Scope::All) = (source, scope)
+        && let Ok(survey) = Survey::take(cluster, STATUS_TIMEOUT).await
+    {
+        left_out = contents.left_out_of(&survey);
+    }
+    name_left_out(scope, &left_out);
     if member.is_some() {
         eprintln!("quorate: writes that reached only other members are not in the file either");
     }
-    Ok(contents)
+    Ok((contents, left_out))
 }
 
 /// Restores a file. Returns `None`, after printing the reason, if the cluster has other data.
@@ -204,6 +223,7 @@ pub(super) async fn restore(
     if let Err(error @ BackupError::Differs(conflict)) = &restored {
         let first = match conflict {
             Conflict::Unreached(..) => "start them",
+            Conflict::UnknownData(_) => "run the members with the program that was saved",
             _ => "restore into a new cluster",
         };
         eprintln!(
@@ -212,7 +232,7 @@ pub(super) async fn restore(
         return Ok(None);
     }
     let restored = restored.map_err(failure)?;
-    name_left_out(&restored.contents);
+    name_left_out(restored.contents.scope, &restored.contents.left_out());
     for conflict in &restored.skipped {
         eprintln!("quorate: not restored: {conflict}");
     }
@@ -227,16 +247,13 @@ pub(super) async fn restore(
 /// Verifies a file.
 pub(super) fn inspect(file: &Path) -> Result<Contents, Failure> {
     let contents = backup::inspect(file).map_err(failure)?;
-    name_left_out(&contents);
+    name_left_out(contents.scope, &contents.left_out());
     Ok(contents)
 }
 
-fn name_left_out(contents: &Contents) {
-    eprintln!(
-        "quorate: not in the file: {}",
-        contents.left_out().join("; ")
-    );
-    if contents.scope != Scope::All {
+fn name_left_out(scope: Scope, left_out: &[String]) {
+    eprintln!("quorate: not in the file: {}", left_out.join("; "));
+    if scope != Scope::All {
         eprintln!("quorate: to save registers and the feed too, use quorate backup save");
     }
 }
@@ -264,6 +281,7 @@ fn failure(error: BackupError) -> Failure {
             source,
         } => Failure::local(format!("{action} {}", path.display()))(source),
         BackupError::Client(error) => error.into(),
+        BackupError::Records { source, .. } if quorate_client::is_denied(&source) => source.into(),
         BackupError::IsDirectory(_)
         | BackupError::IsTerminal
         | BackupError::NotRegular(_)

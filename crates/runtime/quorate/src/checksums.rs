@@ -309,6 +309,7 @@ impl Rounds {
         let mut pause = Duration::ZERO;
         if self.cached.as_ref().is_none_or(|(at, _)| *at != position) {
             let (sums, work) = data.checksums(prepared, position.clone()).await?;
+            tracing::debug!(group = %self.checksums.0.group, ?work, "checksums computed");
             // A single long measurement can come from a process that was suspended.
             pause = PAUSE_PER_WORK * work.min(std::mem::replace(&mut self.last_work, work));
             self.cached = Some((position, sums));

@@ -1,5 +1,5 @@
-//! Backups of all replicated services: the key-value store with its key spaces, the registers and the feed's retained
-//! messages.
+//! Backups of all replicated services: the key-value store with its key spaces, the registers, the feed's retained
+//! messages, and the data that a program has added and exports as records.
 //!
 //! [`save`] writes a file from a running cluster or from a stopped member's directory, [`inspect`] verifies one, and
 //! [`Restore`] writes one into a running cluster. They also handle the files of [`quorate_kv::backup`], which have only
@@ -9,6 +9,7 @@
 
 mod file;
 mod keys;
+mod records;
 mod restore;
 mod save;
 mod spaces;
@@ -24,10 +25,11 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use quorate::SalvageError;
+use quorate_client::Backup;
 use quorate_kv::ClientError;
 use quorate_kv::backup::{SnapshotError, Summary};
 
-use crate::printable;
+use crate::{Survey, printable};
 
 /// The services that a backup file covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +42,20 @@ pub enum Scope {
 }
 
 const LEASED: &str = "locks and keys with a time to live or a lease";
+const ADDED: &str = "state machines that a program has added";
+
+/// The members' name for the stores for transactions, which [`Scope::left_out`] always lists.
+const TRANSACTIONS: &str = "transactions";
 
 impl Scope {
-    /// Descriptions of the data that a file of this scope lacks.
+    /// Descriptions of the data that a file of this scope may lack. [`Contents::left_out`] is more exact.
     pub fn left_out(self) -> &'static [&'static str] {
         const LEFT_OUT: [&str; 5] = [
             "registers",
             "the feed",
             "the stores for transactions",
             LEASED,
-            "state machines that a program has added",
+            ADDED,
         ];
         match self {
             Scope::All => &LEFT_OUT[2..],
@@ -81,12 +87,15 @@ pub struct Contents {
     /// The number of keys that were left out because they had a time to live or a lease; `None` if the file does not
     /// record it.
     pub expiring: Option<u64>,
+    /// The number of state machines and other kinds of data that a program has added, and that the file has.
+    pub added: u64,
 }
 
 impl Contents {
     /// Like [`Scope::left_out`], with the number of the keys that are missing.
     pub fn left_out(&self) -> Vec<String> {
         let counted = |what: &&str| match self.expiring {
+            _ if *what == ADDED && self.added > 0 => format!("other {ADDED}, if there were any"),
             _ if *what != LEASED => (*what).to_owned(),
             None => format!("{LEASED}, if there were any"),
             Some(0) => "locks".to_owned(),
@@ -94,6 +103,22 @@ impl Contents {
             Some(keys) => format!("locks, and {keys} keys with a time to live or a lease"),
         };
         self.scope.left_out().iter().map(counted).collect()
+    }
+
+    /// Like [`Contents::left_out`] for a file that was just saved from the cluster of `survey`, with the names that its
+    /// members give to the data that backups leave out.
+    pub fn left_out_of(&self, survey: &Survey) -> Vec<String> {
+        let mut left_out = self.left_out();
+        // Members of release 0.3 and earlier do not list their data.
+        let mut answering = survey.members.iter().filter(|seen| seen.answer.is_ok());
+        if self.scope == Scope::All && answering.all(|seen| !seen.data().is_empty()) {
+            let named = survey.data_with(Backup::LeftOut).into_keys();
+            let added = named.filter(|name| *name != TRANSACTIONS);
+            // The general remark on added state machines is the last one.
+            left_out.pop();
+            left_out.extend(added.map(|name| printable(name.as_bytes())));
+        }
+        left_out
     }
 }
 
@@ -122,6 +147,12 @@ pub enum Conflict {
     /// These members may have writes in the available key space with this prefix, and did not send them.
     #[error("members that were not reached may have other writes in the key space {}: {}", printable(.0), list(.1))]
     Unreached(Bytes, Vec<u32>),
+    /// The added state machine or other data of this name is neither empty nor a part of the file's.
+    #[error("{} differs from the file", printable(.0.as_bytes()))]
+    Data(String),
+    /// No member that answers can import the file's data of this name.
+    #[error("the file has {}, and the members' program does not restore data of that name", printable(.0.as_bytes()))]
+    UnknownData(String),
 }
 
 fn list(members: &[u32]) -> String {
@@ -172,6 +203,14 @@ pub enum BackupError {
     /// A request failed before anything was changed.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// A request for data that a program has added failed before anything was changed.
+    #[error("{}: {source}", printable(name.as_bytes()))]
+    Records {
+        /// The name of the data.
+        name: String,
+        /// The failure.
+        source: ClientError,
+    },
     /// The cluster has no working majority; see [`Survey::verdict`](crate::Survey::verdict).
     #[error("{0}")]
     Unavailable(String),

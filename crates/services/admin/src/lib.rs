@@ -15,6 +15,25 @@ pub use survey::{MemberStatus, STATUS_TIMEOUT, Survey};
 
 use quorate_kv::{Credentials, Tls, Token};
 
+/// The generated service, client and messages of `records.proto`.
+#[doc(hidden)]
+#[allow(unreachable_pub, clippy::all)]
+pub mod proto {
+    tonic::include_proto!("quorate.records.v1");
+
+    /// The definitions as an encoded `FileDescriptorSet`, for gRPC reflection.
+    pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
+
+    /// The longest record.
+    pub const RECORD_BYTES_MAX: usize = 4 << 20;
+
+    /// The longest name of data that is saved as records.
+    pub const NAME_BYTES_MAX: usize = 1 << 10;
+
+    /// The longest message: a record, a name, and what protobuf adds.
+    pub const MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + NAME_BYTES_MAX + 64;
+}
+
 /// How to reach a cluster.
 #[derive(Clone, Debug)]
 #[non_exhaustive]

@@ -142,6 +142,8 @@ impl KvService {
         sequence: u64,
         command: Command,
     ) -> Result<Answer, Status> {
+        // The answer to a write comes from this member's copy too.
+        self.check_agrees()?;
         let demands = self.spaces.as_ref().and_then(|it| it.demands(&command));
         let applied = self.apply(session, sequence, command);
         unless_refused(match demands {
@@ -362,6 +364,7 @@ impl Kv for KvService {
             end: bound(request.end).map_err(invalid)?,
             progress: request.progress,
         };
+        self.check_agrees()?;
         self.check_watchable(&range.start, &range.end)?;
         let after = match request.after {
             // A watch that continues from another member is sent on to one that knows a leader.

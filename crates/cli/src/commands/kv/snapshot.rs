@@ -61,7 +61,8 @@ impl Snapshot {
                     store: &readers.of(client),
                     timeout,
                 };
-                let saved = save(running, config.as_deref(), Scope::KeyValueStore, &file).await?;
+                let (saved, _) =
+                    save(running, config.as_deref(), Scope::KeyValueStore, &file).await?;
                 if config.is_some() || !super::levels::known_spaces(client).await.is_empty() {
                     eprintln!(
                         "quorate: key spaces and the keys of AP spaces are saved only by quorate backup save"

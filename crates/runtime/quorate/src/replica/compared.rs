@@ -108,6 +108,11 @@ impl<S: StateMachine> Compared for ComparedState<S> {
         let Cloned {
             mut state, took, ..
         } = clone.0.take()?;
+        tracing::debug!(
+            ?took,
+            entries = entries.len(),
+            "state cloned for a checksum"
+        );
         let compute = move || {
             let (began, mut hasher) = (Instant::now(), crc32fast::Hasher::new());
             for (offset, payload) in entries.iter().enumerate() {

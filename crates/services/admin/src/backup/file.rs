@@ -13,11 +13,13 @@
 //! An entry of kind 1 is a register with its key and value. One of kind 2 is a message with its author and body.
 //! One of kind 3 has no name, and its value is an upper bound on the cluster's fencing tokens (8 bytes). One of kind 4
 //! has no name and the definition of a key space. One of kind 5 is a key of an available space and one of its values. One
-//! of kind 6 has no name and no value, and stands for a member that was not reached for those keys.
+//! of kind 6 has no name and no value, and stands for a member that was not reached for those keys. One of kind 7
+//! is a record of the data that a program has added under that name; the records of one name follow each other.
 //!
 //! The number of keys that were left out for their leases is an entry of kind 3 before the one with the tokens, with the
 //! highest bit set. Release 0.3 refuses unknown kinds but uses only the last entry of this one, so it reads such files.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, Chain, Cursor, Read, Write};
 use std::os::fd::AsFd;
@@ -31,6 +33,7 @@ use quorate_kv::spaces::Space;
 use quorate_register::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 use super::{BackupError, Contents, Scope};
+use crate::proto::{NAME_BYTES_MAX, RECORD_BYTES_MAX};
 
 const MAGIC: &[u8; 8] = b"quoratbk";
 const VERSION: u32 = 1;
@@ -42,6 +45,7 @@ const TOKEN: u8 = 3;
 const SPACE: u8 = 4;
 const VALUE: u8 = 5;
 const UNREACHED: u8 = 6;
+const RECORD: u8 = 7;
 
 /// Marks an entry of the kind [`TOKEN`] that counts keys. No token is this high.
 const EXPIRING_BIT: u64 = 1 << 63;
@@ -62,6 +66,8 @@ pub(super) enum Entry {
     Unreached,
     /// The number of keys that were left out because they end with a lease.
     Expiring(u64),
+    /// A record of the added data with this name.
+    Record(String, Bytes),
 }
 
 /// Writes the part of a file that precedes the key-value store.
@@ -86,6 +92,7 @@ impl<W: Write> Writer<W> {
             Entry::Expiring(keys) => (TOKEN, &[][..], &(keys | EXPIRING_BIT).to_le_bytes()[..]),
             Entry::Space(space) => (SPACE, &[][..], &space.to_bytes()[..]),
             Entry::Value(value) => (VALUE, &value.key[..], &value.version[..]),
+            Entry::Record(name, record) => (RECORD, name.as_bytes(), &record[..]),
             Entry::Unreached => (UNREACHED, &[][..], &[][..]),
         };
         let length = |bytes: &[u8]| (bytes.len() as u32).to_le_bytes();
@@ -177,6 +184,12 @@ impl<R: Read> Reader<R> {
                 ))))
             }
             [UNREACHED] => self.pair(0, 0).map(|_| Some(Entry::Unreached)),
+            [RECORD] => {
+                let (name, record) = self.pair(NAME_BYTES_MAX, RECORD_BYTES_MAX)?;
+                let name = String::from_utf8(name);
+                let name = name.map_err(|_| SnapshotError::Damaged("a name is not UTF-8"))?;
+                Ok(Some(Entry::Record(name, record.into())))
+            }
             [END] => {
                 let sum = self.sum.take().map(crc32fast::Hasher::finalize);
                 match sum == Some(self.number()?) {
@@ -202,7 +215,7 @@ impl<R: Read> Reader<R> {
     fn check(mut self) -> Result<Contents, SnapshotError> {
         let (mut registers, mut messages, mut token) = (0, 0, 0);
         let (mut spaces, mut available_values, mut unreached) = (0, 0, 0);
-        let mut expiring = None;
+        let (mut expiring, mut added) = (None, BTreeSet::new());
         while let Some(entry) = self.next_entry()? {
             match entry {
                 Entry::Register(..) => registers += 1,
@@ -212,6 +225,7 @@ impl<R: Read> Reader<R> {
                 Entry::Value(_) => available_values += 1,
                 Entry::Unreached => unreached += 1,
                 Entry::Expiring(keys) => expiring = Some(keys),
+                Entry::Record(name, _) => drop(added.insert(name)),
             }
         }
         Ok(Contents {
@@ -224,6 +238,7 @@ impl<R: Read> Reader<R> {
             available_values,
             unreached,
             expiring,
+            added: added.len() as u64,
         })
     }
 
@@ -319,6 +334,7 @@ mod tests {
         let entry = prop_oneof![
             (bytes(), bytes()).prop_map(|(key, value)| Entry::Register(key, value)),
             ("\\PC{0,4}", bytes()).prop_map(|(author, body)| Entry::Message(author, body)),
+            ("\\PC{0,4}", bytes()).prop_map(|(name, record)| Entry::Record(name, record)),
             (0..EXPIRING_BIT).prop_map(Entry::Token),
             (0..EXPIRING_BIT).prop_map(Entry::Expiring),
         ];
@@ -335,7 +351,7 @@ mod tests {
             let read: Vec<_> = std::iter::from_fn(|| reader.next_entry().unwrap()).collect();
             prop_assert_eq!(&read, &entries);
             let contents = check(&file).unwrap();
-            let data = entries.iter().filter(|entry| !matches!(entry, Entry::Token(_) | Entry::Expiring(_)));
+            let data = entries.iter().filter(|entry| matches!(entry, Entry::Register(..) | Entry::Message(..)));
             prop_assert_eq!(contents.registers + contents.messages, data.count() as u64);
             prop_assert_eq!(contents.store.revision, 9);
         }

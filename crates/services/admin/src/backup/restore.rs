@@ -15,6 +15,7 @@ use quorate_register::Held;
 use tokio::time::{Instant, sleep};
 
 use super::file::{self, Entry, unreadable};
+use super::records::SavedRecords;
 use super::spaces::SavedSpaces;
 use super::{BackupError, Conflict, Contents, Report, Scope, connect, inspect, keys};
 use crate::Cluster;
@@ -108,6 +109,9 @@ impl<'r> Restore<'r> {
         if let Some((_, conflict)) = differing.first().filter(|_| !self.replace) {
             return Err(BackupError::Differs(conflict.clone()));
         }
+        let mut records =
+            SavedRecords::plan(self.cluster, self.timeout, path, self.replace).await?;
+        skipped.append(&mut records.skipped);
 
         let not_raised = self.continue_above(&contents).await?;
         let marked = self.store.put(RESTORING, HALF_RESTORED).await;
@@ -132,6 +136,7 @@ impl<'r> Restore<'r> {
             skipped.extend(differing);
             publish(feed, &unpublished).await?;
         }
+        records.restore().await?;
         let unmarked = self.store.delete(RESTORING).await;
         unmarked.map_err(BackupError::Incomplete)?;
         Ok(Restored {

@@ -13,7 +13,7 @@ use quorate_kv::{Client, Map};
 
 use super::file::{self, BUFFER_BYTES, Entry, Writer};
 use super::target::{Target, is_standard_output};
-use super::{BackupError, Contents, Report, Scope, connect};
+use super::{BackupError, Contents, Report, Scope, connect, records};
 use crate::Cluster;
 
 /// The groups in which a member runs its services.
@@ -81,7 +81,7 @@ pub async fn save(
     let target = Target::open(path)?;
     let unwritten = || BackupError::io("writing", &target.path);
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, &target.file);
-    let (mut registers, mut messages) = (0, 0);
+    let (mut registers, mut messages, mut added) = (0, 0, 0);
     let (mut spaces, mut available_values, mut unreached) = (0, 0, 0);
     let (store, token) = if scope == Scope::All {
         let mut writer = Writer::new(&mut out).map_err(unwritten())?;
@@ -94,6 +94,12 @@ pub async fn save(
             writer.write(&entry).map_err(unwritten())
         };
         source.entries(&mut write).await?;
+        if let Source::Cluster {
+            cluster, timeout, ..
+        } = *source
+        {
+            added = records::save(cluster, timeout, &mut write).await?;
+        }
         let (store, token) = source.store().await?;
         source.salvage_spaces(&store, write)?;
         let expiring = store.expiring().map(Entry::Expiring);
@@ -120,6 +126,7 @@ pub async fn save(
         available_values,
         unreached,
         expiring,
+        added,
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use quorate::{Comparison, NodeId};
-use quorate_client::{DataStatus, StatusDetails};
+use quorate_client::{Backup, DataStatus, StatusDetails};
 
 use super::{MemberStatus, Survey};
 
@@ -30,6 +30,17 @@ impl Survey {
         let answering = self.members.iter().filter(|seen| seen.answer.is_ok());
         let answering = answering.filter_map(|seen| Some((seen.id?, seen)));
         answering.filter(|(id, _)| self.counts(*id)).collect()
+    }
+
+    /// The names of the data that backups treat in this way, each with the addresses of the members that list it.
+    pub(crate) fn data_with(&self, backup: Backup) -> BTreeMap<&str, Vec<&str>> {
+        let mut found = BTreeMap::<&str, Vec<&str>>::new();
+        for seen in self.answering_members().into_values() {
+            for data in seen.data().iter().filter(|data| data.backup() == backup) {
+                found.entry(&data.name).or_default().push(&seen.address);
+            }
+        }
+        found
     }
 
     /// For each kind of data, the differences that any member has found. Members that do not answer are left out, so
@@ -69,14 +80,19 @@ impl Survey {
         })
     }
 
-    /// Describes the first voter that follows `leader` and lacks some of its data.
+    /// Describes the first voter that answers and lacks some of its data. It need not follow `leader` yet.
     pub(super) fn incomplete(&self, leader: u32) -> Option<String> {
         self.answering_members().into_iter().find_map(|(id, seen)| {
             let follows = seen.answer.as_ref().is_ok_and(|it| it.leader == leader);
             let votes = self.voters().is_none_or(|voters| voters.contains(&id));
             let data = seen.data().iter().find(|it| !it.incomplete.is_empty())?;
             let (name, why) = (&data.name, &data.incomplete);
-            (follows && votes).then(|| format!("{name}: member {id} {why}"))
+            let apart = if follows {
+                ""
+            } else {
+                ", and follows another leader or none"
+            };
+            votes.then(|| format!("{name}: member {id} {why}{apart}"))
         })
     }
 
@@ -195,6 +211,18 @@ mod tests {
         assert_eq!(survey.last_copies(&[1].into()).len(), 1);
         assert!(survey.last_copies(&[2, 3].into()).is_empty());
         assert!(survey.last_copies(&[1, 2, 3].into()).is_empty());
+    }
+
+    #[test]
+    fn an_incomplete_member_that_knows_no_leader_yet_fails_the_verdict() {
+        let mut survey =
+            with_data(|id, data| data.incomplete.extend((id == 3).then_some("is waiting")));
+        survey.members[2].answer.as_mut().unwrap().leader = 0;
+        let verdict = survey.verdict().unwrap_err();
+        assert!(
+            verdict.starts_with("carts: member 3 is waiting"),
+            "{verdict}"
+        );
     }
 
     #[test]

@@ -142,7 +142,7 @@ impl KvService {
         response
     }
 
-    /// Refuses to read from a map that differs from the one which a majority has.
+    /// Refuses to answer from a map that differs from the one which a majority has.
     pub(super) fn check_agrees(&self) -> Result<(), Status> {
         match self.replica.is_in_minority() {
             true => Err(in_minority(self.replica.id().0, "key-value store")),

@@ -1,0 +1,170 @@
+//! A program's own state machines under the commands of `quorate`: backups, and the comparison of their copies.
+
+use crate::backups::run;
+use quorate::{GroupId, Index, Replica, StateMachine};
+use quorate_server::{Config, Server};
+use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::wait::{eventually, until};
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+/// A list of items. The empty command clears it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Shelf {
+    items: Vec<String>,
+    has_backup: bool,
+}
+
+impl StateMachine for Shelf {
+    type Command = String;
+    type Query = ();
+    type Response = String;
+
+    fn apply(&mut self, _: Index, item: &String) -> String {
+        match item.as_str() {
+            "" => self.items.clear(),
+            "random" => self.items.push(rand::random::<u64>().to_string()),
+            _ => self.items.push(item.clone()),
+        }
+        String::new()
+    }
+
+    fn query(&self, (): &()) -> String {
+        self.items.join(" ")
+    }
+
+    fn to_commands(&self) -> Option<Vec<String>> {
+        let commands = [String::new()].into_iter().chain(self.items.clone());
+        self.has_backup.then(|| commands.collect())
+    }
+}
+
+/// Members that run in this process, each with a replica of the machine `shelf`.
+struct Program {
+    shelves: Vec<Replica<Shelf>>,
+    running: Vec<(oneshot::Sender<()>, JoinHandle<()>)>,
+    cluster: Cluster,
+}
+
+impl Program {
+    /// Starts three members with default settings. Their second machine is named `other`.
+    async fn start(other: &str, has_backup: bool) -> Self {
+        let cluster = Cluster::create(Setup::default());
+        let (mut shelves, mut running) = (Vec::new(), Vec::new());
+        let empty = |has_backup| Shelf {
+            items: Vec::new(),
+            has_backup,
+        };
+        for id in cluster.ids() {
+            cluster.write_config(id, |config| config.split("[raft]").take(1).collect());
+            let config = Config::read(cluster.config(id)).unwrap();
+            let mut server = Server::open(config).await.unwrap();
+            shelves.push(
+                server
+                    .replicate(GroupId(100), "shelf", empty(true))
+                    .unwrap(),
+            );
+            server
+                .replicate(GroupId(101), other, empty(has_backup))
+                .unwrap();
+            let (stop, stopped) = oneshot::channel();
+            let serving = server.run_until(async { stopped.await.unwrap_or_default() });
+            running.push((stop, tokio::spawn(async { serving.await.unwrap() })));
+        }
+        let works = || run(&cluster, &cluster, "cluster status").0 == 0;
+        until("the cluster works", works).await;
+        Program {
+            shelves,
+            running,
+            cluster,
+        }
+    }
+
+    /// Replaces the items. A command whose outcome is unknown is repeated with all others.
+    async fn set(&self, items: &[&str]) {
+        eventually("the items are written", || async {
+            for item in [""].iter().chain(items) {
+                self.shelves[0].apply((*item).to_owned()).await.ok()?;
+            }
+            Some(())
+        })
+        .await;
+    }
+
+    async fn items(&self) -> String {
+        eventually("the items are read", || async {
+            self.shelves[1].query(()).await.ok()
+        })
+        .await
+    }
+
+    /// Runs `quorate backup` in the directory of `files`, and returns standard output and standard error.
+    fn backup(&self, files: &Program, line: &str, expected: i32) -> (String, String) {
+        let line = format!("backup {line} --timeout 60");
+        let (code, said, errors) = run(&self.cluster, &files.cluster, &line);
+        assert_eq!(code, expected, "{line}: {errors}");
+        (said, errors)
+    }
+
+    async fn stop(self) {
+        let (stops, tasks): (Vec<_>, Vec<_>) = self.running.into_iter().unzip();
+        drop(stops);
+        for task in tasks {
+            task.await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_includes_the_machines_that_describe_their_state() {
+    let old = Program::start("cache", false).await;
+    let new = Program::start("orders", true).await;
+    old.set(&["apples", "pears", "plums"]).await;
+    let (said, errors) = old.backup(&old, "save monday", 0);
+    assert!(said.contains("added state machines: 1"), "{said}");
+    assert!(
+        errors.contains("cache") && !errors.contains("shelf"),
+        "{errors}"
+    );
+
+    new.backup(&old, "restore monday", 0);
+    assert_eq!(new.items().await, "apples pears plums");
+    // An interrupted restore leaves this state.
+    new.set(&["apples"]).await;
+    new.backup(&old, "restore monday", 0);
+    assert_eq!(new.items().await, "apples pears plums");
+
+    new.set(&["figs"]).await;
+    let (_, errors) = new.backup(&old, "restore monday", 1);
+    assert!(errors.contains("shelf differs from the file"), "{errors}");
+    assert_eq!(new.items().await, "figs");
+    new.backup(&old, "save tuesday", 0);
+    new.backup(&old, "restore monday --replace", 0);
+    assert_eq!(new.items().await, "apples pears plums");
+
+    let (_, errors) = old.backup(&old, "restore tuesday", 1);
+    assert!(errors.contains("the file has orders"), "{errors}");
+    let (_, errors) = old.backup(&old, "restore tuesday --replace", 0);
+    assert!(
+        errors.contains("not restored: the file has orders"),
+        "{errors}"
+    );
+    assert_eq!(old.items().await, "figs");
+    tokio::join!(old.stop(), new.stop());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_apply_that_is_not_deterministic_fails_the_status_within_a_minute() {
+    let program = Program::start("cache", false).await;
+    program.set(&["random"]).await;
+    let written = Instant::now();
+    until("the status reports the difference", || {
+        let (code, said, _) = run(&program.cluster, &program.cluster, "cluster status");
+        code == 3 && said.contains("shelf: the copies of members")
+    })
+    .await;
+    // The first round comes after five seconds, so this holds on a slow machine too.
+    assert!(written.elapsed() < Duration::from_secs(60));
+    program.stop().await;
+}
