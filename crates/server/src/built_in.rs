@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use axum::Router;
 use axum::routing::any;
 use quorate::driver::{Divergence, ReplayReport, replay};
-use quorate::{GroupId, Replica, RoleName};
+use quorate::{GroupId, Replica, RoleName, Unsupported};
 use quorate_client::Backup;
 use quorate_feed::{Feed, FeedService};
 use quorate_kv::Map;
@@ -203,9 +203,12 @@ fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
 
 /// Answers every call with the reason why this member takes no part in transactions.
 fn lost_transactions(name: &str, kv: &Replica<Map>) -> Service {
+    let until = match Unsupported::check(kv.consensus(), Unsupported::MEMBERSHIP_CHANGES) {
+        Ok(()) => "it is removed and added again",
+        Err(_) => "a new cluster replaces this one, whose members are fixed",
+    };
     let status = Status::failed_precondition(format!(
-        "member {} lost its store for transactions with its disk, and takes no part in them until it is removed and \
-         added again",
+        "member {} lost its store for transactions with its disk, and takes no part in them until {until}",
         kv.id().0
     ));
     let service = quorate_transactions::proto::transactions_server::SERVICE_NAME;

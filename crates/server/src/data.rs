@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use quorate::{Comparison, MembersListener, NodeId, Replica};
+use quorate::{Comparison, MembersListener, Node, NodeId, Replica};
 use quorate_access::Access;
 use quorate_client::{Backup, DataStatus, StatusDetails};
 use quorate_kv::Map;
@@ -189,6 +189,25 @@ impl DataTable {
     /// Returns the first reason why the member `me` does not count as a copy of all data.
     pub(crate) fn check(&self, me: NodeId) -> Result<(), String> {
         self.rows.read().iter().try_for_each(|row| check(row, me))
+    }
+
+    /// Keeps `node` from restoring a member while another one is in the minority. The wrong copy could otherwise become
+    /// the majority's. A member that is in the minority itself cannot add to the number of wrong copies.
+    pub(crate) fn guard_restores(&self, node: &Node) {
+        // The rows own the node.
+        let rows = Arc::downgrade(&self.rows);
+        node.refuse_restores_from_differing(move |restored| {
+            let rows = rows.upgrade()?.read().clone();
+            rows.iter().find_map(|(name, data)| {
+                let found = data.comparison()?;
+                let is_spreading =
+                    !found.minority.is_empty() && !found.minority.contains(&restored);
+                let difference = found.describe().filter(|_| is_spreading)?;
+                Some(format!(
+                    "{name}: {difference}; see \"Copies that differ\" in the manual"
+                ))
+            })
+        });
     }
 
     fn statuses(&self) -> Vec<DataStatus> {

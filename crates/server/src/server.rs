@@ -179,6 +179,7 @@ impl Server {
         let kv = start_store(&node, &config);
         let kv = kv.map_err(Error::replica(KV_NAME))?;
         let data = DataTable::new(access.clone());
+        data.guard_restores(&node);
         let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv, &data));
         let mut services: Vec<_> = services.collect::<Result<_, _>>()?;
         services.push(crate::data::service(data.clone(), node.clone()));

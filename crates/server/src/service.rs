@@ -3,12 +3,13 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::response::IntoResponse;
-use quorate::{Replica, StateMachine};
+use quorate::{Replica, RoleName, StateMachine};
 use quorate_access::{Policy, Rule};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
@@ -69,6 +70,7 @@ impl Service {
             .stops_with(async move {
                 tokio::select! {
                     () = watched.stopped() => {}
+                    never = resign_in_minority(&watched) => match never {},
                     never = followed.follow(&watched) => match never {},
                 }
             })
@@ -177,5 +179,20 @@ impl Service {
     pub fn stops_with(mut self, stopped: impl Future<Output = ()> + Send + 'static) -> Self {
         self.stopped = Some(Box::pin(stopped));
         self
+    }
+}
+
+/// Hands the leadership over while this member's copy differs from the majority. As the leader it would refuse all
+/// requests, and send its state to members that need a snapshot.
+async fn resign_in_minority<S>(replica: &Replica<S>) -> Infallible
+where
+    S: StateMachine<Command: quorate::Wire, Query: quorate::Wire>,
+{
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        if replica.is_in_minority() && replica.status().role == RoleName::Leader {
+            // The next round tries again. With a protocol that cannot hand over, the operator must stop this member.
+            let _ = replica.try_hand_over(None).await;
+        }
     }
 }

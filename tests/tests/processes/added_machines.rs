@@ -1,10 +1,11 @@
 //! A program's own state machines under the commands of `quorate`: backups, and the comparison of their copies.
 
 use crate::backups::run;
-use quorate::{GroupId, Index, Replica, StateMachine};
+use quorate::{GroupId, Index, NodeId, Replica, StateMachine};
 use quorate_server::{Config, Server};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::wait::{eventually, until};
+use std::hash::{Hash, Hasher};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -14,6 +15,8 @@ use tokio::task::JoinHandle;
 struct Shelf {
     items: Vec<String>,
     has_backup: bool,
+    /// A setting that is not replicated. `apply` wrongly depends on it for the item `local`.
+    is_odd: bool,
 }
 
 impl StateMachine for Shelf {
@@ -25,6 +28,7 @@ impl StateMachine for Shelf {
         match item.as_str() {
             "" => self.items.clear(),
             "random" => self.items.push(rand::random::<u64>().to_string()),
+            "local" if self.is_odd => {}
             _ => self.items.push(item.clone()),
         }
         String::new()
@@ -32,6 +36,10 @@ impl StateMachine for Shelf {
 
     fn query(&self, (): &()) -> String {
         self.items.join(" ")
+    }
+
+    fn write_checksum(&self, mut hasher: &mut dyn Hasher) {
+        self.items.hash(&mut hasher);
     }
 
     fn to_commands(&self) -> Option<Vec<String>> {
@@ -52,11 +60,12 @@ impl Program {
     async fn start(other: &str, has_backup: bool) -> Self {
         let cluster = Cluster::create(Setup::default());
         let (mut shelves, mut running) = (Vec::new(), Vec::new());
-        let empty = |has_backup| Shelf {
-            items: Vec::new(),
-            has_backup,
-        };
         for id in cluster.ids() {
+            let empty = |has_backup| Shelf {
+                items: Vec::new(),
+                has_backup,
+                is_odd: id == 3,
+            };
             cluster.write_config(id, |config| config.split("[raft]").take(1).collect());
             let config = Config::read(cluster.config(id)).unwrap();
             let mut server = Server::open(config).await.unwrap();
@@ -166,5 +175,22 @@ async fn an_apply_that_is_not_deterministic_fails_the_status_within_a_minute() {
     .await;
     // The first round comes after five seconds, so this holds on a slow machine too.
     assert!(written.elapsed() < Duration::from_secs(60));
+    program.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_copy_differs_hands_over() {
+    let program = Program::start("cache", false).await;
+    let leader = || program.shelves[2].status().leader;
+    eventually("member 3 leads", || async {
+        let present = &program.shelves[leader()?.0 as usize - 1];
+        let _ = present.hand_over(Some(NodeId(3))).await;
+        leader().filter(|id| id.0 == 3)
+    })
+    .await;
+    program.set(&["local"]).await;
+    let has_resigned =
+        || program.shelves[2].is_in_minority() && leader().is_some_and(|id| id.0 != 3);
+    until("member 3 has handed over", has_resigned).await;
     program.stop().await;
 }

@@ -45,7 +45,8 @@ async fn restore(cluster: &mut Cluster, id: u32) {
     std::fs::remove_dir_all(cluster.data(id)).unwrap();
     assert!(cluster.restore(id).status.success());
     cluster.start_member(id);
-    assert_eq!(status_says(cluster, "3 of 3 members answer\n").await, 0);
+    let works = || run(cluster, cluster, "cluster status --all").0 == 0;
+    until("all members work", works).await;
 }
 
 /// Makes the members 2 and 3 forget 40 writes that member 1 has applied. `halt` takes member 1 out of the cluster.
@@ -123,6 +124,12 @@ async fn a_multi_paxos_member_with_other_values_in_its_slots_is_named_and_answer
     cluster.says(1, "differs from the majority").await;
     let hasty = client_of(&cluster, &[1], Duration::from_millis(500)).at(Level::Eventual);
     assert!(hasty.get("lost/0").await.is_err());
+    // This is a refusal if member 1 leads, and a warning otherwise.
+    until("a backup names the difference", || {
+        let (_, _, errors) = run(&cluster, &cluster, "backup save file --timeout 3");
+        errors.contains("differs from the majority")
+    })
+    .await;
     restore(&mut cluster, 1).await;
     cluster.finish().await;
 }
@@ -168,6 +175,25 @@ async fn a_member_that_has_reused_a_dot_is_named_until_it_is_restored() {
         why.contains("differs from the majority").then_some(())
     })
     .await;
+
+    // No other member may copy the wrong keys. Member 2 keeps its directory, because the refusal changes nothing.
+    cluster.says(1, "member 3 differs from the majority").await;
+    cluster.kill(2);
+    let aside = cluster.dir().join("aside");
+    std::fs::rename(cluster.data(2), &aside).unwrap();
+    let refused = cluster.restore(2);
+    let errors = String::from_utf8(refused.stderr).unwrap();
+    assert!(
+        !refused.status.success() && errors.contains("could copy wrong data"),
+        "{errors}"
+    );
+    std::fs::remove_dir_all(cluster.data(2)).unwrap();
+    std::fs::rename(&aside, cluster.data(2)).unwrap();
+    cluster.start_member(2);
+    cluster.join_member(&[1]);
+    let (_, _, errors) = run(&cluster, &cluster, "member add 4 --timeout 60");
+    assert!(errors.contains("while copies differ"), "{errors}");
+    cluster.kill(4);
 
     restore(&mut cluster, 3).await;
     let restored = at(&cluster, 3).get("cart/forgotten").await.unwrap();

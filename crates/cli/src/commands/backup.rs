@@ -198,10 +198,15 @@ pub(super) async fn save(
     bar.finish_and_clear();
     let contents = saved.map_err(failure)?;
     let mut left_out = contents.left_out();
-    if let (Source::Cluster { cluster, .. }, Scope::All) = (source, scope)
+    if let Source::Cluster { cluster, .. } = source
         && let Ok(survey) = Survey::take(cluster, STATUS_TIMEOUT).await
     {
         left_out = contents.left_out_of(&survey);
+        if let Some(difference) = survey.difference() {
+            eprintln!(
+                "quorate: the file has the copy of one member, and lacks what only other copies have: {difference}"
+            );
+        }
     }
     name_left_out(scope, &left_out);
     if member.is_some() {

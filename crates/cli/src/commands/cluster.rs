@@ -23,7 +23,7 @@ pub(crate) struct ClusterArgs {
 const HELP: &str = "\
 The exit status of `status` is 0 only if a majority of the members answers and follows one leader that takes writes, and 3 otherwise.
 It is also 3 if they make no progress, if a member lacks some of its data, if the members' copies differ, or if one of the addresses
-belongs to another cluster. Different access rules and a clock that is far off are warnings.
+belongs to another cluster. Different access rules, a clock that is far off and a lost store for transactions are warnings.
 The word in brackets is the verdict of the other members' failure detectors: alive, suspected or dead.
 
 Examples:
@@ -38,7 +38,11 @@ enum Request {
     #[cfg(feature = "tools")]
     Local(quorate_demo::LocalArgs),
     /// Print one line for every member, and whether the cluster works.
-    Status,
+    Status {
+        /// Fail unless every member answers and follows the leader. Wait for this before you stop the next member.
+        #[arg(long)]
+        all: bool,
+    },
     /// Transfer leadership to another member, within milliseconds and without losing a request.
     ///
     /// A member that is stopped by SIGTERM or Ctrl-C does so by itself.
@@ -63,10 +67,10 @@ impl ClusterArgs {
         match request {
             #[cfg(feature = "tools")]
             Request::Local(local) => local.run(|| client.cluster()),
-            Request::Status => {
+            Request::Status { all } => {
                 let (mut survey, cluster, runtime) = survey()?;
                 runtime.block_on(survey.check_readiness(&cluster, max_wait));
-                status(&client, &survey)
+                status(&client, &survey, all)
             }
             // The request would carry 0 as "any member".
             Request::HandOver { to: Some(0) } => {
@@ -81,7 +85,7 @@ impl ClusterArgs {
 }
 
 /// Prints what the members say.
-fn status(client: &ClientArgs, survey: &Survey) -> Result<Outcome, Failure> {
+fn status(client: &ClientArgs, survey: &Survey, all: bool) -> Result<Outcome, Failure> {
     for seen in &survey.members {
         let line = match client.json {
             true => with_state(json_of(seen), seen, survey).to_string(),
@@ -96,7 +100,11 @@ fn status(client: &ClientArgs, survey: &Survey) -> Result<Outcome, Failure> {
             false => print(&why)?,
         }
     }
-    let (verdict, warnings) = (survey.verdict(), survey.warnings());
+    let verdict = match all {
+        true => survey.verdict_of_all(),
+        false => survey.verdict(),
+    };
+    let warnings = survey.warnings();
     for warning in warnings.iter().filter(|_| !client.json) {
         print(&format!("warning: {warning}"))?;
     }

@@ -129,6 +129,8 @@ struct Inner {
     stalled: Mutex<BTreeMap<&'static str, String>>,
     /// See [`Node::refuse_restores_while`].
     changes: Mutex<Vec<restore::IsChanging>>,
+    /// See [`Node::refuse_restores_from_differing`].
+    difference: std::sync::OnceLock<restore::FindDifference>,
 }
 
 /// The groups and tasks that stop with the node.
@@ -254,6 +256,7 @@ impl Node {
             data_loss: watch::Sender::new(None),
             stalled: Mutex::default(),
             changes: Mutex::default(),
+            difference: Default::default(),
         }));
         let memory = restore::Remembering(Arc::downgrade(&node.0));
         node.0.transport.remember(memory);

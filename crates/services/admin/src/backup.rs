@@ -29,7 +29,7 @@ use quorate_client::Backup;
 use quorate_kv::ClientError;
 use quorate_kv::backup::{SnapshotError, Summary};
 
-use crate::{Survey, printable};
+use crate::{Survey, TRANSACTIONS, printable};
 
 /// The services that a backup file covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,9 +43,6 @@ pub enum Scope {
 
 const LEASED: &str = "locks and keys with a time to live or a lease";
 const ADDED: &str = "state machines that a program has added";
-
-/// The members' name for the stores for transactions, which [`Scope::left_out`] always lists.
-const TRANSACTIONS: &str = "transactions";
 
 impl Scope {
     /// Descriptions of the data that a file of this scope may lack. [`Contents::left_out`] is more exact.

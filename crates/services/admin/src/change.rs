@@ -65,6 +65,9 @@ pub enum ChangeError {
     /// The new member with this id stopped answering before it had caught up.
     #[error("member {0} does not answer, and the change was given up. Start it again, with --join")]
     GivenUp(u32),
+    /// The copies of running members differ, as described, so a new member could receive the wrong one.
+    #[error("no member is added while copies differ: {0}")]
+    CopiesDiffer(String),
     /// The consensus protocol of the cluster has fixed members.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
@@ -99,6 +102,9 @@ impl MembershipChange {
         report: impl Fn(Progress),
     ) -> Result<Vec<u32>, ChangeError> {
         let (mut survey, add) = self.find_joiners(cluster, timeout).await?;
+        if let Some(difference) = survey.difference().filter(|_| !self.add.is_empty()) {
+            return Err(ChangeError::CopiesDiffer(difference));
+        }
         // A member that has just started needs a moment to catch up.
         let deadline = Instant::now() + timeout;
         while !survey.last_copies(&self.remove).is_empty() && Instant::now() + PAUSE < deadline {

@@ -34,6 +34,9 @@ pub mod proto {
     pub const MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + NAME_BYTES_MAX + 64;
 }
 
+/// The name under which members list their stores for transactions.
+const TRANSACTIONS: &str = "transactions";
+
 /// How to reach a cluster.
 #[derive(Clone, Debug)]
 #[non_exhaustive]

@@ -417,6 +417,10 @@ impl Kv for KvService {
         if to > 0 && !members.contains_key(&NodeId(to)) {
             return Err(Status::invalid_argument(format!("there is no member {to}")));
         }
+        if self.replica.comparison().minority.contains(&NodeId(to)) {
+            let why = format!("the copy of member {to} differs from the majority");
+            return Err(Status::failed_precondition(why));
+        }
         // Asked again after it is done, it must not go on to a third member.
         if from == self.replica.id().0 && to != from {
             let to = (to > 0).then_some(NodeId(to));

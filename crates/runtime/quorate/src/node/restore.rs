@@ -38,6 +38,12 @@ const CHANGE_WAIT: Duration = Duration::from_secs(5);
 /// restored member could enter the new view without all records of the old one.
 const CHANGING: &str = "the membership is changing; restore the member when the change is complete";
 
+/// The beginning of the refusal of a member that knows of a copy in the minority.
+const DIFFERING: &str = "the restored member could copy wrong data: ";
+
+/// Describes a differing copy that the given member could receive if it were restored.
+pub(super) type FindDifference = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
+
 /// Returns whether a membership change is under way.
 pub(super) type IsChanging = Box<dyn Fn() -> bool + Send + Sync>;
 
@@ -79,6 +85,9 @@ pub enum RestoreError {
     /// A membership change is under way, or took place during the restore.
     #[error("{CHANGING}")]
     MembershipChanging,
+    /// The copy of another member differs from the majority, as described, and would become the majority's.
+    #[error("{DIFFERING}{0}")]
+    CopiesDiffer(String),
 }
 
 /// State received from the other members, kept until each group has taken its part.
@@ -94,6 +103,9 @@ impl RestoreError {
     fn no_answer(member: NodeId, reason: FetchError) -> Self {
         match reason {
             FetchError::Refused(why) if why == CHANGING => RestoreError::MembershipChanging,
+            FetchError::Refused(why) if why.starts_with(DIFFERING) => {
+                RestoreError::CopiesDiffer(why[DIFFERING.len()..].to_owned())
+            }
             reason => RestoreError::NoAnswer { member, reason },
         }
     }
@@ -513,6 +525,9 @@ impl RestoreSource for Remembering {
         Box::pin(async move {
             let node = node?;
             node.wait_for_stable_members().await?;
+            if let Some(difference) = node.0.difference.get().and_then(|find| find(member)) {
+                return Err(format!("{DIFFERING}{difference}"));
+            }
             let readmitted = node.readmit(member, incarnation).await;
             readmitted.map_err(|error| error.to_string())?;
             node.write_down().await
@@ -532,6 +547,15 @@ impl Node {
         is_changing: impl Fn() -> bool + Send + Sync + 'static,
     ) {
         self.0.changes.lock().push(Box::new(is_changing));
+    }
+
+    /// Refuses to restore a member for which `find` describes a differing copy. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn refuse_restores_from_differing(
+        &self,
+        find: impl Fn(NodeId) -> Option<String> + Send + Sync + 'static,
+    ) {
+        self.0.difference.get_or_init(|| Box::new(find));
     }
 
     fn check_stable_members(&self) -> Result<(), String> {

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use quorate::{Comparison, NodeId};
+use quorate::{Comparison, NodeId, Unsupported};
 use quorate_client::{Backup, DataStatus, StatusDetails};
 
 use super::{MemberStatus, Survey};
+use crate::TRANSACTIONS;
 
 /// A clock that differs from the others by more than this is reported.
 const CLOCK_OFFSET_MAX_MS: u64 = 10_000;
@@ -69,12 +70,14 @@ impl Survey {
         found.map(|(name, ids)| (name, comparison(ids))).collect()
     }
 
-    /// Describes the first kind of data whose copies differ.
-    pub(super) fn difference(&self) -> Option<String> {
+    /// Describes the first kind of data whose copies differ between members that answer, with the remedy.
+    pub fn difference(&self) -> Option<String> {
         self.comparisons().into_iter().find_map(|(name, found)| {
             let remedy = match found.minority.is_empty() {
                 true => "see \"Copies that differ\" in the manual",
-                false => "stop it, move its data directory away, and run quorate member restore",
+                false => {
+                    "stop it, keep its data directory elsewhere, and run quorate member restore"
+                }
             };
             Some(format!("{name}: {}: {remedy}", found.describe()?))
         })
@@ -121,11 +124,55 @@ impl Survey {
             .collect()
     }
 
-    /// The differences between members that do not keep the cluster from working: access rules, and clocks.
+    /// The differences between members that do not keep the cluster from working: access rules, clocks, and data that a
+    /// member does not keep at all.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.different_rules());
         warnings.extend(self.wrong_clocks());
+        warnings.extend(self.absent_data());
         warnings
+    }
+
+    /// Names the data that a member does not list, although another one does or every member should.
+    fn absent_data(&self) -> Vec<String> {
+        let mut names = BTreeSet::from_iter(self.comparisons().into_keys());
+        names.insert(TRANSACTIONS);
+        let mut warnings = Vec::new();
+        for (id, seen) in self.answering_members() {
+            let lacks = |name: &&&str| seen.data().iter().all(|data| data.name != ***name);
+            // Members of release 0.3 and earlier list nothing.
+            for name in names
+                .iter()
+                .filter(lacks)
+                .filter(|_| !seen.data().is_empty())
+            {
+                let is_fixed =
+                    Unsupported::check(&seen.details.consensus, Unsupported::MEMBERSHIP_CHANGES)
+                        .is_err();
+                let way_out = match is_fixed {
+                    true => "the members are fixed, so only a new cluster ends this",
+                    false => "remove it and add it again",
+                };
+                warnings.push(match *name {
+                    TRANSACTIONS => format!("member {id} lost its store for transactions, and takes no part in them: {way_out}"),
+                    _ => format!("{name}: the program of member {id} does not keep this data"),
+                });
+            }
+        }
+        warnings
+    }
+
+    /// Like [`Survey::verdict`], and also an error unless every member answers and follows the leader. Any one member
+    /// may then be stopped.
+    pub fn verdict_of_all(&self) -> Result<String, String> {
+        let verdict = self.verdict()?;
+        let is_astray = self
+            .leader()
+            .is_none_or(|leader| !self.astray(leader).is_empty());
+        match is_astray || self.answering() < self.total() {
+            true => Err(verdict.replacen("works", "works, but not with all members", 1)),
+            false => Ok(verdict),
+        }
     }
 
     fn different_rules(&self) -> Option<String> {
@@ -183,7 +230,10 @@ mod tests {
             let mut data = DataStatus::default();
             data.name = "carts".to_owned();
             change(seen.id.unwrap(), &mut data);
-            seen.details.data = vec![data];
+            let mut transactions = DataStatus::default();
+            transactions.name = TRANSACTIONS.to_owned();
+            seen.details.data = vec![data, transactions];
+            seen.details.consensus = "raft".to_owned();
         }
         survey
     }
@@ -223,6 +273,30 @@ mod tests {
             verdict.starts_with("carts: member 3 is waiting"),
             "{verdict}"
         );
+    }
+
+    #[test]
+    fn data_that_a_member_does_not_keep_is_a_warning() {
+        let mut survey = with_data(|_, _| {});
+        survey.members[0].details.data.remove(0);
+        survey.members[1].details.data.remove(1);
+        survey.members[2].details.data.clear();
+        let warnings = survey.warnings();
+        assert_eq!(warnings.len(), 2);
+        assert!(warnings[0].starts_with("carts: the program of member 1"));
+        assert!(warnings[1].starts_with("member 2 lost") && warnings[1].ends_with("add it again"));
+        survey.members[1].details.consensus = "zab".to_owned();
+        assert!(survey.warnings()[1].contains("only a new cluster"));
+    }
+
+    #[test]
+    fn the_verdict_of_all_needs_every_member() {
+        let mut survey = with_data(|_, _| {});
+        assert!(survey.verdict_of_all().is_ok());
+        survey.members[2].answer.as_mut().unwrap().leader = 0;
+        assert!(survey.verdict().is_ok() && survey.verdict_of_all().is_err());
+        survey.members[2].answer = Err("stopped".to_owned());
+        assert!(survey.verdict().is_ok() && survey.verdict_of_all().is_err());
     }
 
     #[test]
