@@ -99,10 +99,13 @@ impl Shared {
             }
         }
         let required: Slots = sources.values().fold(Slots::default(), |all, it| all | *it);
-        // A store that is short may have deleted the earlier revisions. Sealing does not wait for these: they may be
-        // gone everywhere.
+        // This store or a source may have deleted the earlier revisions early. A trace that is sealed without them gets a
+        // revision number again, and no comparison would notice that. Sealing does not wait for the further sources,
+        // because the revisions may be gone everywhere.
         let shortfall = self.shortfall(&table);
-        for slot in ((slots & shortfall.of(self.id)) - unavailable).iter() {
+        let short = sources.iter().map(|(node, it)| shortfall.of(*node) & *it);
+        let short = short.fold(slots & shortfall.of(self.id), |all, it| all | it);
+        for slot in (short - unavailable).iter() {
             let is_usable = |node| node != self.id && self.monitor.is_reachable(node);
             for node in table.measured_cover(slot, &shortfall, is_usable).nodes {
                 sources.entry(node).or_default().insert(slot);

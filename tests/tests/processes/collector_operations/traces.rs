@@ -228,7 +228,11 @@ impl Traces {
                 false => spans_by_id(collector, number)?.0,
             };
             if spans != trace.sent {
-                return Err(format!("trace {number:x} has {spans} spans: {trace:?}"));
+                let by_id = collector.json(&format!("/api/quorate/traces/{}", hex(number)));
+                let by_id = by_id.unwrap_or_default();
+                return Err(format!(
+                    "trace {number:x} has {spans} spans: {trace:?}, {by_id}"
+                ));
             }
             trace.promised = spans;
             trace.outboxes.clear();
