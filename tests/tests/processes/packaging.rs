@@ -288,6 +288,21 @@ async fn every_metric_of_the_alerts_and_the_dashboard_exists() {
 }
 
 #[test]
+fn pods_start_together_because_none_is_ready_alone() {
+    for manifest in ["collector.yaml", "members.yaml"] {
+        let text = read(&format!("packaging/kubernetes/{manifest}"));
+        assert!(
+            text.contains("\n  podManagementPolicy: Parallel\n"),
+            "{manifest}"
+        );
+        assert!(
+            text.contains("\n  publishNotReadyAddresses: true\n"),
+            "{manifest}"
+        );
+    }
+}
+
+#[test]
 fn every_alert_has_a_test_and_links_to_its_section_of_the_runbook() {
     let rules = read("packaging/monitoring/alerts.yaml");
     let tests = read("packaging/monitoring/alerts.test.yaml");

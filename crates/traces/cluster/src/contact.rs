@@ -1,6 +1,6 @@
 //! The file `contact.json`: what a node knew when it was last in contact with a majority.
 //!
-//! A [recovery](crate::recover) reads it, because the table cannot be read without a majority.
+//! A recovery reads it, because the table cannot be read without a majority.
 
 use crate::{LedgerId, Slots};
 use serde::{Deserialize, Serialize};

@@ -84,6 +84,35 @@ async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again(
 }
 
 #[tokio::test]
+async fn a_new_owner_gets_earlier_revisions_from_a_holder_that_still_has_them() {
+    // The backfill pauses for long after its first 4 MiB, so the new owner has to pull each later trace.
+    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "repair_rate = \"1 KiB\"\n", None);
+    (0..2).for_each(|node| cluster.launch(node));
+    cluster.settled().await;
+    for trace in 100..116 {
+        let mut large = span(trace, 1, 0);
+        large
+            .attributes
+            .push(attribute("filler", &"x".repeat(1 << 20)));
+        cluster.send(0, &request("shop", vec![large])).await;
+    }
+    cluster.all_sealed().await;
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.all_sealed().await;
+    restart_with(&mut cluster, 1, "max_age = \"1s\"");
+    let has_deleted = || metric(&cluster, 1, "quorate_store_traces") == Some(0);
+    until("the node has deleted its traces", has_deleted).await;
+    cluster.launch(2);
+    let is_owner = |status: &Value| {
+        node_with(status, 3)["ownedSlots"].as_u64() > Some(0)
+            && node_with(status, 2)["shortSlots"].as_u64() > Some(0)
+    };
+    cluster.until("the new node owns slots", is_owner).await;
+    cluster.send(0, &spans(TRACES, 2)).await;
+    all_have(&cluster, TRACES, 2, 2).await;
+}
+
+#[tokio::test]
 async fn a_node_that_samples_differently_is_reported() {
     let mut cluster = CollectorCluster::start(2, 1).await;
     cluster.stop(1).await;
