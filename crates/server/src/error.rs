@@ -141,7 +141,8 @@ pub(crate) fn remedy(error: &FoundingError) -> &'static str {
             "To let it join: start it with --join, and then quorate member add"
         }
         FoundingError::Removed { .. } => {
-            "To let it join again: start it with --join, and then quorate member add"
+            "To let it join again: start it with --join (once more, if this run had that option), and then quorate \
+             member add"
         }
         _ => "Nothing acknowledged is lost",
     }
