@@ -84,7 +84,8 @@ async fn deleted_keys_of_ap_spaces_stay_restored_when_an_absent_member_returns()
     }
     let (code, _, errors) = run(&cluster, &cluster, "backup restore file --timeout 120");
     assert!(code == 1 && errors.contains("/: member 3"), "{errors}");
-    done(&cluster, "backup restore file --replace");
+    let said = done(&cluster, "backup restore file --replace");
+    assert!(said.contains("not reached: member 3 at"), "{said}");
     assert_eq!([1, 2].map(|id| available(&cluster, id)), [&saved[..]; 2]);
 
     cluster.start_member(3);

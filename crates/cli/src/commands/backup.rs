@@ -98,6 +98,7 @@ impl BackupArgs {
                 self.print("saved", file, &contents, &left_out, None)
             }
             Request::Restore { file, replace } => {
+                warn_of_absent_members(cluster).await;
                 match restore(
                     Restore::new(cluster, store, timeout).replace(*replace),
                     file,
@@ -213,6 +214,19 @@ pub(super) async fn save(
         eprintln!("quorate: writes that reached only other members are not in the file either");
     }
     Ok((contents, left_out))
+}
+
+/// The feed cannot be changed, so a restore cannot keep out the messages that only an absent member has.
+async fn warn_of_absent_members(cluster: &Cluster) {
+    let survey = quorate_admin::Survey::take(cluster, quorate_admin::STATUS_TIMEOUT).await;
+    let Some(survey) = survey.ok().filter(|survey| survey.leader().is_some()) else {
+        return;
+    };
+    for member in survey.silent() {
+        eprintln!(
+            "quorate: not reached: {member}. Messages that only this member has are added to the feed when it returns"
+        );
+    }
 }
 
 /// Restores a file. Returns `None`, after printing the reason, if the cluster has other data.
