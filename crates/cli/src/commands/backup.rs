@@ -218,7 +218,7 @@ pub(super) async fn save(
 
 /// The feed cannot be changed, so a restore cannot keep out the messages that only an absent member has.
 async fn warn_of_absent_members(cluster: &Cluster) {
-    let survey = quorate_admin::Survey::take(cluster, quorate_admin::STATUS_TIMEOUT).await;
+    let survey = Survey::take(cluster, STATUS_TIMEOUT).await;
     let Some(survey) = survey.ok().filter(|survey| survey.leader().is_some()) else {
         return;
     };
