@@ -204,7 +204,7 @@ fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
 /// Answers every call with the reason why this member takes no part in transactions.
 fn lost_transactions(name: &str, kv: &Replica<Map>) -> Service {
     let until = match Unsupported::check(kv.consensus(), Unsupported::MEMBERSHIP_CHANGES) {
-        Ok(()) => "it is removed and added again",
+        Ok(()) => "it is removed and added again with an empty data directory",
         Err(_) => "a new cluster replaces this one, whose members are fixed",
     };
     let status = Status::failed_precondition(format!(

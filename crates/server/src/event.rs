@@ -48,8 +48,8 @@ impl fmt::Display for Event {
             Event::Removed(error) => write!(f, "{error}. {}", remedy(error)),
             Event::ServiceLost(name) => write!(
                 f,
-                "the {name} are lost on this member, which takes no part in them until it is removed and added again; \
-                 only Raft allows that"
+                "the {name} are lost on this member, which takes no part in them until it is removed and added again \
+                 with an empty data directory, which only Raft allows"
             ),
             Event::Stopped(member) => write!(f, "member {} has stopped", member.0),
             Event::Aborted(member) => write!(f, "member {} stops at once", member.0),

@@ -169,12 +169,12 @@ async fn a_member_that_has_reused_a_dot_is_named_until_it_is_restored() {
     let ready = ureq::get(format!("http://{metrics}/readyz")).call();
     assert!(matches!(ready, Err(ureq::Error::StatusCode(503))));
     let hasty = client_of(&cluster, &[3], Duration::from_millis(500)).at(Level::Eventual);
-    eventually("member 3 refuses reads", || async {
-        let error = hasty.get("cart/forgotten").await.unwrap_err();
+    let refuses = || async {
+        let error = hasty.get("cart/forgotten").await.err()?;
         let why = refusals(&error).concat();
         why.contains("differs from the majority").then_some(())
-    })
-    .await;
+    };
+    eventually("member 3 refuses reads", refuses).await;
 
     // No other member may copy the wrong keys. Member 2 keeps its directory, because the refusal changes nothing.
     cluster.says(1, "member 3 differs from the majority").await;
@@ -189,6 +189,10 @@ async fn a_member_that_has_reused_a_dot_is_named_until_it_is_restored() {
     );
     std::fs::remove_dir_all(cluster.data(2)).unwrap();
     std::fs::rename(&aside, cluster.data(2)).unwrap();
+    // Without member 2 no majority agrees, so member 3 must learn the finding from member 1.
+    cluster.kill(3);
+    cluster.start_member(3);
+    eventually("member 3 refuses reads after a restart", refuses).await;
     cluster.start_member(2);
     cluster.join_member(&[1]);
     let (_, _, errors) = run(&cluster, &cluster, "member add 4 --timeout 60");

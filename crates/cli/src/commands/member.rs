@@ -41,7 +41,8 @@ empty data directory. Then start the member as usual. If the command is interrup
 cannot take part in the cluster until it has finished. It is refused while the membership changes.
 
 The key-value store, the registers and the feed are restored completely. The member's transaction store is not
-replicated, so it is lost, and the member cannot take part in transactions until it is removed and added again.
+replicated, so it is lost, and the member cannot take part in transactions until it is removed and added again
+with an empty data directory.
 If no other member has taken part in a transaction, the member continues with an empty store instead.
 
 Example:

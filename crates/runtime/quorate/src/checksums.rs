@@ -112,6 +112,9 @@ struct Computed {
     /// The pause that the sender needs before the next round.
     #[prost(uint64, tag = "3")]
     pause_ms: u64,
+    /// The members that the sender knows to be in the minority. One that has restarted learns it again from this.
+    #[prost(uint32, repeated, tag = "4")]
+    minority: Vec<u32>,
 }
 
 /// The results of the comparisons of one group's data. Cheap to clone.
@@ -185,6 +188,13 @@ impl Checksums {
             .filter(|(_, (of, theirs))| *of == round && theirs.scheme == scheme)
             .map(|(id, (_, theirs))| (*id, theirs.sums.iter().map(decode).collect()))
             .collect();
+        for (witness, theirs) in &sums {
+            if let Some(own) = sums.get(&me)
+                && state.latest[witness].1.minority.contains(&me.0)
+            {
+                state.findings.confirm(me, own, theirs);
+            }
+        }
         state.findings.judge(&sums, state.members.len());
         if sums.len() > 1 && sums.contains_key(&me) && state.counted.replace(round) != Some(round) {
             state.rounds += 1;
@@ -319,6 +329,7 @@ impl Rounds {
             scheme: self.scheme,
             sums: Vec::from_iter(sums.map(|sum| sum.map_or(1 << u32::BITS, u64::from))),
             pause_ms: pause.min(PAUSE_MAX).as_millis() as u64,
+            minority: Vec::from_iter(self.checksums.comparison().minority.iter().map(|id| id.0)),
         };
         self.send(&self.others(data), round, Step::Computed(computed.clone()));
         self.checksums.record(self.transport.me(), round, computed);

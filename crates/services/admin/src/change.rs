@@ -65,9 +65,16 @@ pub enum ChangeError {
     /// The new member with this id stopped answering before it had caught up.
     #[error("member {0} does not answer, and the change was given up. Start it again, with --join")]
     GivenUp(u32),
-    /// The copies of running members differ, as described, so a new member could receive the wrong one.
-    #[error("no member is added while copies differ: {0}")]
+    /// The copies of running members differ, as described, so the change could spread the wrong one or remove a good one.
+    #[error("the members are not changed while copies differ: {0}")]
     CopiesDiffer(String),
+    /// This member has lost its store for transactions, and too few others would stay to carry transactions through
+    /// the change.
+    #[error(
+        "member {0} has lost its store for transactions, and they would stop for good without the members that leave: \
+         remove or replace member {0} first"
+    )]
+    WouldStopTransactions(u32),
     /// The consensus protocol of the cluster has fixed members.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
@@ -102,8 +109,12 @@ impl MembershipChange {
         report: impl Fn(Progress),
     ) -> Result<Vec<u32>, ChangeError> {
         let (mut survey, add) = self.find_joiners(cluster, timeout).await?;
-        if let Some(difference) = survey.difference().filter(|_| !self.add.is_empty()) {
+        let is_forced_removal = self.force && self.add.is_empty();
+        if let Some(difference) = survey.difference().filter(|_| !is_forced_removal) {
             return Err(ChangeError::CopiesDiffer(difference));
+        }
+        if let Some(member) = survey.blocks_transactions(&self.remove) {
+            return Err(ChangeError::WouldStopTransactions(member));
         }
         // A member that has just started needs a moment to catch up.
         let deadline = Instant::now() + timeout;

@@ -58,6 +58,15 @@ impl Findings {
         }
     }
 
+    /// Adopts another member's finding that `member` is in the minority, for the parts in which the two still differ.
+    pub(super) fn confirm(&mut self, member: NodeId, own: &Sums, witness: &Sums) {
+        for (part, (own, theirs)) in own.iter().zip(witness).enumerate() {
+            if own.is_some() && theirs.is_some() && own != theirs {
+                self.0.insert((part, member), Finding::Minority);
+            }
+        }
+    }
+
     fn judge_part(&mut self, part: usize, mut sums: Vec<(NodeId, u32)>, members: usize) {
         let copies = |sum: u32| sums.iter().filter(|(_, other)| *other == sum).count();
         let agreed = sums

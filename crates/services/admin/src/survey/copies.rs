@@ -23,6 +23,11 @@ impl MemberStatus {
     pub fn data(&self) -> &[DataStatus] {
         &self.details.data
     }
+
+    /// Whether the member lists its data, and has none of this name.
+    fn lacks(&self, name: &str) -> bool {
+        !self.data().is_empty() && self.data().iter().all(|data| data.name != name)
+    }
 }
 
 impl Survey {
@@ -124,6 +129,17 @@ impl Survey {
             .collect()
     }
 
+    /// Returns a member that stays and has lost its store for transactions, if the other members that stay are no
+    /// majority of the present ones. The transactions' next view needs such a majority after `leaving` have stopped.
+    pub(crate) fn blocks_transactions(&self, leaving: &BTreeSet<u32>) -> Option<u32> {
+        let (lost, intact): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            (self.answering_members().into_iter()).partition(|(_, seen)| seen.lacks(TRANSACTIONS));
+        let staying = intact.keys().filter(|id| !leaving.contains(id)).count();
+        let is_harmful = staying < intact.len() && staying < self.needed();
+        lost.into_keys()
+            .find(|id| is_harmful && !leaving.contains(id))
+    }
+
     /// The differences between members that do not keep the cluster from working: access rules, clocks, and data that a
     /// member does not keep at all.
     pub fn warnings(&self) -> Vec<String> {
@@ -139,19 +155,13 @@ impl Survey {
         names.insert(TRANSACTIONS);
         let mut warnings = Vec::new();
         for (id, seen) in self.answering_members() {
-            let lacks = |name: &&&str| seen.data().iter().all(|data| data.name != ***name);
-            // Members of release 0.3 and earlier list nothing.
-            for name in names
-                .iter()
-                .filter(lacks)
-                .filter(|_| !seen.data().is_empty())
-            {
+            for name in names.iter().filter(|name| seen.lacks(name)) {
                 let is_fixed =
                     Unsupported::check(&seen.details.consensus, Unsupported::MEMBERSHIP_CHANGES)
                         .is_err();
                 let way_out = match is_fixed {
                     true => "the members are fixed, so only a new cluster ends this",
-                    false => "remove it and add it again",
+                    false => "remove it, and add it again with an empty data directory",
                 };
                 warnings.push(match *name {
                     TRANSACTIONS => format!("member {id} lost its store for transactions, and takes no part in them: {way_out}"),
@@ -284,9 +294,22 @@ mod tests {
         let warnings = survey.warnings();
         assert_eq!(warnings.len(), 2);
         assert!(warnings[0].starts_with("carts: the program of member 1"));
-        assert!(warnings[1].starts_with("member 2 lost") && warnings[1].ends_with("add it again"));
+        assert!(warnings[1].starts_with("member 2 lost") && warnings[1].contains("add it again"));
         survey.members[1].details.consensus = "zab".to_owned();
         assert!(survey.warnings()[1].contains("only a new cluster"));
+    }
+
+    #[test]
+    fn a_member_without_its_store_for_transactions_must_leave_before_the_others() {
+        let mut survey = with_data(|_, _| {});
+        assert_eq!(survey.blocks_transactions(&[2, 3].into()), None);
+        survey.members[0].details.data.remove(1);
+        assert_eq!(survey.blocks_transactions(&[3].into()), Some(1));
+        assert_eq!(survey.blocks_transactions(&[1].into()), None);
+        assert_eq!(survey.blocks_transactions(&[].into()), None);
+        // Transactions have no majority anyway, and the other services need the repair.
+        survey.members[2].answer = Err("stopped".to_owned());
+        assert_eq!(survey.blocks_transactions(&[3].into()), None);
     }
 
     #[test]
