@@ -62,7 +62,7 @@ pub struct DataStatus {
     /// How often this member's copy was compared with another one; `None` for data without checksums.
     #[prost(uint64, optional, tag = "5")]
     pub comparisons: Option<u64>,
-    /// How a backup saves this data; see [`DataStatus::backup`].
+    /// How a backup saves this data, as a [`Backup`].
     #[prost(enumeration = "Backup", tag = "6")]
     pub backup: i32,
 }
