@@ -2,6 +2,7 @@
 
 use crate::Checks;
 use crate::write::slug;
+use quorate_model::DEPTH;
 
 /// Short names of general bounds.
 const ALIASES: [(&str, &str); 2] = [
@@ -53,6 +54,10 @@ pub fn set_bound(all: &mut [Checks], name: &str, limit: u64) -> Result<(), Bound
         let protocol = checks.name().to_owned();
         let searches = checks.tasks_mut().iter_mut();
         for task in searches.filter(|task| task.simulation().is_none()) {
+            // A plain model lists its depth only once that has a limit.
+            if wanted == DEPTH && task.within().is_empty() {
+                task.set_bound(DEPTH, limit);
+            }
             for bound in task.within() {
                 let short = slug(&bound.name);
                 if is_wanted(&short) {

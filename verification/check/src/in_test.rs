@@ -1,8 +1,10 @@
 //! A protocol of one's own, checked by an ordinary test.
 
-use crate::write::{counterexample, slug};
+use crate::write::{counterexample, stem};
 use crate::{Checks, Progress, Settings, Summary, passed, replay, undecided};
-use quorate_model::{Counterexample, Protocol, Replay, ReplayMismatch};
+use quorate_model::{
+    Counterexample, LivenessCheck, ModelScenario, Protocol, Replay, ReplayMismatch, SharedModel,
+};
 use std::env;
 use std::fs;
 use std::io;
@@ -82,11 +84,29 @@ pub fn check_in_test_within<P: Protocol>(
     settings: &Settings,
     make: impl Fn() -> P + Send + Sync + 'static,
 ) {
-    // Set by cargo; other runners start tests in the package, too.
-    let package = env::var_os("CARGO_MANIFEST_DIR").map_or_else(PathBuf::new, PathBuf::from);
-    if let Err(failure) = check_in(&package.join(FOLDER), settings, make) {
+    if let Err(failure) = check_in(&folder(), settings, make) {
         panic!("{failure}");
     }
+}
+
+/// [`check_in_test_within`] for a stateright `Model`, as [`Checks::model`] checks it. [`Settings::for_tests`] has the
+/// usual limits.
+///
+/// # Panics
+///
+/// As [`check_in_test`].
+#[track_caller]
+pub fn check_model_in_test<M: SharedModel>(settings: &Settings, scenario: &ModelScenario<M>) {
+    let checks = || Checks::new(scenario.title()).model(scenario.clone());
+    if let Err(failure) = replay_and_check(&folder(), settings, &checks) {
+        panic!("{failure}");
+    }
+}
+
+fn folder() -> PathBuf {
+    // Set by cargo; other runners start tests in the package, too.
+    let package = env::var_os("CARGO_MANIFEST_DIR").map_or_else(PathBuf::new, PathBuf::from);
+    package.join(FOLDER)
 }
 
 impl Settings {
@@ -110,7 +130,6 @@ impl Settings {
     }
 }
 
-/// Replays the counterexamples in `folder`, then searches for others.
 fn check_in<P: Protocol>(
     folder: &Path,
     settings: &Settings,
@@ -122,6 +141,15 @@ fn check_in<P: Protocol>(
         let make = Arc::clone(&make);
         Checks::new(&title).protocol(move || make())
     };
+    replay_and_check(folder, settings, &checks)
+}
+
+/// Replays the counterexamples in `folder`, then searches for others.
+fn replay_and_check(
+    folder: &Path,
+    settings: &Settings,
+    checks: &dyn Fn() -> Checks,
+) -> Result<(), String> {
     for (file, kept) in kept(folder)? {
         let name = file.display();
         let Some(replayed) = replay(checks(), &kept) else {
@@ -138,7 +166,7 @@ fn check_in<P: Protocol>(
             format!("{name}: {mismatch}\n{advice}")
         })?;
         if let Replay::Violated(trace) = replayed {
-            let violates = &kept.violates;
+            let (violates, title) = (&kept.violates, &kept.configuration);
             return Err(format!(
                 "still violated: {violates} (configuration `{title}`), replayed from {name}\n{trace}"
             ));
@@ -212,9 +240,22 @@ fn keep(folder: &Path, counterexample: &Counterexample) -> io::Result<PathBuf> {
         violates,
         ..
     } = counterexample;
-    let name = format!("{}--{}.txt", slug(configuration), slug(violates));
+    let stem = stem(&[configuration, violates]);
     fs::create_dir_all(folder)?;
-    let file = folder.join(name);
+    // Different names can have the same stem, and the file of another property must stay.
+    let is_of_another = |file: &Path| {
+        let kept = fs::read_to_string(file)
+            .ok()
+            .and_then(|text| text.parse().ok());
+        kept.is_some_and(|kept: Counterexample| {
+            (&kept.configuration, &kept.violates) != (configuration, violates)
+        })
+    };
+    let (mut file, mut number) = (folder.join(format!("{stem}.txt")), 1);
+    while is_of_another(&file) {
+        number += 1;
+        file = folder.join(format!("{stem}--{number}.txt"));
+    }
     // The file is there in full, whenever the test ends.
     let written = file.with_extension("new");
     fs::write(&written, counterexample.to_string())?;
@@ -326,6 +367,21 @@ mod tests {
         check_in(folder.path(), &settings, || notes(true)).unwrap_err();
         assert!(is_first_kept.load(Ordering::Relaxed));
         assert!(file.exists());
+    }
+
+    #[test]
+    fn counterexamples_with_similar_or_long_names_have_files_of_their_own() {
+        let folder = tempfile::tempdir().unwrap();
+        let long = "x".repeat(300);
+        for violates in ["a < b", "a > b", &long, &format!("{long}y"), "a > b"] {
+            let counterexample = Counterexample {
+                configuration: "notes".to_owned(),
+                violates: violates.to_owned(),
+                steps: Vec::new(),
+            };
+            keep(folder.path(), &counterexample).unwrap();
+        }
+        assert_eq!(kept(folder.path()).unwrap().len(), 4);
     }
 
     #[test]

@@ -64,6 +64,7 @@ mod liveness;
 mod markdown;
 mod matrix;
 mod pace;
+mod plain;
 mod plan;
 mod replay;
 mod run;
@@ -84,7 +85,7 @@ pub use checks::{
 pub use compat::Described;
 pub use conclusion::{Summary, conclusion};
 pub use entry::Entry;
-pub use in_test::{check_in_test, check_in_test_within};
+pub use in_test::{check_in_test, check_in_test_within, check_model_in_test};
 pub use junit::junit;
 pub use markdown::Markdown;
 pub use quorate_model::CheckError;

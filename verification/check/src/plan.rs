@@ -5,6 +5,7 @@
 
 use crate::{CheckError, Engine, Evidence, Finding, Run, Settings, Task};
 use quorate_model::{Bound, Stop, Verdict};
+use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The property of a task that has no other.
@@ -125,10 +126,14 @@ fn undecided(property: &str, reason: Option<String>) -> Finding {
 /// this record: a user who asks for one engine knows that the others are left out.
 #[derive(Default)]
 pub(crate) struct Assignments {
-    checked: Vec<(Engine, String)>,
-    /// For each configuration, its properties that need the other engine.
-    elsewhere: Vec<Plan>,
+    checked: Vec<Claim>,
+    /// For each configuration, its properties that need the other engine, and those of them that must be violated.
+    elsewhere: Vec<(Plan, Vec<String>)>,
 }
+
+/// An engine, a property, and whether it must be violated. A refuted design says nothing about a sound one whose
+/// property has the same name.
+type Claim = (Engine, String, bool);
 
 impl Assignments {
     pub(crate) fn add(&mut self, task: &dyn Task) {
@@ -139,29 +144,29 @@ impl Assignments {
         ];
         for (engine, properties) in both {
             if engine == task.engine() {
-                let checked = properties.into_iter().map(|name| (engine, name));
-                self.checked.extend(checked);
+                let claims = properties.iter();
+                self.checked
+                    .extend(claims.map(|name| claim(engine, name, &declared.must_fail)));
             } else if !properties.is_empty() {
-                let (part, within) = (task.part().to_owned(), Vec::new());
-                self.elsewhere.push(Plan {
+                let plan = Plan {
                     engine,
-                    part,
-                    within,
+                    part: task.part().to_owned(),
+                    within: Vec::new(),
                     properties,
-                });
+                };
+                self.elsewhere.push((plan, declared.must_fail.clone()));
             }
         }
     }
 
     /// An undecided run for each configuration with properties that no task checks.
     pub(crate) fn unchecked(&self) -> Vec<Run> {
-        let mut known = self.checked.clone();
+        let mut known: HashSet<Claim> = self.checked.iter().cloned().collect();
         let mut runs = Vec::new();
-        for mut plan in self.elsewhere.iter().cloned() {
+        for (mut plan, must_fail) in self.elsewhere.iter().cloned() {
             let engine = plan.engine;
             plan.properties
-                .retain(|name| !known.contains(&(engine, name.clone())));
-            known.extend(plan.properties.iter().map(|name| (engine, name.clone())));
+                .retain(|name| known.insert(claim(engine, name, &must_fail)));
             if !plan.properties.is_empty() {
                 let reason = format!(
                     "no task checks this; give the model to `Checks::{}` as well, or to `Checks::protocol`",
@@ -172,4 +177,8 @@ impl Assignments {
         }
         runs
     }
+}
+
+fn claim(engine: Engine, property: &String, must_fail: &[String]) -> Claim {
+    (engine, property.clone(), must_fail.contains(property))
 }

@@ -101,7 +101,7 @@ pub(crate) fn options(
     }
 }
 
-fn told(progress: &quorate_model::Progress, queued: usize) -> String {
+pub(crate) fn told(progress: &quorate_model::Progress, queued: usize) -> String {
     let task = if progress.shortening {
         "looking for a shorter counterexample: "
     } else {

@@ -16,6 +16,8 @@ const THINK_CALM: Time = Time::millis(20);
 const OPTIONAL: u64 = 10;
 /// Times that clients try to make a request after the last fault, at least: nodes must serve, not only recover.
 const TRIES_CALM: u32 = 20;
+/// The goal of an *eventually always* property must last this long, while clients pause, before a run ends.
+const LASTING: Time = Time::seconds(2);
 /// Clients that wait for longer look in between whether faults are over.
 const NAP: Time = Time::seconds(3);
 /// Shortest time between two requests: they arrive in the order in which they are made.
@@ -80,6 +82,10 @@ pub struct SimulatedModel<P: Protocol> {
     left_out: Vec<Kind>,
     /// Once faults are over, how often clients have tried to make a request.
     calm: Option<u32>,
+    /// Since when all liveness properties have been satisfied, if one of them must stay so.
+    satisfied_since: Option<Time>,
+    /// Whether that has lasted for [`LASTING`].
+    has_lasted: bool,
 }
 
 impl<P: Protocol> SimulatedModel<P> {
@@ -110,6 +116,8 @@ impl<P: Protocol> SimulatedModel<P> {
             disks_lie: false,
             left_out: Vec::new(),
             calm: None,
+            satisfied_since: None,
+            has_lasted: false,
             protocol,
         }
     }
@@ -262,6 +270,9 @@ impl<P: Protocol> SimulatedModel<P> {
             }
         }
         self.promises.see(&self.state, &self.protocol);
+        if self.promises.open().is_some() {
+            (self.satisfied_since, self.has_lasted) = (None, false);
+        }
         Ok(())
     }
 
@@ -308,6 +319,16 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
                 again: Some(NAP.min(self.next - now)),
             };
         }
+        if self.calm >= Some(TRIES_CALM)
+            && self.promises.open().is_none()
+            && self.promises.lasting().is_some()
+        {
+            self.has_lasted = now - *self.satisfied_since.get_or_insert(now) >= LASTING;
+            return Wake {
+                ask: None,
+                again: Some(THINK_CALM),
+            };
+        }
         self.calm = self.calm.map(|tries| tries.saturating_add(1));
         let ask = self.draw(random).and_then(|request| {
             let mut nodes = self.protocol.nodes().iter();
@@ -345,6 +366,10 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         let clients = self.state.clients_mut();
         self.protocol.output(clients, node, output);
         Ok(())
+    }
+
+    fn shows_output(&self, output: &<P::Machine as Machine>::Output) -> bool {
+        self.protocol.shows_output(output)
     }
 
     fn check(
@@ -436,7 +461,10 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         match self.promises.open() {
             Some(promise) => Err(format!("not yet: {promise}")),
             None if self.calm < Some(TRIES_CALM) => Err("clients have more requests".to_owned()),
-            None => Ok(()),
+            None => match self.promises.lasting().filter(|_| !self.has_lasted) {
+                Some(promise) => Err(format!("not for long enough: {promise}")),
+                None => Ok(()),
+            },
         }
     }
 

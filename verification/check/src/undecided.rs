@@ -89,6 +89,7 @@ fn end(run: &Run) -> String {
             format!("{engine} ended at the first violation, {came}: fix that first")
         }
         Some(Stop::Interrupted) => format!("{engine} was interrupted {came}"),
+        Some(stop) if run.within.is_empty() => format!("{engine}: {} {came}", stop.text()),
         Some(stop) => {
             let within = bounds(&run.within);
             format!("{engine}: {} {came}, within {within}", stop.text())

@@ -132,15 +132,20 @@ fn named_traces(runs: &[Run]) -> Vec<NamedTrace<'_>> {
 
 /// Simulations say so in the name: the same property of the same configuration may have failed in a search, too.
 fn file_stem(run: &Run, property: &str) -> String {
-    let names = [&run.protocol, &run.part, property];
-    let mut stem = names.map(slug).join("--");
-    while stem.len() > STEM_BYTES_MAX {
-        stem.pop();
-    }
+    let stem = stem(&[&run.protocol, &run.part, property]);
     match run.engine {
         Engine::Simulation => format!("{stem}--simulated"),
         _ => stem,
     }
+}
+
+/// The beginning of a file's name, within the limit on its length.
+pub(crate) fn stem(names: &[&str]) -> String {
+    let mut stem = Vec::from_iter(names.iter().map(|name| slug(name))).join("--");
+    while stem.len() > STEM_BYTES_MAX {
+        stem.pop();
+    }
+    stem
 }
 
 /// `name` as a part of a file's name.

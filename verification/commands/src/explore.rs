@@ -136,7 +136,9 @@ impl ExploreArgs {
             first.unwrap_or(0)
         };
         if all.is_empty() {
-            let text = format!("{name} has no states to explore in this scope");
+            let text = format!(
+                "{name} has no nodes to explore in this scope; a plain stateright `Model` has stateright's own explorer"
+            );
             return Err(Failure::Usage(text));
         }
         all[..=first].rotate_right(1);

@@ -16,7 +16,8 @@ pub use quorate_actors as actors;
 pub use quorate_actors::{ActorConfig, ClientMessage, FromActor};
 pub use quorate_check::{
     CheckError, Checks, Engine, Evidence, Finding, Markdown, Run, Settings, SimulatedModel, Table,
-    Task, check_in_test, check_in_test_within, junit, passed, write_diagrams, write_report,
+    Task, check_in_test, check_in_test_within, check_model_in_test, junit, passed, write_diagrams,
+    write_report,
 };
 pub use quorate_commands as commands;
 pub use quorate_commands::command_line;
@@ -25,8 +26,9 @@ pub use quorate_machine::{Effects, Event, GroupId, Machine, NodeId, majority};
 pub use quorate_model as model;
 pub use quorate_model::actors::ActorScenario;
 pub use quorate_model::{
-    Bounds, ClientView, Counterexample, Fairness, History, Options, Pattern, Property, Protocol,
-    Report, Request, Scenario, Scope, Search, Seen, State, Symmetry, Verdict, check, explore,
+    Bounds, ClientView, Counterexample, Fairness, History, ModelScenario, Options, Pattern,
+    Property, Protocol, Report, Request, Scenario, Scope, Search, Seen, State, Symmetry, Verdict,
+    check, explore,
 };
 pub use quorate_simulator as simulator;
 pub use quorate_wire::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};

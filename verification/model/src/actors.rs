@@ -13,7 +13,7 @@ mod step;
 mod system;
 mod view;
 
-pub(crate) use erased::{AnyActorSystem, NodeStates};
+pub(crate) use erased::{NodeStates, QuorateProtocol};
 pub use explore::explore_in_stateright;
 pub(crate) use model::{Actors, Snapshot, Stepper};
 pub use scenario::{ActorHistory, ActorScenario, ActorScenarioError, ModelActor, ModelHistory};

@@ -8,6 +8,7 @@ pub(crate) use self::found::{Example, Outcome};
 use self::found::{Examples, Found, Planned};
 use crate::any::AnyProtocol;
 use crate::memory::{default_memory_limit, rss_bytes};
+use crate::plain::confirm;
 use crate::protocol::Expectation;
 use crate::report::{Report, Stop};
 use crate::step::panic_text;
@@ -164,8 +165,11 @@ pub fn check_covered<P: Protocol>(
         return check_any(AnyProtocol::shared(protocol), options, tuning);
     }
     let planned = Planned::new(&*protocol, &options, tuning);
+    let original = protocol.original();
     let begin = move |plan: &Plan<'_>| plan.breadth_first(plan.system(&protocol));
-    judge(planned, Box::new(begin), options, tuning)
+    confirm(original, options, |options| {
+        judge(planned, Box::new(begin), options, tuning)
+    })
 }
 
 /// [`check_covered`] with engines that are already compiled.
@@ -178,11 +182,14 @@ pub(crate) fn check_any(
     if let Some(network) = tuning.actors {
         return actors::check(planned, &protocol, network, options, tuning);
     }
+    let original = protocol.original();
     let begin = move |plan: &Plan<'_>| match plan.search {
         Search::Bfs => plan.breadth_first(plan.system(&protocol)),
         Search::Dfs => Box::new(Searching::new(plan.of(plan.system(&protocol)).spawn_dfs())),
     };
-    judge(planned, Box::new(begin), options, tuning)
+    confirm(original, options, |options| {
+        judge(planned, Box::new(begin), options, tuning)
+    })
 }
 
 type Begin = Box<dyn Fn(&Plan<'_>) -> Box<dyn Running> + Send>;

@@ -12,6 +12,8 @@ pub struct Declared {
     pub safety: Vec<String>,
     /// Properties that a liveness check decides.
     pub liveness: Vec<String>,
+    /// Those of these properties that the configuration must violate.
+    pub must_fail: Vec<String>,
 }
 
 impl Declared {
@@ -21,9 +23,14 @@ impl Declared {
         for property in protocol.properties() {
             safety.push(property.name.to_owned());
         }
+        let liveness = protocol.liveness();
         Declared {
             safety,
-            liveness: protocol.liveness().names(),
+            liveness: liveness.names(),
+            must_fail: match liveness.is_refutation() {
+                true => liveness.names(),
+                false => Vec::new(),
+            },
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) use brief::{changes, fields};
 use self::lassos::{Decide, Lassos};
 use self::look::Look;
 use self::search::Searched;
-use crate::actors::{ActorNetwork, AnyActorSystem};
+use crate::actors::{ActorNetwork, QuorateProtocol};
 use crate::any::AnyProtocol;
 use crate::counterexample::line;
 use crate::trace::{COPY, PathStep};
@@ -409,9 +409,9 @@ impl Explorable {
 
 impl AnySystem {
     /// The same protocol within the same bounds, as an actor model.
-    pub(crate) fn actors(&self, network: ActorNetwork) -> AnyActorSystem {
+    pub(crate) fn actors(&self, network: ActorNetwork) -> QuorateProtocol {
         let system = System::bounded(Arc::clone(&self.protocol), self.bounds.clone());
-        AnyActorSystem::new(system, network)
+        QuorateProtocol::new(system, network)
     }
 }
 

@@ -37,6 +37,7 @@ impl<P: Protocol> Configuration for KnownBadDesign<P> {
     fn declared(&self) -> Declared {
         Declared {
             safety: vec![self.breaks.to_owned()],
+            must_fail: vec![self.breaks.to_owned()],
             ..Declared::default()
         }
     }

@@ -38,7 +38,8 @@
 //! # Relation to stateright
 //!
 //! [`System`] implements stateright's `Model` directly, which is faster than its `ActorModel` and can lose disks. The
-//! module [`actors`] runs the same protocols in an `ActorModel`, and turns an `ActorModel` into a protocol.
+//! module [`actors`] runs the same protocols in an `ActorModel`, and turns an `ActorModel` into a protocol. A
+//! [`ModelScenario`] checks a stateright `Model` of any kind as it is.
 //!
 //! Three features are avoided. `eventually` properties overlook cycles, so there are none: what must
 //! happen in the end is decided by a search for fair cycles ([`liveness`]). A depth limit is not sound
@@ -74,6 +75,7 @@ mod links;
 pub mod liveness;
 mod memory;
 mod mutant_search;
+mod plain;
 mod pool;
 mod properties;
 mod protocol;
@@ -112,6 +114,9 @@ pub use liveness::{
 };
 pub use memory::default_memory_limit;
 pub use mutant_search::{search_mutant, search_mutant_with_liveness};
+#[doc(hidden)]
+pub use plain::{DEPTH, PlainCheck};
+pub use plain::{ModelScenario, SharedModel};
 pub use properties::{BACKED, CRASH_LOSES, NO_FAILURE, RECOVERS, RESTORED};
 pub use protocol::{Bound, Bounds, Expectation, Property, Protocol, Request, ensure};
 pub use quorate_fair::Fairness;

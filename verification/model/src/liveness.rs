@@ -61,13 +61,16 @@ mod judge;
 mod model;
 mod replay;
 mod report;
+mod watch;
 
-pub(crate) use check::decide_any;
 pub use check::{LivenessError, check_liveness, check_liveness_covered};
+pub(crate) use check::{decide_any, undecided};
 pub use class::{Class, Pattern};
 pub use followed::Followed;
+pub(crate) use judge::arguments;
 pub(crate) use replay::replay;
 pub use report::{LivenessFinding, LivenessReport};
+pub(crate) use watch::Watch;
 
 use crate::{Protocol, State};
 use ahash::RandomState;
@@ -355,6 +358,11 @@ impl<P: Protocol> Liveness<P> {
     /// The names of the properties.
     pub(crate) fn names(&self) -> Vec<String> {
         Vec::from_iter(self.promises.iter().map(|promise| promise.name.clone()))
+    }
+
+    /// Whether the properties must be violated.
+    pub(crate) fn is_refutation(&self) -> bool {
+        self.fails
     }
 
     /// Whether there are no properties.

@@ -115,6 +115,12 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         None
     }
 
+    /// The invariants of the model that the protocol was converted from, unless the protocol is meant to be narrower.
+    #[doc(hidden)]
+    fn original(&self) -> Option<Box<dyn crate::PlainCheck>> {
+        None
+    }
+
     /// Whether traces list this output.
     #[doc(hidden)]
     fn shows_output(&self, _output: &<Self::Machine as Machine>::Output) -> bool {

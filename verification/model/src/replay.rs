@@ -163,6 +163,7 @@ pub(crate) fn replay_any(
             name,
         ));
     }
+    let original = protocol.original();
     let nodes = protocol.nodes().iter().map(ToString::to_string).collect();
     // A counterexample leaves messages in flight that a search would lose, so their number is not bounded here.
     let bounds = Bounds {
@@ -182,7 +183,13 @@ pub(crate) fn replay_any(
         seen: HashSet::new(),
         kinds: HashSet::new(),
     };
-    walk.judge(&counterexample.steps)
+    match (walk.judge(&counterexample.steps), original) {
+        // The steps of the model that the protocol was converted from have other texts.
+        (Err(ReplayMismatch::Step { number: 1, .. }), Some(original)) => {
+            original.replay_safety(counterexample)
+        }
+        (result, _) => result,
+    }
 }
 
 /// States around the steps of a counterexample.

@@ -83,6 +83,7 @@ pub struct Scenario<M: Machine> {
     forget: Option<Forget<M>>,
     properties: Vec<Named<M>>,
     step_checks: Vec<StepCheck<M>>,
+    step_names: Vec<&'static str>,
     liveness: Liveness<Scenario<M>>,
 }
 
@@ -236,6 +237,7 @@ impl<M: Machine> Scenario<M> {
             forget: None,
             properties: Vec::new(),
             step_checks: Vec::new(),
+            step_names: Vec::new(),
             liveness: Liveness::default(),
         }
         .promises(PROMISES_MAX)
@@ -456,6 +458,12 @@ impl<M: Machine> Scenario<M> {
         self
     }
 
+    /// [`Scenario::each_step`] with the errors that `check` can return. Reports list each as a property of its own.
+    pub fn each_step_named(mut self, names: &[&'static str], check: StepCheck<M>) -> Self {
+        self.step_names.extend(names);
+        self.each_step(check)
+    }
+
     /// `condition` must hold in at least one state.
     pub fn sometimes(
         self,
@@ -630,6 +638,10 @@ impl<M: Machine> Protocol for Scenario<M> {
         let mut checks = self.step_checks.iter();
         checks.try_for_each(|check| check(self.config(node), before, after))?;
         Ok(None)
+    }
+
+    fn step_properties(&self) -> Vec<&'static str> {
+        self.step_names.clone()
     }
 
     fn display_clients(&self, clients: &History<M>) -> String {

@@ -205,6 +205,7 @@ impl TraceStep {
     pub fn headline(&self) -> String {
         let node = &self.node;
         match &self.what {
+            What::Request { label, .. } if node == crate::plain::MODEL => label.clone(),
             What::Request { client, label } => format!("client {client} asks {node}: {label}"),
             What::Deliver {
                 from,

@@ -44,6 +44,12 @@ pub trait Subject {
         output: &<Self::Machine as Machine>::Output,
     ) -> Result<(), Violation>;
 
+    /// Whether the steps of a failure list this output.
+    #[doc(hidden)]
+    fn shows_output(&self, _output: &<Self::Machine as Machine>::Output) -> bool {
+        true
+    }
+
     /// Checks every invariant after an event at `node`.
     ///
     /// # Errors

@@ -464,8 +464,10 @@ impl<S: Subject> World<S> {
         for output in std::mem::take(&mut turn.told) {
             self.journal
                 .note(self.now, || format!("{id} outputs {output:?}"));
-            self.journal
-                .effect(id, || Consequence::Output(format!("{output:?}")));
+            if self.subject.shows_output(&output) {
+                self.journal
+                    .effect(id, || Consequence::Output(format!("{output:?}")));
+            }
             self.subject.told(node, self.now, &output)?;
         }
         self.subject.event_ended(View(&self.nodes), node)

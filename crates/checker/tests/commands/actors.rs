@@ -143,6 +143,46 @@ fn a_network_needs_the_actor_model() {
     }
 }
 
+/// The last of these steps in stateright's explorer. Each is the first one whose text contains the given part.
+fn follow(explorer: &Explorer, steps: &[&str]) -> Value {
+    let (mut path, mut last) = (String::from("/.states/0"), Value::Null);
+    for wanted in steps {
+        let next: Vec<Value> = serde_json::from_str(&explorer.ask("GET", &path, "").1).unwrap();
+        let is_wanted = |step: &&Value| step["action"].as_str().unwrap().contains(wanted);
+        last = next.iter().find(is_wanted).expect(wanted).clone();
+        path += &format!("/{}", last["actionIndex"]);
+    }
+    last
+}
+
+#[test]
+fn stateright_s_diagram_has_the_outputs_of_a_step_in_their_order() {
+    let explorer = Explorer::start(&["zab", "--stateright", "--configuration", "TRUNC and DIFF"]);
+    let steps = [
+        "n1 timer",
+        "n1 disk",
+        "n2: NewEpoch",
+        "n2 disk",
+        "n1: AckEpoch",
+        "n2: NewLeader",
+        "n1 disk",
+        "n2 disk",
+        "n1: Ack(",
+    ];
+    let last = follow(&explorer, &steps);
+    let height = |index: &str| -> u32 {
+        let label = format!(">Applied {{ index: {index}");
+        let (before, _) = last["svg"].as_str().unwrap().split_once(&label).unwrap();
+        let (_, y) = before.rsplit_once(" y='").unwrap();
+        y.split('\'').next().unwrap().parse().unwrap()
+    };
+    assert!(height("i1") < height("i2"));
+    assert!(
+        last["outcome"].as_str().unwrap().contains("TRUNC and DIFF"),
+        "{last}"
+    );
+}
+
 #[test]
 fn stateright_s_explorer_shows_readable_states_and_its_diagram() {
     let explorer = Explorer::start(&["raft", "--stateright"]);
@@ -152,17 +192,14 @@ fn stateright_s_explorer_shows_readable_states_and_its_diagram() {
             .1
             .contains("<title>Stateright Explorer")
     );
-    let (mut path, mut last) = (String::from("/.states/0"), Value::Null);
-    for wanted in [
-        "n1 timer fires: Election",
-        "n1 disk has synced",
-        "n1 → n2: RequestVote",
-    ] {
-        let next: Vec<Value> = serde_json::from_str(&explorer.ask("GET", &path, "").1).unwrap();
-        let is_wanted = |step: &&Value| step["action"].as_str().unwrap().starts_with(wanted);
-        last = next.iter().find(is_wanted).expect(wanted).clone();
-        path += &format!("/{}", last["actionIndex"]);
-    }
+    let last = follow(
+        &explorer,
+        &[
+            "n1 timer fires: Election",
+            "n1 disk has synced",
+            "n1 → n2: RequestVote",
+        ],
+    );
     let (outcome, diagram) = (
         last["outcome"].as_str().unwrap(),
         last["svg"].as_str().unwrap(),

@@ -189,3 +189,52 @@ fn a_trace_shows_each_message_once() {
     );
     assert!(!text.contains("outputs:"), "{text}");
 }
+
+#[test]
+fn a_simulated_trace_shows_each_message_once() {
+    let model = || converted(voters(&[1, 2, 3], no_majority));
+    let checks = Checks::new("toy").actor_model(model);
+    let runs = run(checks.only(|task| task.engine() == Engine::Simulation));
+    let text = trace(finding(&runs, Engine::Simulation, PROPERTY)).to_string();
+    assert!(
+        text.contains("n2 → n1: 3") && !text.contains("outputs:"),
+        "{text}"
+    );
+}
+
+#[test]
+fn behaviours_that_only_the_original_has_are_found_and_replayed() {
+    let nonduplicating = || Network::new_unordered_nonduplicating([]);
+    let to_itself = |invariant| {
+        let mut model = voters(&[], invariant);
+        model.actors[0] = Voter(&[1]);
+        model
+    };
+    let duplicated = || to_itself(no_majority);
+    let lost = || {
+        to_itself(|_, state| state.network.len() + state.actor_states[0].len() == 1)
+            .init_network(nonduplicating())
+            .lossy_network(LossyNetwork::Yes)
+    };
+    let crashed = || {
+        voters(&[1], |_, state| {
+            !state.crashed[0] || state.actor_states[0].is_empty()
+        })
+        .init_network(nonduplicating())
+        .max_crashes(1)
+        .within_boundary(|_, state| state.network.len() < 2)
+    };
+    for model in [&duplicated as &dyn Fn() -> Voters, &lost, &crashed] {
+        assert_both(Verdict::Violated, model);
+        let checks = || Checks::new("toy").safety(converted(model()));
+        let kept =
+            crate::counterexample("voters", finding(&run(checks()), Engine::Safety, PROPERTY));
+        assert!(
+            !quorate_check::replay(checks(), &kept)
+                .unwrap()
+                .unwrap()
+                .passed(),
+            "{kept}"
+        );
+    }
+}

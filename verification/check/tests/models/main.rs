@@ -3,6 +3,7 @@
 
 mod converted;
 mod ordered;
+mod plain;
 
 use quorate_check::{Checks, Engine, Evidence, Finding, Run, Settings};
 use quorate_model::{Counterexample, Trace};

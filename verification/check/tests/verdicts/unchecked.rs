@@ -1,9 +1,10 @@
 //! A check does not pass if a part of the model was not checked.
 
+use crate::toy::{Config, Input, TICKS, Timer, Toy};
 use crate::toy::{Message, Model, checks, counters, counts, expect, expect_because};
 use crate::toy::{expect_violation, highest_count, model, run, settings};
-use quorate_check::{Settings, passed};
-use quorate_machine::NodeId;
+use quorate_check::{Settings, SimulatedModel, passed};
+use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict::{Holds, Refuted, Survived, Undecided, Violated};
 use quorate_model::{Fairness, KnownBadDesign, NO_FAILURE, NO_SYMMETRY, Pattern, Search, State};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -197,4 +198,64 @@ fn liveness_is_checked_whatever_the_search_order_threads_and_symmetry() {
         "ticks",
         Holds,
     );
+}
+
+#[test]
+fn refuted_design_does_not_check_a_property_of_the_same_name() {
+    let sound = || counters(1).eventually("runs", always).always("safe", never);
+    let design = KnownBadDesign {
+        protocol: counters(1).always("safe", |state| highest_count(state) == 0),
+        breaks: "safe",
+    };
+    let runs = run(checks().liveness(sound()).safety(design));
+    expect_because(&runs[2..], "safe", Undecided, "Checks::safety");
+
+    let design = counters(1).eventually("served", never);
+    let design = design.with_liveness(|liveness| liveness.must_fail(1000));
+    let runs = run(checks()
+        .safety(counters(1).eventually("served", never))
+        .liveness(design));
+    expect_because(&runs[2..], "served", Undecided, "Checks::liveness");
+}
+
+#[test]
+fn simulation_waits_to_see_whether_a_goal_lasts() {
+    let simulate = |goal: u64| {
+        let ticking = move || {
+            let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| {
+                toy.count = (toy.count + u8::from(input.is_some())) % 6;
+                fx.arm(Timer::Tick, TICKS);
+            };
+            model(1, step).eventually_always("low", move |state| highest_count(state) <= goal)
+        };
+        run(checks().simulation("toy", move |_| SimulatedModel::new(ticking())))
+    };
+    assert!(passed(&simulate(5)));
+    expect_because(
+        &simulate(1),
+        "progress resumes after the last fault",
+        Violated,
+        "low",
+    );
+}
+
+#[test]
+fn losses_only_while_the_receiver_is_busy_are_no_counterexample() {
+    // The receiver writes for ever. The model holds messages back during each write, which a real node does not.
+    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        Some(Event::Receive { .. }) => toy.count = 1,
+        _ if config.me == NodeId(1) => {
+            fx.send(config.peers[0], Message::Ask);
+            fx.arm(Timer::Retry, TICKS);
+        }
+        _ => {
+            fx.persist(0);
+            fx.output(0);
+            fx.arm(Timer::Tick, TICKS);
+        }
+    };
+    let model = model(2, step).promises(1).forget(Vec::clear);
+    let model = model.eventually("arrives", |state| highest_count(state) == 1);
+    let model = model.with_liveness(|liveness| liveness.lossy(Pattern::deliveries()));
+    expect(&run(checks().liveness(model)), "arrives", Holds);
 }

@@ -12,8 +12,8 @@ use std::fmt::{self, Write};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Any [`ActorSystem`].
-pub(crate) struct AnyActorSystem {
+/// Any [`ActorSystem`]. stateright's page shows the name of this type as that of the model.
+pub(crate) struct QuorateProtocol {
     typed: Arc<dyn Typed>,
     reached: Option<Arc<NodeStates>>,
 }
@@ -57,9 +57,9 @@ trait Typed: Send + Sync {
     fn draw(&self, path: Steps) -> Option<String>;
 }
 
-impl AnyActorSystem {
+impl QuorateProtocol {
     pub(crate) fn new<P: Protocol>(system: System<P>, network: ActorNetwork) -> Self {
-        AnyActorSystem {
+        QuorateProtocol {
             typed: Arc::new(ActorSystem::of(system, network)),
             reached: None,
         }
@@ -67,7 +67,7 @@ impl AnyActorSystem {
 
     /// The same system, adding the states that it expands to `reached`.
     pub(crate) fn recording(self, reached: Arc<NodeStates>) -> Self {
-        AnyActorSystem {
+        QuorateProtocol {
             reached: Some(reached),
             ..self
         }
@@ -93,7 +93,7 @@ impl AnyActorSystem {
     }
 }
 
-impl Model for AnyActorSystem {
+impl Model for QuorateProtocol {
     type State = AnyState;
     type Action = Part;
 
@@ -136,7 +136,7 @@ impl Model for AnyActorSystem {
     }
 }
 
-impl Judge for AnyActorSystem {
+impl Judge for QuorateProtocol {
     fn condition(&self, slot: usize, state: &AnyState) -> bool {
         self.typed.judge(slot, &state.part)
     }
@@ -212,7 +212,7 @@ impl<P: Protocol> Typed for ActorSystem<P> {
     fn describe_state(&self, of: &Part, in_full: bool) -> Result<String, fmt::Error> {
         let view = state::<P>(of).view();
         let look = self.system.look(view);
-        let mut text = String::new();
+        let mut text = format!("configuration: {}\n", self.system.protocol().name());
         if let Some(violation) = look.violation() {
             writeln!(text, "{violation}\n")?;
         }

@@ -2,6 +2,7 @@
 
 use crate::protocol::CRASHES;
 use crate::{Bounds, Fairness, Liveness, Node, Pattern, Property, Protocol, Request, State, Up};
+use crate::{ModelScenario, PlainCheck};
 use quorate_actors::{ActorConfig, Observed, Saved, SharedActor, Traffic};
 use quorate_machine::{NodeId, Promise};
 use stateright::Expectation;
@@ -41,10 +42,11 @@ impl<H: Clone + Debug + PartialEq + Hash + Send + Sync + 'static> ModelHistory f
 /// | messages in the initial network | requests of a client, never lost |
 /// | the state of a crashed actor | the state with which it will restart |
 ///
+/// The safety check also searches the model as it is, so it finds every violation that stateright finds.
 /// [`ActorScenario::bounds`] limits the faults of a run instead. The result then says that the model was narrowed.
 pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelHistory = ()> {
     name: String,
-    model: ActorModel<A, C, H>,
+    model: Arc<ActorModel<A, C, H>>,
     nodes: Vec<NodeId>,
     configs: Vec<ActorConfig<A>>,
     bounds: Bounds,
@@ -125,7 +127,7 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
         Ok(ActorScenario {
             name: name.into(),
             liveness: Self::liveness_of(&model),
-            model,
+            model: Arc::new(model),
             nodes,
             configs,
             bounds,
@@ -314,6 +316,14 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
             limits.push("properties see lost messages as in flight".to_owned());
         }
         (!limits.is_empty()).then(|| limits.join(", "))
+    }
+
+    fn original(&self) -> Option<Box<dyn PlainCheck>> {
+        let in_flight = self.bounds.in_flight;
+        let is_within =
+            move |_: &_, state: &ActorModelState<A, H>| state.network.len() <= in_flight;
+        let original = || ModelScenario::original(&self.name, &self.model, is_within);
+        self.narrowed().is_none().then(original)
     }
 
     /// A trace already shows the delivery of a message, and the sending of one to another node.

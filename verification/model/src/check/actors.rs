@@ -1,7 +1,7 @@
 //! The safety check of a protocol's actor model, and its comparison with Quorate's model.
 
 use super::{Example, Plan, Planned, Running, Searched, Searching, Steps, Watched, judge};
-use crate::actors::{ActorNetwork, AnyActorSystem, NodeStates, SAME_STATES};
+use crate::actors::{ActorNetwork, NodeStates, QuorateProtocol, SAME_STATES};
 use crate::any::AnyProtocol;
 use crate::cached::fixed_hash;
 use crate::{CheckError, Covered, Expectation, Options, PropertyReport, Protocol, Report};
@@ -24,7 +24,7 @@ pub(super) fn check(
     let reached = Arc::new(NodeStates::default());
     let (searched, recorded) = (Arc::clone(protocol), Arc::clone(&reached));
     let begin = move |plan: &Plan<'_>| {
-        let system = AnyActorSystem::new(plan.system(&searched), network);
+        let system = QuorateProtocol::new(plan.system(&searched), network);
         spawn(plan, system.recording(Arc::clone(&recorded)))
     };
     let mut covered = judge(planned, Box::new(begin), options, tuning)?;
@@ -39,17 +39,17 @@ pub(super) fn check(
     Ok(covered)
 }
 
-fn spawn(plan: &Plan<'_>, system: AnyActorSystem) -> Box<dyn Running> {
+fn spawn(plan: &Plan<'_>, system: QuorateProtocol) -> Box<dyn Running> {
     Box::new(Searching::new(plan.of(system).spawn_bfs()))
 }
 
-impl Searched for AnyActorSystem {
+impl Searched for QuorateProtocol {
     fn watched(&self) -> &dyn Watched {
-        AnyActorSystem::watched(self)
+        QuorateProtocol::watched(self)
     }
 
     fn example(&self, slot: usize, path: Steps<Self>, shortens: bool) -> (&'static str, Example) {
-        AnyActorSystem::example(self, slot, path, shortens)
+        QuorateProtocol::example(self, slot, path, shortens)
     }
 }
 

@@ -3,21 +3,16 @@
 use super::judge::{Judge, Panics};
 use super::model::Live;
 use super::report::{LivenessFinding, LivenessReport};
+use super::watch::Watch;
 use crate::actors::{ActorNetwork, Actors};
 use crate::any::AnyProtocol;
 use crate::coverage::Scrutiny;
 use crate::declared::duplicate;
-use crate::memory::rss_bytes;
-use crate::watchdog::{Abandoned, Watchdog};
-use crate::{CheckError, Covered, Options, Progress, Protocol, Stop, Trace, Tuning, Verdict};
+use crate::watchdog::Abandoned;
+use crate::{CheckError, Covered, Options, Protocol, Stop, Trace, Tuning};
 use quorate_fair::{ExploreError, Explorer, Flaw};
-use std::cell::{Cell, RefCell};
-use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-/// How often progress is told.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+use std::time::Instant;
 
 /// Why a check of liveness gave no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -145,23 +140,14 @@ fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
     if protocol.lost_disks() > 0 {
         assumptions.push("no disk is lost".to_owned());
     }
-    LivenessReport {
-        protocol: protocol.name().to_owned(),
-        bounds: (tuning.applied_to(protocol.bounds())).list(protocol.nodes().len()),
-        assumptions,
-        states: 0,
-        edges: 0,
-        depth: 0,
-        cut: false,
-        seconds: 0.0,
-        peak_rss_bytes: None,
-        initial_rss_bytes: None,
-        stopped: None,
-        properties,
-    }
+    let bounds = tuning
+        .applied_to(protocol.bounds())
+        .list(protocol.nodes().len());
+    LivenessReport::planned(protocol.name(), bounds, assumptions, properties)
 }
 
-fn undecided(
+/// The report of a search that has no result.
+pub(crate) fn undecided(
     mut planned: LivenessReport,
     stopped: Option<Stop>,
     reason: Option<String>,
@@ -205,8 +191,6 @@ fn search<P: Protocol>(
     }
     // Replaying lassos takes steps, which must not be counted.
     let observed = live.system.observed(Scrutiny::Effects);
-    // A search that was stopped has found more than it has explored.
-    let (size, found) = (explored.size(), watch.found.get());
     let judge = Judge {
         observed: &observed,
         live,
@@ -214,84 +198,13 @@ fn search<P: Protocol>(
         panics: &panics,
     };
     let properties = judge.all(planned.properties)?;
-    let mut verdicts = properties.iter().map(|finding| finding.verdict);
-    let refuted = verdicts.all(|verdict| verdict == Verdict::Refuted);
-    let stopped = match explored.stop() {
-        Some(quorate_fair::Stop::MaxStates | quorate_fair::Stop::MaxEdges) => Some(Stop::States),
-        _ => watch.stopped.get(),
-    };
     let report = LivenessReport {
-        states: size.states.max(found.0),
-        edges: size.edges.max(found.1),
-        depth: size.depth,
-        cut: explored.bounded(),
-        seconds: watch.began.elapsed().as_secs_f64(),
-        peak_rss_bytes: watch.peak_rss_bytes.get().max(rss_bytes()),
-        initial_rss_bytes: watch.initial_rss_bytes,
-        // A search for a lasso has ended well if it has found one, wherever it stopped.
-        stopped: stopped.filter(|_| !refuted),
         properties,
         ..planned
     };
+    let report = watch.completed(report, explored.size(), explored.bounded(), explored.stop());
     Ok(Covered {
         coverage: observed.coverage,
         ..Covered::from(report)
     })
-}
-
-/// Watches the limits of a search.
-struct Watch {
-    began: Instant,
-    limits: Watchdog,
-    initial_rss_bytes: Option<u64>,
-    peak_rss_bytes: Cell<Option<u64>>,
-    told: RefCell<(Duration, usize)>,
-    /// States and edges.
-    found: Cell<(usize, usize)>,
-    stopped: Cell<Option<Stop>>,
-}
-
-impl Watch {
-    fn new(began: Instant, limits: Watchdog) -> Self {
-        let rss = rss_bytes();
-        Watch {
-            began,
-            limits,
-            initial_rss_bytes: rss,
-            peak_rss_bytes: Cell::new(rss),
-            told: RefCell::new((Duration::ZERO, 0)),
-            found: Cell::default(),
-            stopped: Cell::new(None),
-        }
-    }
-
-    fn look(&self, options: &mut Options, found: quorate_fair::Progress) -> ControlFlow<()> {
-        let rss = rss_bytes();
-        self.peak_rss_bytes.set(self.peak_rss_bytes.get().max(rss));
-        self.found.set((found.states, found.edges));
-        let elapsed = self.began.elapsed();
-        let mut told = self.told.borrow_mut();
-        if elapsed - told.0 >= PROGRESS_INTERVAL {
-            let seconds = (elapsed - told.0).as_secs_f64();
-            let progress = Progress {
-                shortening: false,
-                states: found.edges,
-                unique: found.states,
-                rate: found.edges.saturating_sub(told.1) as f64 / seconds,
-                depth: 0,
-                rss_bytes: rss,
-                elapsed,
-            };
-            *told = (elapsed, found.edges);
-            if let Some(listener) = &mut options.progress {
-                listener(&progress);
-            }
-        }
-        let stop = self.stopped.get().or_else(|| self.limits.limit(elapsed));
-        self.stopped.set(stop);
-        match stop {
-            Some(_) => ControlFlow::Break(()),
-            None => ControlFlow::Continue(()),
-        }
-    }
 }

@@ -32,6 +32,16 @@ impl<P: Protocol> Followed<P> {
         }
     }
 
+    /// The name of an *eventually always* property, if there is one. A single state does not satisfy it.
+    pub fn lasting(&self) -> Option<&str> {
+        let mut promises = self.promises.iter().map(|(promise, _)| promise);
+        Some(
+            &promises
+                .find(|promise| promise.form == Form::EventuallyAlways)?
+                .name,
+        )
+    }
+
     /// The name of a property that is not satisfied yet, if any.
     pub fn open(&self) -> Option<&str> {
         let mut promises = self.promises.iter();

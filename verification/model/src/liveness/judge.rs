@@ -269,8 +269,8 @@ impl<P: Protocol> Judge<'_, '_, P> {
 }
 
 /// Why a cycle is fair, a line for each class; what is enabled nowhere in it is only counted.
-fn arguments(fairness: &[Argument<Class>]) -> Vec<String> {
-    let idle = |argument: &&Argument<Class>| argument.reason == Reason::NeverEnabled;
+pub(crate) fn arguments<C: std::fmt::Display>(fairness: &[Argument<C>]) -> Vec<String> {
+    let idle = |argument: &&Argument<C>| argument.reason == Reason::NeverEnabled;
     let busy = fairness.iter().filter(|argument| !idle(argument));
     let mut lines: Vec<String> = busy
         .map(|one| format!("{} ({}): {}", one.class, one.fairness, one.reason))

@@ -119,8 +119,14 @@ impl<P: Protocol> Live<P> {
                     .held_back
                     .iter()
                     .any(|one| one.matches(&class)),
-                // A node is busy only for a while, which suffices for strong fairness.
-                false => self.liveness.fairness(&class) == Fairness::Weak,
+                // A node is busy only for a while. That suffices for strong fairness, unless the message can be lost
+                // meanwhile every time.
+                false => match self.liveness.fairness(&class) {
+                    Fairness::Strong => {
+                        matches!(&action, Action::Deliver(sent) if self.is_lossy(sent))
+                    }
+                    fairness => fairness == Fairness::Weak,
+                },
             };
             if let Some(next) = matters.then(|| self.step(state, &action)).flatten() {
                 let next = LiveState {

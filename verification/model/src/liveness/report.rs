@@ -58,7 +58,7 @@ pub struct LivenessFinding {
 }
 
 impl LivenessFinding {
-    pub(super) fn undecided(name: &str, form: &str) -> Self {
+    pub(crate) fn undecided(name: &str, form: &str) -> Self {
         LivenessFinding {
             name: name.to_owned(),
             form: form.to_owned(),
@@ -87,6 +87,29 @@ impl LivenessFinding {
 }
 
 impl LivenessReport {
+    /// The report before the search.
+    pub(crate) fn planned(
+        protocol: &str,
+        bounds: Vec<Bound>,
+        assumptions: Vec<String>,
+        properties: Vec<LivenessFinding>,
+    ) -> Self {
+        LivenessReport {
+            protocol: protocol.to_owned(),
+            bounds,
+            assumptions,
+            states: 0,
+            edges: 0,
+            depth: 0,
+            cut: false,
+            seconds: 0.0,
+            peak_rss_bytes: None,
+            initial_rss_bytes: None,
+            stopped: None,
+            properties,
+        }
+    }
+
     /// Whether there are properties, and every verdict is the expected one: they hold, and fail where an assumption was dropped.
     pub fn passed(&self) -> bool {
         let mut findings = self.properties.iter();

@@ -187,6 +187,10 @@ impl Protocol for OwnershipModel {
         properties::keeps_copies(before, after).map(|()| None)
     }
 
+    fn step_properties(&self) -> Vec<&'static str> {
+        vec![properties::KEEPS_COPIES]
+    }
+
     fn properties(&self) -> Vec<Property<Self>> {
         properties::safety(self.reaches)
     }

@@ -13,7 +13,7 @@ const IN_TURN: &str = "only an open ledger takes slots over, and it adopts befor
 const NECESSARY: &str = "a plan moves only the necessary slots";
 const ON_UP: &str = "a plan opens ledgers only on members that are up";
 const WELL_FORMED: &str = "the table satisfies its invariants";
-const KEEPS_COPIES: &str = "the history forgets only surplus copies";
+pub(crate) const KEEPS_COPIES: &str = "the history forgets only surplus copies";
 const CONVERGES: &str = "a healthy cluster converges to full redundancy";
 
 pub(crate) const OUTDATED: &str = "a submitted plan is outdated";

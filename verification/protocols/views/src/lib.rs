@@ -56,6 +56,16 @@ pub(crate) fn views(founders: &[u32], sets: &[Vec<u32>]) -> Vec<View> {
     views.collect()
 }
 
+/// The errors of [`invariants::step`] and [`invariants::node`].
+const STEP_PROPERTIES: [&str; 6] = [
+    "a node runs the protocol if it is a member",
+    "the next view is a later one",
+    "a node enters views of which it is a member",
+    "views do not go back",
+    "a node that has stopped for a view change keeps its protocol state unchanged",
+    "a node that has stopped for a view change does not resume in the old view",
+];
+
 /// Nodes that run a protocol within views, with the invariants of [`Views`].
 pub(crate) fn group<M: Machine>(
     name: &str,
@@ -64,7 +74,7 @@ pub(crate) fn group<M: Machine>(
 ) -> Scenario<Views<M>> {
     Scenario::new(name, nodes, config)
         .promises(PROMISES_MAX)
-        .each_step(|config, before, after| {
+        .each_step_named(&STEP_PROPERTIES, |config, before, after| {
             invariants::step(before, after)?;
             invariants::node(config, after)
         })

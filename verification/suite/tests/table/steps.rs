@@ -110,6 +110,13 @@ fn other_protocols_list_their_step_properties() {
     assert_listed(quorate_verify_gossip::scope, &[(file, &functions)]);
     let file = "crates/protocols/outbox/src/invariants.rs";
     assert_listed(quorate_verify_outbox::scope, &[(file, &["step"])]);
+    let file = "verification/protocols/ownership/src/properties.rs";
+    assert_listed(
+        quorate_verify_ownership::scope,
+        &[(file, &["keeps_copies"])],
+    );
+    let file = "crates/protocols/views/src/invariants.rs";
+    assert_listed(quorate_verify_views::scope, &[(file, &["node", "step"])]);
     let file = "crates/protocols/paxos/src/invariants.rs";
     let functions = ["node", "instance", "step"];
     assert_listed(quorate_verify_paxos::scope, &[(file, &functions)]);

@@ -1,0 +1,231 @@
+//! The liveness check of a plain model.
+
+use super::search::search;
+use super::trace::trace;
+use super::{Condition, ModelScenario, Promise, SharedModel};
+use crate::declared::duplicate;
+use crate::liveness::{Watch, arguments, undecided};
+use crate::watchdog::Abandoned;
+use crate::{CheckError, Cycle, LivenessError, LivenessFinding, LivenessReport, Options};
+use crate::{Trace, Tuning, Verdict};
+use quorate_fair::{Explored, Explorer, Fairness, Form, Lasso, Property, StallKind, Vacuity};
+use stateright::Model;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The actions of one fairness assumption, or one of them.
+#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+struct Class {
+    /// The position of the assumption.
+    rule: usize,
+    name: &'static str,
+    action: Option<String>,
+}
+
+impl fmt::Display for Class {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.action.as_deref().unwrap_or(self.name))
+    }
+}
+
+impl fmt::Debug for Class {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The model within the scenario's boundary.
+struct Bounded<M: Model>(ModelScenario<M>);
+
+impl<M: SharedModel> Model for Bounded<M> {
+    type State = M::State;
+    type Action = M::Action;
+
+    fn init_states(&self) -> Vec<M::State> {
+        self.0.model.init_states()
+    }
+
+    fn actions(&self, state: &M::State, actions: &mut Vec<M::Action>) {
+        self.0.model.actions(state, actions);
+    }
+
+    fn next_state(&self, state: &M::State, action: M::Action) -> Option<M::State> {
+        self.0.model.next_state(state, action)
+    }
+
+    fn format_action(&self, action: &M::Action) -> String {
+        self.0.model.format_action(action)
+    }
+
+    fn within_boundary(&self, state: &M::State) -> bool {
+        self.0.is_within(state)
+    }
+}
+
+pub(super) fn check<M: SharedModel>(
+    mut scenario: ModelScenario<M>,
+    options: Options,
+    tuning: &Tuning,
+) -> Result<LivenessReport, CheckError> {
+    let began = Instant::now();
+    if scenario.rules.is_empty() {
+        scenario = scenario.fair("any step", Fairness::Weak, |_| true);
+    }
+    let planned = planned(&scenario);
+    let names = Vec::from_iter(scenario.promises.iter().map(|promise| promise.name));
+    if let Some(reason) = duplicate(&names) {
+        return Ok(undecided(planned, None, Some(reason), began).report);
+    }
+    let watchdog = options.watchdog();
+    let (watch, tuning) = (Watch::new(began, watchdog.clone()), tuning.clone());
+    let report = planned.clone();
+    let engine = move || decide(scenario, report, &watch, options, &tuning);
+    match watchdog.run(Box::new(engine)) {
+        Ok(result) => result,
+        Err(Abandoned::Panicked(text)) => Err(CheckError::Worker(text)),
+        Err(Abandoned::Stuck(stop, reason)) => {
+            Ok(undecided(planned, Some(stop), reason, began).report)
+        }
+    }
+}
+
+/// The report before the search, in which every property is undecided.
+fn planned<M: SharedModel>(scenario: &ModelScenario<M>) -> LivenessReport {
+    let rules = scenario.rules.iter().map(|rule| {
+        let each = if rule.is_for_each {
+            ", for each action"
+        } else {
+            ""
+        };
+        format!("{}: {} fairness{each}", rule.name, rule.fairness)
+    });
+    let continued =
+        "where the bounds cut off every path to a goal, one fair run is continued beyond them";
+    let continued = scenario.continues.then(|| continued.to_owned());
+    let finding = |one: &Promise<M>| LivenessFinding::undecided(one.name, &one.form.to_string());
+    LivenessReport::planned(
+        &scenario.name,
+        scenario.bounds(),
+        rules.chain(continued).collect(),
+        scenario.promises.iter().map(finding).collect(),
+    )
+}
+
+fn decide<M: SharedModel>(
+    mut scenario: ModelScenario<M>,
+    mut report: LivenessReport,
+    watch: &Watch,
+    mut options: Options,
+    tuning: &Tuning,
+) -> Result<LivenessReport, CheckError> {
+    if scenario.depth.is_some() {
+        // A state does not know its depth, so the states within the limit are listed first.
+        scenario.properties.clear();
+        options.threads = options.threads.max(1);
+        let searched = search(&scenario, watch, &mut options, tuning);
+        if searched.stopped.is_some() {
+            let failure = searched.discoveries.into_iter().flatten().next();
+            let reason = failure.and_then(|failure| failure.reason);
+            return Ok(undecided(report, searched.stopped, reason, watch.began).report);
+        }
+        scenario = scenario.restricted(searched.parents.into_keys().collect());
+    }
+    let bounded = Bounded(scenario);
+    let scenario = &bounded.0;
+    let properties = scenario
+        .promises
+        .iter()
+        .map(|one| property(one, &scenario.model));
+    let mut explorer = Explorer::new(&bounded, |_, action| class(scenario, action))
+        .properties(properties)
+        .max_states(options.states_max.unwrap_or(usize::MAX))
+        .progress(|progress| {
+            tuning.set_queued(progress.states - progress.expanded);
+            watch.look(&mut options, progress)
+        });
+    if scenario.continues {
+        explorer = explorer.continuing(|_| true);
+    }
+    let explored = explorer.explore().map_err(LivenessError::from)?;
+    if explored.size().states == 0 {
+        return Err(CheckError::NothingExplored);
+    }
+    for finding in &mut report.properties {
+        judge(scenario, &explored, finding)?;
+    }
+    Ok(watch.completed(report, explored.size(), explored.bounded(), explored.stop()))
+}
+
+fn class<M: SharedModel>(scenario: &ModelScenario<M>, action: &M::Action) -> Option<Class> {
+    let mut rules = scenario.rules.iter().enumerate();
+    let (position, rule) = rules.find(|(_, rule)| (rule.matches)(action))?;
+    Some(Class {
+        rule: position,
+        name: rule.name,
+        action: rule
+            .is_for_each
+            .then(|| scenario.model.format_action(action)),
+    })
+}
+
+fn property<M: SharedModel>(promise: &Promise<M>, model: &Arc<M>) -> Property<Bounded<M>> {
+    let of_state = |condition: &Condition<M>| {
+        let (condition, model) = (Arc::clone(condition), Arc::clone(model));
+        move |state: &M::State| condition(&model, state)
+    };
+    let (name, goal) = (promise.name, of_state(&promise.goal));
+    match (promise.form, &promise.cause) {
+        (_, Some(cause)) => Property::leads_to(name, of_state(cause), goal),
+        (Form::AlwaysEventually, _) => Property::always_eventually(name, goal),
+        (Form::EventuallyAlways, _) => Property::eventually_always(name, goal),
+        _ => Property::eventually(name, goal),
+    }
+}
+
+fn judge<M: SharedModel>(
+    scenario: &ModelScenario<M>,
+    explored: &Explored<'_, Bounded<M>, Class>,
+    finding: &mut LivenessFinding,
+) -> Result<(), LivenessError> {
+    let fairness = |class: &Class| scenario.rules[class.rule].fairness;
+    let explained = explored.explain(&finding.name, &fairness)?;
+    let missing = || LivenessError::NoSuchProperty(finding.name.clone());
+    let (decided, stall) = explained.ok_or_else(missing)?;
+    finding.region = decided.region;
+    finding.components = decided.components;
+    finding.seconds = decided.time.as_secs_f64();
+    if let Some(lasso) = decided.verdict.lasso() {
+        finding.verdict = Verdict::Violated;
+        finding.trace = Some(lasso_trace(lasso, None));
+        finding.length = Some(lasso.steps.len());
+    } else if let Some(stall) = stall {
+        let mut trace = lasso_trace(&stall.path, Some(stall.kind.to_string()));
+        trace.cycle = trace.cycle.filter(|_| stall.kind != StallKind::Stuck);
+        finding.trace = Some(trace);
+        finding.length = Some(stall.path.steps.len());
+    } else if matches!(decided.verdict, quorate_fair::Verdict::Holds) {
+        let reason = match explored.vacuity(&finding.name) {
+            Some(Vacuity::PremiseNeverHolds) => "the premise holds in no state",
+            Some(_) => "every run leaves the bounds before it reaches the goal",
+            None => {
+                finding.verdict = Verdict::Holds;
+                return Ok(());
+            }
+        };
+        finding.trace = Some(Trace::undecided(reason.to_owned()));
+    }
+    Ok(())
+}
+
+fn lasso_trace<S: fmt::Debug, A>(lasso: &Lasso<S, A, Class>, reason: Option<String>) -> Trace {
+    let steps = lasso.steps.iter().map(|step| (&step.text, &step.state));
+    Trace {
+        cycle: Some(Cycle {
+            after: lasso.stem,
+            but_for: None,
+            fairness: arguments(&lasso.fairness),
+        }),
+        ..trace(reason, &lasso.initial, steps)
+    }
+}

@@ -1,0 +1,57 @@
+//! The second search of a converted `ActorModel`, in the model as it is.
+//!
+//! The conversion gives actors real disks and local messages, so a few of stateright's behaviours have no counterpart: a
+//! crashed actor keeps no state, and a message to oneself is neither lost nor duplicated. A conversion therefore passes
+//! only if the original's invariants hold too.
+
+use super::{ModelScenario, PlainCheck, SharedModel};
+use crate::{CheckError, Covered, Expectation, Options, Report, Tuning, Verdict};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl<M: SharedModel> ModelScenario<M> {
+    /// The check of the invariants of `model`, in the states that `is_within` is true of.
+    pub(crate) fn original(
+        name: &str,
+        model: &Arc<M>,
+        is_within: impl Fn(&M, &M::State) -> bool + Send + Sync + 'static,
+    ) -> Box<dyn PlainCheck> {
+        let mut scenario = Self::shared(name.to_owned(), Arc::clone(model));
+        let properties = &mut scenario.properties;
+        properties.retain(|property| property.expectation == Expectation::Always);
+        scenario.limits.push(Arc::new(is_within));
+        Box::new(scenario)
+    }
+}
+
+/// Runs `check`. Unless that has ended early, searches `original` within the rest of the limits, and adds its violations.
+pub(crate) fn confirm(
+    original: Option<Box<dyn PlainCheck>>,
+    options: Options,
+    check: impl FnOnce(Options) -> Result<Covered<Report>, CheckError>,
+) -> Result<Covered<Report>, CheckError> {
+    let mut second = Options {
+        interrupt: options.interrupt.clone(),
+        progress: None,
+        violation: None,
+        ..options
+    };
+    let mut covered = check(options)?;
+    let report = &mut covered.report;
+    let Some(original) = original.filter(|_| report.complete() && report.unique > 0) else {
+        return Ok(covered);
+    };
+    let spent = Duration::from_secs_f64(report.seconds);
+    second.timeout = second.timeout.map(|limit| limit.saturating_sub(spent));
+    let theirs = original.check_safety(second, &Tuning::default())?.report;
+    report.seconds += theirs.seconds;
+    report.stopped = theirs.stopped;
+    for property in &mut report.properties {
+        match theirs.property(&property.name) {
+            Some(found) if found.verdict == Verdict::Violated => *property = found.clone(),
+            Some(_) if !theirs.complete() => property.verdict = Verdict::Undecided,
+            _ => {}
+        }
+    }
+    Ok(covered)
+}

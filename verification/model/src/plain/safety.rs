@@ -1,0 +1,137 @@
+//! The safety check of a plain model: its search within the limits, and the verdicts that follow from it.
+
+use super::search::{Cuts, Searched, search};
+use super::trace::followed;
+use super::{DEPTH, ModelScenario, SharedModel};
+use crate::declared::duplicate;
+use crate::liveness::Watch;
+use crate::watchdog::Abandoned;
+use crate::{CheckError, Covered, Expectation, NARROWED, NO_FAILURE, Options, PropertyReport};
+use crate::{Report, Stop, Trace, Tuning, Verdict};
+use std::time::Instant;
+
+const PATH_IS_GONE: &str =
+    "the model is not deterministic: the steps to this state cannot be taken again";
+
+pub(super) fn check<M: SharedModel>(
+    scenario: ModelScenario<M>,
+    mut options: Options,
+    tuning: &Tuning,
+) -> Result<Covered<Report>, CheckError> {
+    if options.threads == 0 {
+        return Err(CheckError::NoThreads);
+    }
+    let began = Instant::now();
+    let planned = planned(&scenario, options.threads);
+    let names = Vec::from_iter(planned.properties.iter().map(|one| one.name.as_str()));
+    if let Some(reason) = duplicate(&names) {
+        return Ok(undecided(planned, None, Some(reason), began));
+    }
+    let watchdog = options.watchdog();
+    let (watch, tuning) = (Watch::new(began, watchdog.clone()), tuning.clone());
+    let mut report = planned.clone();
+    let engine = move || {
+        let searched = search(&scenario, &watch, &mut options, &tuning);
+        if searched.parents.is_empty() {
+            return Err(CheckError::NothingExplored);
+        }
+        for (index, property) in report.properties.iter_mut().enumerate() {
+            judge(&*scenario.model, &searched, index, property);
+        }
+        let report = Report {
+            states: searched.generated,
+            unique: searched.parents.len(),
+            depth: searched.depth,
+            seconds: began.elapsed().as_secs_f64(),
+            peak_rss_bytes: watch.peak_rss_bytes.get(),
+            initial_rss_bytes: watch.initial_rss_bytes,
+            stopped: searched.stopped,
+            ..report
+        };
+        Ok(Covered {
+            notes: notes(searched.cuts, scenario.depth),
+            ..Covered::from(report)
+        })
+    };
+    match watchdog.run(Box::new(engine)) {
+        Ok(result) => result,
+        Err(Abandoned::Panicked(text)) => Err(CheckError::Worker(text)),
+        Err(Abandoned::Stuck(stop, reason)) => Ok(undecided(planned, Some(stop), reason, began)),
+    }
+}
+
+/// The report before the search, in which every property is undecided.
+fn planned<M: SharedModel>(scenario: &ModelScenario<M>, threads: usize) -> Report {
+    let own = scenario.properties.iter();
+    let own = own.map(|property| (property.name, property.expectation));
+    let properties = own.chain([(NO_FAILURE, Expectation::Always)]);
+    let properties = properties.map(|(name, expectation)| PropertyReport {
+        name: name.to_owned(),
+        expectation,
+        verdict: Verdict::Undecided,
+        length: None,
+        trace: None,
+    });
+    Report {
+        protocol: scenario.name.clone(),
+        bounds: scenario.bounds(),
+        threads,
+        states: 0,
+        unique: 0,
+        depth: 0,
+        seconds: 0.0,
+        peak_rss_bytes: None,
+        initial_rss_bytes: None,
+        stopped: None,
+        properties: properties.collect(),
+    }
+}
+
+fn undecided(
+    mut planned: Report,
+    stopped: Option<Stop>,
+    reason: Option<String>,
+    began: Instant,
+) -> Covered<Report> {
+    for property in &mut planned.properties {
+        property.trace = reason.clone().map(Trace::undecided);
+    }
+    Covered::from(Report {
+        stopped,
+        seconds: began.elapsed().as_secs_f64(),
+        ..planned
+    })
+}
+
+/// Decides the property at `index`, if the search allows it.
+fn judge(model: &impl SharedModel, searched: &Searched, index: usize, report: &mut PropertyReport) {
+    if let Some(discovery) = &searched.discoveries[index] {
+        let path = searched.path(discovery);
+        report.verdict = match discovery.is_violation {
+            true => Verdict::Violated,
+            false => Verdict::Found,
+        };
+        report.length = Some(path.len() - 1);
+        let trace = followed(model, &path, discovery.reason.clone());
+        report.trace = trace.or_else(|| Some(Trace::undecided(PATH_IS_GONE.to_owned())));
+        return;
+    }
+    report.verdict = match report.expectation {
+        _ if searched.stopped.is_some() => Verdict::Undecided,
+        Expectation::Sometimes => Verdict::NotFound,
+        Expectation::Always if searched.parents.len() == 1 => {
+            let reason = "nothing happens in the model: it has one state within the bounds";
+            report.trace = Some(Trace::undecided(reason.to_owned()));
+            Verdict::Undecided
+        }
+        Expectation::Always => Verdict::Holds,
+    };
+}
+
+fn notes(cuts: Cuts, depth: Option<usize>) -> Vec<String> {
+    let boundary = "states outside the model's boundary are not explored";
+    let boundary = cuts.boundary.then(|| boundary.to_owned());
+    let depth = depth.filter(|_| cuts.depth);
+    let depth = depth.map(|steps| format!("{NARROWED}: {DEPTH} {steps}"));
+    boundary.into_iter().chain(depth).collect()
+}

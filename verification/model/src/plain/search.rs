@@ -1,0 +1,349 @@
+//! The breadth-first search of a plain model.
+//!
+//! stateright's own search cannot be used: with several threads its limit on depth skips states within the limit, and a
+//! panic ends it without a path. Here the threads share out a batch of states of one depth, and their results are merged
+//! in order. So depths are exact, and the number of threads does not change the result.
+
+use super::{ModelScenario, SharedModel};
+use crate::liveness::Watch;
+use crate::step::panic_text;
+use crate::watchdog::Activities;
+use crate::{Expectation, Options, Stop, Tuning};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::Hash;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::thread;
+
+/// The states between two looks at the limits.
+const BATCH: usize = 1024;
+/// The fewest states that are worth a thread.
+const SHARE_MIN: usize = 64;
+/// The states that the watchdog sees as one activity. The steps of the first of them are taken twice.
+const GROUP: usize = 16;
+/// The steps of the first states of a search are all repeated, and more often, because a small model has few states in
+/// which to notice a second result.
+const EARLY_STATES: usize = 256;
+const EARLY_TIMES: usize = 20;
+
+/// The hash by which a state is known.
+pub(super) fn key(state: &impl Hash) -> u64 {
+    crate::cached::fixed_hash(state)
+}
+
+/// The result of a search.
+#[derive(Default)]
+pub(super) struct Searched {
+    /// Each state inside the bounds, with the one from which it was first reached. An initial state is its own.
+    pub(super) parents: HashMap<u64, u64, ahash::RandomState>,
+    /// For each property its first example or counterexample, followed by the first step that has failed.
+    pub(super) discoveries: Vec<Option<Discovery>>,
+    /// States generated, repetitions included.
+    pub(super) generated: usize,
+    /// States on the longest path.
+    pub(super) depth: usize,
+    pub(super) cuts: Cuts,
+    pub(super) stopped: Option<Stop>,
+}
+
+/// The bounds that have cut off a step.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Cuts {
+    pub(super) boundary: bool,
+    pub(super) depth: bool,
+}
+
+/// A state that decides a property.
+pub(super) struct Discovery {
+    /// A state inside the bounds.
+    at: u64,
+    /// The successor of that state which decides the property, if it is outside the bounds.
+    beyond: Option<u64>,
+    pub(super) is_violation: bool,
+    /// The description of a panic, or of a step with two results.
+    pub(super) reason: Option<String>,
+}
+
+impl Searched {
+    /// The hashes of the states from an initial one to the discovery.
+    pub(super) fn path(&self, discovery: &Discovery) -> Vec<u64> {
+        let parent = |key: &u64| {
+            self.parents
+                .get(key)
+                .copied()
+                .filter(|parent| parent != key)
+        };
+        let mut path = Vec::from_iter(std::iter::successors(Some(discovery.at), parent));
+        path.reverse();
+        path.extend(discovery.beyond);
+        path
+    }
+
+    fn has_violation(&self) -> bool {
+        let mut discoveries = self.discoveries.iter().flatten();
+        discoveries.any(|discovery| discovery.is_violation)
+    }
+
+    /// Adds the results of one thread, and appends the states that are new to `next`.
+    fn merge<S>(&mut self, share: Share<S>, next: &mut Vec<(u64, S)>) {
+        self.generated += share.generated;
+        self.cuts.boundary |= share.cuts.boundary;
+        self.cuts.depth |= share.cuts.depth;
+        for (property, discovery) in share.discoveries {
+            let known = &mut self.discoveries[property];
+            if known
+                .as_ref()
+                .is_none_or(|known| !known.is_violation && discovery.is_violation)
+            {
+                *known = Some(discovery);
+            }
+        }
+        for (parent, key, state) in share.successors {
+            if let Entry::Vacant(entry) = self.parents.entry(key) {
+                entry.insert(parent);
+                next.push((key, state));
+            }
+        }
+    }
+}
+
+/// Visits every state within the bounds, until a property is violated or a limit is reached.
+pub(super) fn search<M: SharedModel>(
+    scenario: &ModelScenario<M>,
+    watch: &Watch,
+    options: &mut Options,
+    tuning: &Tuning,
+) -> Searched {
+    let mut searched = Searched::default();
+    let slots = scenario.properties.len() + 1;
+    searched.discoveries.resize_with(slots, || None);
+    let (mut level, mut initial) = (Vec::new(), Share::new());
+    for state in scenario.model.init_states() {
+        initial.generated += 1;
+        match scenario.is_within(&state) {
+            true => initial.successors.push((key(&state), key(&state), state)),
+            false => initial.cuts.boundary = true,
+        }
+    }
+    searched.merge(initial, &mut level);
+    let mut expanded = 0;
+    while !level.is_empty() {
+        searched.depth += 1;
+        watch.depth.set(searched.depth);
+        let mut states = std::mem::take(&mut level).into_iter();
+        while states.len() > 0 {
+            let batch = Vec::from_iter(states.by_ref().take(BATCH));
+            let expansion = Expansion {
+                scenario,
+                searched: &searched,
+                activities: &watch.limits.activities,
+                is_early: expanded + batch.len() <= EARLY_STATES,
+            };
+            for share in expansion.of(&batch, options.threads) {
+                searched.merge(share, &mut level);
+            }
+            expanded += batch.len();
+            tuning.set_queued(searched.parents.len() - expanded);
+            let progress = quorate_fair::Progress {
+                states: searched.parents.len(),
+                expanded,
+                edges: searched.generated,
+            };
+            let is_stopped = watch.look(options, progress).is_break();
+            let is_full = options
+                .states_max
+                .is_some_and(|max| searched.generated >= max);
+            searched.stopped = match () {
+                () if searched.has_violation() => Some(Stop::Violation),
+                () if expanded == searched.parents.len() => None,
+                () if is_stopped => watch.stopped.get(),
+                () => is_full.then_some(Stop::States),
+            };
+            if searched.stopped.is_some() {
+                return searched;
+            }
+        }
+    }
+    searched
+}
+
+/// The results of one thread for its part of a batch.
+struct Share<S> {
+    /// The states that were not known before the batch, each after the hash of its parent and its own.
+    successors: Vec<(u64, u64, S)>,
+    discoveries: Vec<(usize, Discovery)>,
+    generated: usize,
+    cuts: Cuts,
+}
+
+impl<S> Share<S> {
+    fn new() -> Self {
+        Share {
+            successors: Vec::new(),
+            discoveries: Vec::new(),
+            generated: 0,
+            cuts: Cuts::default(),
+        }
+    }
+
+    fn has_violation(&self) -> bool {
+        self.discoveries.iter().any(|(_, one)| one.is_violation)
+    }
+}
+
+/// The work on one batch.
+struct Expansion<'a, M: SharedModel> {
+    scenario: &'a ModelScenario<M>,
+    searched: &'a Searched,
+    activities: &'a Activities,
+    is_early: bool,
+}
+
+impl<M: SharedModel> Expansion<'_, M> {
+    /// The results in the order of the states, up to the first violation.
+    fn of(&self, batch: &[(u64, M::State)], threads: usize) -> Vec<Share<M::State>> {
+        let size = batch.len().div_ceil(threads).max(SHARE_MIN);
+        let mut parts = batch.chunks(size.next_multiple_of(GROUP));
+        let own = parts.next().unwrap_or_default();
+        let mut shares = thread::scope(|scope| {
+            let others = Vec::from_iter(parts.map(|part| scope.spawn(|| self.share(part))));
+            let mut shares = vec![self.share(own)];
+            for other in others {
+                shares.push(other.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            }
+            shares
+        });
+        if let Some(first) = shares.iter().position(Share::has_violation) {
+            shares.truncate(first + 1);
+        }
+        shares
+    }
+
+    fn share(&self, states: &[(u64, M::State)]) -> Share<M::State> {
+        let mut share = Share::new();
+        let steps = self.searched.depth - 1;
+        for group in states.chunks(GROUP) {
+            let describe = move || format!("a step or a property of the model at depth {steps}");
+            let _activity = self.activities.begin(Box::new(describe));
+            for (place, (key, state)) in group.iter().enumerate() {
+                let times = match self.is_early {
+                    true => EARLY_TIMES,
+                    false => 1 + usize::from(place == 0),
+                };
+                self.evaluate(state, *key, None, &mut share);
+                if !share.has_violation()
+                    && let Err(reason) = self.expand(state, *key, times, &mut share)
+                {
+                    let discovery = Discovery {
+                        at: *key,
+                        beyond: None,
+                        is_violation: true,
+                        reason: Some(reason),
+                    };
+                    let failure = self.scenario.properties.len();
+                    share.discoveries.push((failure, discovery));
+                }
+                if share.has_violation() {
+                    return share;
+                }
+            }
+        }
+        share
+    }
+
+    /// Evaluates the properties that are still open. Only invariants apply to a state beyond the bounds.
+    fn evaluate(
+        &self,
+        state: &M::State,
+        at: u64,
+        beyond: Option<u64>,
+        share: &mut Share<M::State>,
+    ) {
+        for (index, property) in self.scenario.properties.iter().enumerate() {
+            let is_invariant = property.expectation == Expectation::Always;
+            let is_decided = self.searched.discoveries[index].is_some()
+                || share.discoveries.iter().any(|(known, _)| *known == index);
+            if is_decided || beyond.is_some() && !is_invariant {
+                continue;
+            }
+            let condition = || (property.condition)(&self.scenario.model, state);
+            let reason = match catch_unwind(AssertUnwindSafe(condition)) {
+                Ok(is_true) if is_true == is_invariant => continue,
+                Ok(_) => None,
+                Err(panic) => Some(format!("the property panicked: {}", panic_text(&*panic))),
+            };
+            let discovery = Discovery {
+                at,
+                beyond,
+                is_violation: is_invariant || reason.is_some(),
+                reason,
+            };
+            share.discoveries.push((index, discovery));
+        }
+    }
+
+    /// Takes all steps of `state`, `times` times. The error describes a panic, or a step with two results.
+    fn expand(
+        &self,
+        state: &M::State,
+        at: u64,
+        times: usize,
+        share: &mut Share<M::State>,
+    ) -> Result<(), String> {
+        let successors = self.successors(state)?;
+        for _ in 1..times {
+            let again = self.successors(state)?;
+            if let Some(next) = missing(&again, &successors).or(missing(&successors, &again)) {
+                return Err(format!(
+                    "the model is not deterministic: the last state has this successor only sometimes: {next:?}"
+                ));
+            }
+        }
+        let steps = self.searched.depth;
+        let is_too_deep = self.scenario.depth.is_some_and(|max| steps > max);
+        for (key, next) in successors {
+            share.generated += 1;
+            if self.searched.parents.contains_key(&key) {
+                continue;
+            }
+            let is_within = self.scenario.is_within(&next);
+            if is_within && !is_too_deep {
+                share.successors.push((at, key, next));
+                continue;
+            }
+            share.cuts.boundary |= !is_within;
+            share.cuts.depth |= is_within;
+            self.evaluate(&next, at, Some(key), share);
+        }
+        Ok(())
+    }
+
+    fn successors(&self, state: &M::State) -> Result<Vec<(u64, M::State)>, String> {
+        let model = &*self.scenario.model;
+        let actions = || {
+            let mut actions = Vec::new();
+            let listed = catch_unwind(AssertUnwindSafe(|| model.actions(state, &mut actions)));
+            let reason = |panic: Box<_>| format!("`actions` panicked: {}", panic_text(&*panic));
+            listed.map(|()| actions).map_err(reason)
+        };
+        let mut successors = Vec::new();
+        for (index, action) in actions()?.into_iter().enumerate() {
+            match catch_unwind(AssertUnwindSafe(|| model.next_state(state, action))) {
+                Ok(next) => successors.extend(next.map(|next| (key(&next), next))),
+                Err(panic) => {
+                    // The step has consumed its action.
+                    let step = actions()?.get(index).map(|one| model.format_action(one));
+                    let (step, message) = (step.unwrap_or_default(), panic_text(&*panic));
+                    return Err(format!("the next step, `{step}`, panicked: {message}"));
+                }
+            }
+        }
+        Ok(successors)
+    }
+}
+
+/// A state of `these` that is not in `those`.
+fn missing<'a, S>(these: &'a [(u64, S)], those: &[(u64, S)]) -> Option<&'a S> {
+    let is_missing = |(key, _): &&(u64, S)| those.iter().all(|(other, _)| other != key);
+    these.iter().find(is_missing).map(|(_, state)| state)
+}
