@@ -72,7 +72,7 @@ impl<T: Hash + Eq> Pool<T> {
 
 /// Hashes a value that is a hash already.
 #[derive(Default)]
-struct AsIs(u64);
+pub(crate) struct AsIs(u64);
 
 impl Hasher for AsIs {
     fn finish(&self) -> u64 {

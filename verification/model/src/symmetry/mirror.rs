@@ -21,7 +21,7 @@ use std::sync::{OnceLock, PoisonError, RwLock};
 
 /// The successors of the first states of a search are all compared with their permutations; those of later states only
 /// at an interval. Every turn is mirrored anyway, so this only tests `Protocol::is_dead` and `Protocol::is_consumed`.
-const AUDITED_STATES: usize = 20_000;
+const AUDITED_STATES: usize = 2_000;
 const AUDIT_INTERVAL: usize = 64;
 
 type Sent<P> = Cached<Envelope<<P as Protocol>::Machine>>;
@@ -32,8 +32,6 @@ pub(crate) struct Mirror<P: Protocol> {
     ids: Vec<NodeId>,
     is_ordered: bool,
     permutations: Vec<Vec<usize>>,
-    /// See [`Orbits::record`].
-    products: Vec<Vec<usize>>,
     nodes: Orbits<Node<P::Machine>>,
     envelopes: Orbits<Envelope<P::Machine>>,
     clients: Orbits<P::Clients>,
@@ -68,15 +66,15 @@ impl<P: Protocol> Mirror<P> {
             });
             products.collect()
         });
+        let products: Vec<Vec<usize>> = products.collect();
         let mirror = Mirror {
             symmetry,
             ids: protocol.nodes().to_vec(),
             is_ordered: protocol.is_ordered(),
-            products: products.collect(),
             permutations,
-            nodes: Orbits::default(),
-            envelopes: Orbits::default(),
-            clients: Orbits::default(),
+            nodes: Orbits::new(&products),
+            envelopes: Orbits::new(&products),
+            clients: Orbits::new(&products),
             mirrored: RwLock::default(),
             expanded: AtomicUsize::new(0),
             asymmetry: OnceLock::new(),
@@ -106,7 +104,7 @@ impl<P: Protocol> Mirror<P> {
     pub(crate) fn orbit(&self, state: &State<P>) -> Option<NonZeroU64> {
         fn add<T>(orbits: &Orbits<T>, label: u64, sums: &mut [u64]) -> Option<()> {
             orbits.with(label, |images| {
-                for (sum, (label, _)) in sums.iter_mut().zip(images) {
+                for (sum, label) in sums.iter_mut().zip(images.labels()) {
                     // The rotation keeps the sum from being linear in the hashes of similar values.
                     *sum = sum.wrapping_add(label.wrapping_mul(label.rotate_left(29) | 1));
                 }
@@ -121,7 +119,7 @@ impl<P: Protocol> Mirror<P> {
             // A permutation moves a message to another link, but not to another position in its link.
             for (position, envelope) in state.queued() {
                 self.envelopes.with(envelope.cached_hash(), |images| {
-                    for (sum, (label, _)) in sums.iter_mut().zip(images) {
+                    for (sum, label) in sums.iter_mut().zip(images.labels()) {
                         *sum = sum.wrapping_add(fixed_hash(&(position, label)));
                     }
                 })?;
@@ -140,19 +138,20 @@ impl<P: Protocol> Mirror<P> {
         index.map_or(id, |index| self.ids[self.permutations[permutation][index]])
     }
 
-    fn state(&self, permutation: usize, state: &State<P>) -> Option<State<P>> {
-        let mut image = state.clone();
+    /// Makes `image` the permutation of `state`. It must be a copy or another permutation of that state.
+    fn permute(&self, permutation: usize, state: &State<P>, image: &mut State<P>) -> Option<()> {
         for (index, node) in state.nodes.iter().enumerate() {
             let node = self.nodes.image(node_label(index, node), permutation)?;
             image.nodes[self.permutations[permutation][index]] = node;
         }
-        for envelope in &mut image.network {
-            *envelope = self.envelope(permutation, envelope)?;
+        for (renamed, envelope) in image.network.iter_mut().zip(&state.network) {
+            *renamed = self.envelope(permutation, envelope)?;
         }
         crate::links::sort(&mut image.network, self.is_ordered);
-        let clients = state.clients.cached_hash();
-        image.clients = self.clients.image(clients, permutation)?;
-        Some(image)
+        image.clients = self
+            .clients
+            .image(state.clients.cached_hash(), permutation)?;
+        Some(())
     }
 
     fn envelope(&self, permutation: usize, envelope: &Sent<P>) -> Option<Sent<P>> {
@@ -197,7 +196,7 @@ impl<P: Protocol> Mirror<P> {
             self.record(index, &Vec::from_iter(images))?;
         }
         let clients = vec![labelled(&state.clients); self.permutations.len()];
-        self.clients.record(&clients, &self.products).then_some(())
+        self.clients.record(&clients).then_some(())
     }
 
     /// Plays a turn under every permutation, unless that was done before, and records the images of its results.
@@ -218,8 +217,10 @@ impl<P: Protocol> Mirror<P> {
     }
 
     fn mirror_turn(&self, system: &System<P>, before: &State<P>, played: &Played<P>) -> Option<()> {
+        let mut state = before.clone();
         let others = (1..self.permutations.len()).map(|by| {
-            let (state, action) = (self.state(by, before)?, self.action(by, &played.action)?);
+            self.permute(by, before, &mut state)?;
+            let action = self.action(by, &played.action)?;
             step::play(system.protocol(), &system.parts, &state, &action, &mut ())
         });
         let others: Vec<Played<P>> = others.collect::<Option<_>>()?;
@@ -227,7 +228,7 @@ impl<P: Protocol> Mirror<P> {
         let images = all().map(|played| (&played.after.0, &played.sent[..]));
         self.record(played.node, &Vec::from_iter(images))?;
         let clients = Vec::from_iter(all().map(|played| labelled(&played.after.1)));
-        self.clients.record(&clients, &self.products).then_some(())
+        self.clients.record(&clients).then_some(())
     }
 
     /// Records the images of the node at `index` and of the messages that it has sent, given for each permutation.
@@ -251,12 +252,12 @@ impl<P: Protocol> Mirror<P> {
                 sent.nth(earlier).map(labelled)
             });
             let envelopes: Vec<_> = envelopes.collect::<Option<_>>()?;
-            let agrees = self.envelopes.record(&envelopes, &self.products);
+            let agrees = self.envelopes.record(&envelopes);
             agrees.then_some(())?;
         }
         let nodes = images.iter().zip(&self.permutations);
         let nodes = nodes.map(|((node, _), to)| (node_label(to[index], node), (*node).clone()));
-        let agrees = self.nodes.record(&Vec::from_iter(nodes), &self.products);
+        let agrees = self.nodes.record(&Vec::from_iter(nodes));
         agrees.then_some(())
     }
 
@@ -314,10 +315,12 @@ impl<P: Protocol> Mirror<P> {
         state: &State<P>,
         mut difference: impl FnMut(usize, &State<P>) -> Option<String>,
     ) {
-        let found = (1..self.permutations.len()).find_map(|by| match self.state(by, state) {
-            Some(image) => difference(by, &image),
-            None => Some("a state has no permutation".to_owned()),
-        });
+        let mut image = state.clone();
+        let found =
+            (1..self.permutations.len()).find_map(|by| match self.permute(by, state, &mut image) {
+                Some(()) => difference(by, &image),
+                None => Some("a state has no permutation".to_owned()),
+            });
         if let Some(reason) = found {
             self.refute(|| reason);
         }

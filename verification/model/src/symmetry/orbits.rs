@@ -1,8 +1,10 @@
 //! The images of nodes, messages or clients under all permutations.
 
 use crate::Cached;
+use crate::pool::AsIs;
 use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock};
+use std::hash::BuildHasherDefault;
+use std::sync::{Arc, PoisonError, RwLock};
 
 const SHARDS: usize = 16;
 
@@ -12,50 +14,76 @@ pub(super) type Image<T> = (u64, Cached<T>);
 /// For the label of each known part, its images in the order of the permutations.
 pub(super) struct Orbits<T> {
     shards: [RwLock<Shard<T>>; SHARDS],
+    /// `products[p][q]` is the permutation that applies first `p` and then `q`.
+    products: Vec<Vec<usize>>,
 }
 
-type Shard<T> = HashMap<u64, Box<[Image<T>]>, ahash::RandomState>;
+/// All members of an orbit share one list: the images of one of them. Each also has its position in that list.
+type Shard<T> = HashMap<u64, (Arc<[Image<T>]>, usize), BuildHasherDefault<AsIs>>;
 
-impl<T> Default for Orbits<T> {
-    fn default() -> Self {
-        Orbits {
-            shards: std::array::from_fn(|_| RwLock::default()),
-        }
+/// The images of one part.
+pub(super) struct Images<'a, T> {
+    orbit: &'a [Image<T>],
+    /// For each permutation, the position of the image in `orbit`.
+    positions: &'a [usize],
+}
+
+impl<T> Images<'_, T> {
+    /// The labels of the images, in the order of the permutations.
+    pub(super) fn labels(&self) -> impl Iterator<Item = u64> {
+        self.positions.iter().map(|at| self.orbit[*at].0)
     }
 }
 
 impl<T> Orbits<T> {
+    pub(super) fn new(products: &[Vec<usize>]) -> Self {
+        Orbits {
+            shards: std::array::from_fn(|_| RwLock::default()),
+            products: products.to_vec(),
+        }
+    }
+
     fn shard(&self, label: u64) -> &RwLock<Shard<T>> {
-        &self.shards[label as usize % SHARDS]
+        // The table inside takes the high and the low bits.
+        &self.shards[(label >> 32) as usize % SHARDS]
+    }
+
+    fn images<'a>(&'a self, orbit: &'a [Image<T>], position: usize) -> Images<'a, T> {
+        let positions = &self.products[position];
+        Images { orbit, positions }
     }
 
     /// Calls `read` with the images of a part, if they are known.
-    pub(super) fn with<R>(&self, label: u64, read: impl FnOnce(&[Image<T>]) -> R) -> Option<R> {
+    pub(super) fn with<R>(&self, label: u64, read: impl FnOnce(Images<'_, T>) -> R) -> Option<R> {
         let shard = self.shard(label).read();
         let shard = shard.unwrap_or_else(PoisonError::into_inner);
-        shard.get(&label).map(|images| read(images))
+        let (orbit, position) = shard.get(&label)?;
+        Some(read(self.images(orbit, *position)))
     }
 
     /// The image of a part under one permutation.
     pub(super) fn image(&self, label: u64, permutation: usize) -> Option<Cached<T>> {
-        self.with(label, |images| images[permutation].1.clone())
+        self.with(label, |images| {
+            images.orbit[images.positions[permutation]].1.clone()
+        })
     }
 
-    /// Records `images` as those of their first element, and with them the images of all the others. `products[p][q]` is
-    /// the permutation that applies first `p` and then `q`. Returns false if a part already has other images.
-    pub(super) fn record(&self, images: &[Image<T>], products: &[Vec<usize>]) -> bool {
-        let are_same = |one: &[Image<T>], other: &[Image<T>]| {
-            let mut pairs = one.iter().zip(other);
-            pairs.all(|(one, other)| one.0 == other.0)
-        };
-        if let Some(agrees) = self.with(images[0].0, |known| are_same(known, images)) {
+    /// Records `images` as those of their first element, and with them the images of all the others. Returns false if a
+    /// part already has other images.
+    pub(super) fn record(&self, images: &[Image<T>]) -> bool {
+        let labels = images.iter().map(|(label, _)| *label);
+        if let Some(agrees) = self.with(images[0].0, |known| known.labels().eq(labels.clone())) {
             return agrees;
         }
-        images.iter().zip(products).all(|((label, _), products)| {
-            let own: Box<[_]> = products.iter().map(|at| images[*at].clone()).collect();
-            let shard = self.shard(*label).write();
+        let orbit: Arc<[Image<T>]> = images.into();
+        labels.enumerate().all(|(position, label)| {
+            let shard = self.shard(label).write();
             let mut shard = shard.unwrap_or_else(PoisonError::into_inner);
-            are_same(shard.entry(*label).or_insert_with(|| own.clone()), &own)
+            let (known, at) = shard
+                .entry(label)
+                .or_insert_with(|| (Arc::clone(&orbit), position));
+            let own = self.images(&orbit, position);
+            self.images(known, *at).labels().eq(own.labels())
         })
     }
 }
