@@ -67,6 +67,8 @@ impl<'a> FromIterator<&'a u8> for Payloads {
 struct Application {
     /// What it was told, by position: payloads.
     told: Vec<u8>,
+    /// The same as a set, which properties read after every step.
+    told_set: Payloads,
     /// The position before the first of them, and what existed before: of a member that has lost its disk.
     renewed: Option<(Option<u64>, Payloads)>,
     /// What it had been told when it broadcast each of its messages.
@@ -110,9 +112,8 @@ impl Applications {
 
     pub(super) fn ask(&mut self, slot: usize, messages: usize) {
         let application = &mut self.each[slot];
-        let told = application.told.iter().collect();
         let asked = application.causes.len() + messages;
-        application.causes.resize(asked, told);
+        application.causes.resize(asked, application.told_set);
     }
 
     /// The member has refused the messages from the `nth` on. They are broadcast later, unless others were since.
@@ -149,6 +150,7 @@ impl Applications {
         let application = &mut self.each[slot];
         application.numbers.truncate(heard as usize);
         application.told.clear();
+        application.told_set = Payloads::default();
         application.renewed = Some((None, existed));
     }
 
@@ -206,6 +208,7 @@ impl Applications {
         for violation in delivery(told, at, payload, causes, |other| later.contains(other)) {
             self.is_wrong(Wrong::Delivery(violation));
         }
+        self.each[slot].told_set = self.each[slot].told.iter().collect();
     }
 
     fn is_wrong(&mut self, wrong: Wrong) {
@@ -259,7 +262,6 @@ impl Applications {
 
     /// What each application was told, as sets.
     pub(super) fn sets(&self) -> impl Iterator<Item = Payloads> {
-        let each = self.each.iter();
-        each.map(|application| application.told.iter().collect())
+        self.each.iter().map(|application| application.told_set)
     }
 }

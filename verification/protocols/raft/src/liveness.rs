@@ -155,7 +155,9 @@ impl Progress for Limits {
         }
         if self.leases || !self.change.is_empty() {
             // Each repeated change or election adds a log entry, and each renewal of a lease is numbered, so some runs
-            // reach a bound before their goal.
+            // reach a bound before their goal. A hand-over repeats, for example, if the successor's request for a vote
+            // overtakes the leader's release and the old leader is elected again. That goes on only while the
+            // successor's election timer never fires first, which is unfair.
             liveness = liveness.continue_beyond_bounds();
         }
         liveness.assume_held_back(Pattern::timers_of("Lease"))
