@@ -32,6 +32,7 @@ const FILES: [(&str, &str); 6] = [
 
 /// Names that a package can have, but no crate that is used by its name, or no program that Cargo builds.
 const RESERVED: &[&str] = &[
+    "Self",
     "abstract",
     "alloc",
     "as",
@@ -76,6 +77,7 @@ const RESERVED: &[&str] = &[
     "ref",
     "return",
     "self",
+    "serde",
     "static",
     "std",
     "struct",
@@ -205,7 +207,7 @@ fn package_name(directory: &Path) -> Result<&str, Failure> {
     }
     if RESERVED.contains(&name.replace('-', "_").as_str()) {
         return Err(Failure::Usage(format!(
-            "a crate cannot be called {name:?}: that word is taken in Rust, by Cargo or by Quorate"
+            "a crate cannot be called {name:?}: that word is taken in Rust, by Cargo or by a dependency"
         )));
     }
     Ok(name)

@@ -84,7 +84,9 @@ impl Source {
     pub(super) fn dependency(&self, package: Package) -> Result<String, Failure> {
         let Package { keys, directory } = package;
         let path = match self {
-            Source::Git(url) => return Ok(format!("quorate = {{ {keys}git = {url:?} }}")),
+            Source::Git(url) => {
+                return Ok(format!("quorate = {{ {keys}git = {} }}", toml_string(url)));
+            }
             Source::Clone(clone) if package.is_in(clone) => clone.join(directory),
             Source::Clone(clone) => {
                 return Err(Failure::Usage(format!(
@@ -94,7 +96,13 @@ impl Source {
             }
             Source::Unknown => Path::new(SIBLING).join(directory),
         };
-        Ok(format!("quorate = {{ {keys}path = {path:?} }}"))
+        let Some(path) = path.to_str().map(toml_string) else {
+            return Err(Failure::Usage(format!(
+                "Cargo.toml cannot name {}, because that path is not valid UTF-8",
+                path.display()
+            )));
+        };
+        Ok(format!("quorate = {{ {keys}path = {path} }}"))
     }
 
     /// Explains what the crate needs in order to build, and to build on other machines. Empty for a URL.
@@ -125,6 +133,16 @@ To build on other machines, such as those of GitHub Actions, name a git URL in C
     }
 }
 
+/// Quotes `text` for TOML. `{:?}` would write combining marks as `\u{301}`, which TOML does not accept.
+fn toml_string(text: &str) -> String {
+    let escape = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        c if c.is_control() => format!("\\u{:04X}", u32::from(c)),
+        c => c.to_string(),
+    };
+    format!("\"{}\"", String::from_iter(text.chars().map(escape)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,6 +171,12 @@ mod tests {
             Source::Clone(built.into())
         );
         assert_eq!(Source::choose(empty, "", empty), Source::Unknown);
+    }
+
+    #[test]
+    fn strings_have_only_the_escapes_of_toml() {
+        assert_eq!(toml_string("cafe\u{301}"), "\"cafe\u{301}\"");
+        assert_eq!(toml_string("a\"b\\c\n"), r#""a\"b\\c\u000A""#);
     }
 
     #[test]

@@ -143,6 +143,8 @@ fn names_that_no_crate_can_have_are_refused() {
         "async",
         "build",
         "quorate",
+        "serde",
+        "Self",
         "größe",
     ] {
         let refused = new(folder.path(), &[name]);
