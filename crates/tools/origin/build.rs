@@ -10,11 +10,10 @@ fn main() {
     println!("cargo::rerun-if-env-changed=QUORATE_COMMIT");
     let commit = env::var("QUORATE_COMMIT").ok().or_else(|| {
         let root = Path::new(&env::var_os("CARGO_MANIFEST_DIR")?).join("../../..");
-        let commit = git::commit(&root)?;
         for file in git::watched_files(&root) {
             println!("cargo::rerun-if-changed={}", file.display());
         }
-        Some(commit)
+        git::commit(&root)
     });
     let commit = commit.unwrap_or_default();
     assert!(

@@ -11,15 +11,20 @@ pub(crate) fn commit(root: &Path) -> Option<String> {
 /// Files of which at least one changes when the commit does. All exist, because Cargo treats a missing file as changed.
 pub(crate) fn watched_files(root: &Path) -> Vec<PathBuf> {
     let branch = git(root, &["symbolic-ref", "--quiet", "HEAD"]);
-    // A packed branch has no file until its next commit, which the reflog records too.
-    let names = ["HEAD", "logs/HEAD", "reftable"]
-        .into_iter()
-        .chain(branch.as_deref());
-    let files = names.filter_map(|name| git(root, &["rev-parse", "--git-path", name]));
-    files
-        .map(|file| root.join(file))
-        .filter(|file| file.exists())
-        .collect()
+    let locate = |name: &str| {
+        let file = git(root, &["rev-parse", "--git-path", name]);
+        // If git is missing now, a later build may still find it.
+        let file = root.join(file.unwrap_or_else(|| format!(".git/{name}")));
+        file.exists().then_some(file)
+    };
+    // A packed branch has no file until its next commit. The reflog records that commit too, but can be turned off.
+    let branch = branch.and_then(|branch| {
+        locate(&branch)
+            .or_else(|| locate("logs/HEAD"))
+            .or_else(|| locate("refs/heads"))
+    });
+    let files = ["HEAD", "logs/HEAD", "reftable"].into_iter();
+    files.filter_map(locate).chain(branch).collect()
 }
 
 fn git(root: &Path, arguments: &[&str]) -> Option<String> {
