@@ -37,13 +37,33 @@ pub(crate) fn missing_command(line: &[OsString]) -> Option<String> {
     let words = words.filter(|word| !word.starts_with('-') && *word != "help");
     let words: Vec<&str> = words.collect();
     let is_called = |command: &&&str| words.starts_with(&Vec::from_iter(command.split(' ')));
-    disabled().find_map(|Feature { name, commands, .. }| {
-        let command = commands.iter().find(is_called)?;
-        Some(format!(
-            "`quorate {command}` needs the feature `{name}`, which this build lacks. Build with `--features {name}`, or \
-             without `--no-default-features`.\n"
-        ))
-    })
+    // `demo collector` needs two features, and the longest match names the command.
+    let called = |feature: &'static Feature| {
+        let command = feature.commands.iter().rfind(is_called)?;
+        Some((feature.name, *command))
+    };
+    let (names, commands): (Vec<_>, Vec<_>) = disabled().filter_map(called).unzip();
+    let command = commands.iter().max_by_key(|command| command.len())?;
+    let noun = if names.len() == 1 {
+        "feature"
+    } else {
+        "features"
+    };
+    Some(format!(
+        "`quorate {command}` needs the {noun} `{}`, which this build lacks. Build with `--features {}`, or without \
+         `--no-default-features`.\n",
+        names.join("` and `"),
+        names.join(",")
+    ))
+}
+
+/// A help text without the examples whose commands this build lacks.
+pub(crate) fn without_missing_examples(help: &str) -> String {
+    let is_missing = |line: &str| {
+        let words = Vec::from_iter(line.split_whitespace().map(OsString::from));
+        line.starts_with("  quorate ") && missing_command(&words).is_some()
+    };
+    Vec::from_iter(help.lines().filter(|line| !is_missing(line))).join("\n")
 }
 
 /// The lines of `--help` that list the commands which this build lacks.
@@ -72,6 +92,7 @@ mod tests {
             match missing {
                 None => assert_eq!(error.kind(), ErrorKind::DisplayHelp, "{error}"),
                 Some(Feature { name, .. }) => {
+                    // Further features follow after a comma.
                     let hint = format!("--features {name}");
                     assert!(error.to_string().contains(&hint), "{error}");
                     assert_eq!(error.exit_code(), 2);
@@ -91,5 +112,13 @@ mod tests {
     fn help_has_a_section_for_missing_features_only_if_there_are_any() {
         let help = grammar().render_help().to_string();
         assert_eq!(help.contains("Not in this build"), disabled().count() > 0);
+    }
+
+    #[test]
+    fn help_has_examples_only_for_commands_of_this_build() {
+        for line in ["quorate --help", "quorate cluster --help"] {
+            let has_example = error(line).to_string().contains("  quorate cluster local");
+            assert_eq!(has_example, cfg!(feature = "tools"), "{line}");
+        }
     }
 }

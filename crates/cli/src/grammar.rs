@@ -11,7 +11,7 @@ use crate::{arguments, features};
 
 /// Distributed protocols that are model-checked and then run unchanged.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version = quorate_origin::VERSION, after_help = AFTER_HELP)]
+#[command(name = "quorate", version = quorate_origin::VERSION, after_help = features::without_missing_examples(AFTER_HELP))]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

@@ -11,7 +11,7 @@ use super::client::ClientArgs;
 
 /// Options of `quorate cluster`.
 #[derive(Debug, Args)]
-#[command(after_help = HELP)]
+#[command(after_help = crate::features::without_missing_examples(HELP))]
 pub(crate) struct ClusterArgs {
     #[command(subcommand)]
     request: Request,
