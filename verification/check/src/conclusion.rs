@@ -34,11 +34,8 @@ impl Display for Summary<'_> {
                 verdict(&runs),
                 extent(&runs)
             )?;
-            let narrowed = runs
-                .iter()
-                .filter_map(|run| Some((&run.part, narrowing(run)?)));
-            for (part, note) in BTreeSet::from_iter(narrowed) {
-                writeln!(f, "{:width$}  `{part}` is {note}", "")?;
+            for line in narrowed(&runs) {
+                writeln!(f, "{:width$}  {line}", "")?;
             }
         }
         failures(f, self.0, Steps::Few)
@@ -52,9 +49,9 @@ pub fn conclusion(runs: &[Run]) -> String {
         0..=NAMES_MAX => Vec::from_iter(protocols).join(", "),
         count => format!("{count} protocols"),
     };
-    let narrowed = match runs.iter().any(|run| narrowing(run).is_some()) {
-        true => format!("; {NARROWED}"),
-        false => String::new(),
+    let narrowed = match narrowed(runs).is_empty() {
+        true => String::new(),
+        false => format!("; {NARROWED}"),
     };
     format!(
         "{}; {protocols} checked, {}{narrowed}",
@@ -63,10 +60,13 @@ pub fn conclusion(runs: &[Run]) -> String {
     )
 }
 
-/// The note of a safety check that covers less than the stateright model that it was converted from.
-fn narrowing(run: &Run) -> Option<&String> {
-    let mut notes = run.assumed.iter().filter(|_| run.engine == Engine::Safety);
-    notes.find(|note| note.starts_with(NARROWED))
+/// A line for each way in which the runs cover less than their stateright models.
+pub(crate) fn narrowed(runs: &[Run]) -> BTreeSet<String> {
+    let lines = runs.iter().flat_map(|run| {
+        let notes = run.assumed.iter().filter(|note| note.starts_with(NARROWED));
+        notes.map(|note| format!("`{}` is {note}", run.part))
+    });
+    lines.collect()
 }
 
 pub(crate) fn verdict(runs: &[Run]) -> String {

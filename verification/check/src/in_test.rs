@@ -175,6 +175,9 @@ fn replay_and_check(
     }
     let runs = checks().run_all(&keeping(folder, settings));
     if passed(&runs) {
+        for line in crate::conclusion::narrowed(&runs) {
+            eprintln!("{line}");
+        }
         return Ok(());
     }
     let mut failure = format!("\n{}\n{}", Summary(&runs), undecided(&runs));

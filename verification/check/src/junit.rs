@@ -1,5 +1,6 @@
 //! Runs as JUnit XML, which continuous integration shows.
 
+use crate::conclusion::narrowed;
 use crate::{Finding, Run};
 use quorate_model::{Stop, Verdict, escape};
 use std::fmt::Write;
@@ -32,15 +33,22 @@ fn suite(out: &mut String, run: &Run) {
         run.seconds,
     );
     out.push_str("    <properties>\n");
-    let counts = run.counts.iter().map(|c| (c.name.as_str(), c.value));
-    let bounds = run.within.iter().map(|b| (b.name.as_str(), b.limit));
+    let counts = run.counts.iter().map(|c| (c.name.clone(), c.value));
+    let bounds = run.within.iter().map(|b| match run.count(&b.name) {
+        Some(_) => (format!("bound on {}", b.name), b.limit),
+        None => (b.name.clone(), b.limit),
+    });
     for (name, value) in counts.chain(bounds) {
-        let name = escape(name);
+        let name = escape(&name);
         let _ = writeln!(out, "      <property name=\"{name}\" value=\"{value}\"/>");
     }
     out.push_str("    </properties>\n");
     for finding in findings {
         case(out, &title, run, finding);
+    }
+    let notes = Vec::from_iter(narrowed(std::slice::from_ref(run))).join("\n");
+    if !notes.is_empty() {
+        let _ = writeln!(out, "    <system-out>{}</system-out>", escape(&notes));
     }
     out.push_str("  </testsuite>\n");
 }

@@ -1,5 +1,6 @@
 //! The table of properties for a README.
 
+use crate::conclusion::narrowed;
 use crate::matrix::{Row, counted, rows};
 use crate::{Engine, Run};
 use std::fmt::{self, Display};
@@ -42,6 +43,9 @@ impl Display for Markdown<'_> {
                     line(f, largest, &what, verdict)?;
                 }
             }
+        }
+        for line in narrowed(self.0) {
+            writeln!(f, "\n{line}")?;
         }
         Ok(())
     }

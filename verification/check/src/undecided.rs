@@ -37,8 +37,8 @@ pub fn undecided(runs: &[Run]) -> String {
             let mut same = runs.iter().filter(|other| other.protocol == run.protocol);
             if !same.any(has_violation) {
                 is_stalled |= is_stall;
-                is_vacuous |=
-                    !is_stall && alike[0].reason().is_some_and(|why| why.contains("bound"));
+                let is_about_bounds = |why: &str| why.contains("bound") && !why.contains("panic");
+                is_vacuous |= !is_stall && alike[0].reason().is_some_and(is_about_bounds);
                 is_limited |= matches!(run.stopped, Some(Stop::Time | Stop::Memory | Stop::States));
             }
         }

@@ -202,6 +202,9 @@ impl CheckArgs {
 
     /// Runs the checks.
     pub(crate) fn run(mut self, protocols: Protocols<'_>) -> Result<Outcome, Failure> {
+        if !self.list {
+            self.empty_old_results();
+        }
         let all = self.wanted(protocols)?;
         if let (Some(shard), []) = (self.shard, &all[..]) {
             eprintln!(
@@ -303,6 +306,20 @@ impl CheckArgs {
             results.runs.extend(runs);
         }
         results
+    }
+
+    /// Empties the results of an earlier run, which would stay green if the options are wrong or a model cannot be built.
+    /// A failure shows when the new results are written.
+    fn empty_old_results(&self) {
+        let names = ["index.html", "junit.xml", "report.json", "table.md"];
+        let report = self.report.iter();
+        let report = report.flat_map(|directory| names.map(|name| directory.join(name)));
+        for file in report.chain(self.json.clone()).chain(self.junit.clone()) {
+            if fs::symlink_metadata(&file).is_ok_and(|kind| kind.is_file()) {
+                // Emptied rather than deleted, so that the file keeps its owner and its permissions.
+                let _ = fs::write(file, "");
+            }
+        }
     }
 
     /// Writes the files with every property undecided, so that a process that is killed does not leave the green report

@@ -9,7 +9,7 @@ mod lassos;
 mod look;
 mod search;
 
-pub(crate) use brief::{changes, fields};
+pub(crate) use brief::{changes, changes_only, fields};
 
 use self::lassos::{Decide, Lassos};
 use self::look::Look;

@@ -68,6 +68,8 @@ pub struct ModelScenario<M: Model> {
     continues: bool,
     /// Further conditions of the boundary.
     limits: Vec<Condition<M>>,
+    /// The name and the value of such a condition, if reports must mention it.
+    added_limit: Option<String>,
 }
 
 type Condition<M> = Arc<dyn Fn(&M, &<M as Model>::State) -> bool + Send + Sync>;
@@ -131,6 +133,7 @@ impl<M: SharedModel> ModelScenario<M> {
             depth: None,
             continues: false,
             limits: Vec::new(),
+            added_limit: None,
         }
     }
 
@@ -181,8 +184,8 @@ impl<M: SharedModel> ModelScenario<M> {
         self
     }
 
-    /// Assumes `fairness` of the actions that `matches` selects, taken together: any one of them satisfies it. An action
-    /// belongs to the first assumption that selects it.
+    /// Assumes `fairness` of the actions that `matches` selects, taken together: any one of them satisfies it. No earlier
+    /// assumption may select one of these actions; otherwise the liveness properties are undecided.
     ///
     /// A model without any assumption takes some step whenever it can, as in stateright. With one, only the selected
     /// actions ever have to happen, as in TLA+.
@@ -196,7 +199,8 @@ impl<M: SharedModel> ModelScenario<M> {
         self.rule(name, fairness, Arc::new(matches), false)
     }
 
-    /// Like [`ModelScenario::fair`], but for each selected action alone. Actions are told apart by `format_action`.
+    /// Like [`ModelScenario::fair`], but for each selected action alone. Actions are told apart by `format_action`. Those that
+    /// an earlier assumption selects are left out.
     #[must_use]
     pub fn fair_each(
         self,
@@ -369,6 +373,7 @@ impl<M: Model> Clone for ModelScenario<M> {
             promises: self.promises.iter().map(promise).collect(),
             rules: self.rules.iter().map(rule).collect(),
             limits: self.limits.clone(),
+            added_limit: self.added_limit.clone(),
             ..*self
         }
     }

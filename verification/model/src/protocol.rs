@@ -115,6 +115,12 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         None
     }
 
+    /// A further difference from that model, if the liveness search has met it. That search has no second one in the original.
+    #[doc(hidden)]
+    fn narrowed_liveness(&self) -> Option<String> {
+        None
+    }
+
     /// The invariants of the model that the protocol was converted from, unless the protocol is meant to be narrower.
     #[doc(hidden)]
     fn original(&self) -> Option<Box<dyn crate::PlainCheck>> {

@@ -238,3 +238,61 @@ fn behaviours_that_only_the_original_has_are_found_and_replayed() {
         );
     }
 }
+
+#[test]
+fn the_default_limit_on_messages_is_named_if_it_cuts_off_a_step() {
+    /// Sends this many messages at once, after its second timeout.
+    #[derive(Clone)]
+    struct Burst(usize);
+
+    impl Actor for Burst {
+        type Msg = ();
+        type State = u8;
+        type Timer = ();
+        type Storage = ();
+        type Random = ();
+
+        fn on_start(&self, _: Id, _: &Option<()>, out: &mut Out<Self>) -> u8 {
+            out.set_timer((), stateright::actor::model_timeout());
+            0
+        }
+
+        fn on_timeout(&self, _: Id, timeouts: &mut Cow<u8>, (): &(), out: &mut Out<Self>) {
+            *timeouts.to_mut() += 1;
+            match **timeouts {
+                1 => out.set_timer((), stateright::actor::model_timeout()),
+                _ => (0..self.0).for_each(|_| out.send(Id::from(1), ())),
+            }
+        }
+    }
+
+    let summary = |messages| {
+        let model = ActorModel::new((), ())
+            .actors([Burst(messages), Burst(0)])
+            .init_network(Network::new_ordered([]));
+        let scenario = ActorScenario::new("burst", model).unwrap();
+        Summary(&run(Checks::new("toy").safety(scenario))).to_string()
+    };
+    assert!(summary(70).contains("narrower than the stateright model: messages in flight 64"));
+    assert!(!summary(3).contains("narrower"));
+}
+
+#[test]
+fn liveness_says_if_it_has_not_duplicated_a_message_to_the_sender() {
+    let summary = |voter: usize| {
+        let checks = Checks::new("toy").actor_model(move || {
+            let mut model = voters(&[], is_sorted);
+            model.actors[voter] = Voter(&[1]);
+            converted(
+                model.property(Expectation::Eventually, "a vote", |_, state| {
+                    !state.actor_states[0].is_empty()
+                }),
+            )
+        });
+        Summary(&run(checks.only(|task| task.engine() == Engine::Liveness))).to_string()
+    };
+    let note =
+        "narrower than the stateright model: an actor's messages to itself arrive exactly once";
+    assert!(summary(0).contains(note), "{}", summary(0));
+    assert!(!summary(1).contains("narrower"), "{}", summary(1));
+}

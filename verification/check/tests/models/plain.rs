@@ -448,3 +448,103 @@ fn a_model_with_a_linearizability_tester_is_checked_as_it_is_and_converted() {
         assert!(!replay(make(2), &kept).unwrap().unwrap().passed());
     }
 }
+
+#[test]
+fn an_initial_state_outside_the_boundary_must_satisfy_the_invariants() {
+    let model = |bad| {
+        let (edges, limit) = (vec![vec![0], vec![]], 1);
+        checks(scenario(Graph {
+            edges,
+            bad,
+            limit,
+            goal: 0,
+        }))
+    };
+    let runs = run(model(1));
+    let found = finding(&runs, Engine::Safety, SAFE);
+    assert_eq!((found.verdict, found.length), (Violated, Some(0)));
+    let replayed = replay(model(1), &counterexample("graph", found));
+    assert!(!replayed.unwrap().unwrap().passed());
+}
+
+#[test]
+fn overlapping_groups_of_fair_actions_decide_nothing() {
+    // Spinning between 0 and 1 satisfies both assumptions, but not fairness of the rest of the second group.
+    let model = reaching(graph(&[&[1, 2], &[0, 2], &[]]))
+        .fair("spin", Fairness::Weak, |to| to.0 < 2)
+        .fair("any", Fairness::Weak, |_| true);
+    let runs = run(checks(model));
+    let found = finding(&runs, Engine::Liveness, GOAL);
+    assert_eq!(found.verdict, Undecided);
+    assert!(found.reason().unwrap().contains("`spin` and `any`"));
+}
+
+/// A wide graph that leads to its goal, and that sometimes has one more initial state or loses the step of one state.
+struct Flaky {
+    calls: AtomicU8,
+    state: Option<u16>,
+}
+
+impl Flaky {
+    const GOAL: u16 = 1000;
+
+    fn is_odd_call(&self) -> bool {
+        self.calls.fetch_add(1, Ordering::Relaxed) == 5
+    }
+}
+
+impl Model for Flaky {
+    type State = u16;
+    type Action = u16;
+
+    fn init_states(&self) -> Vec<u16> {
+        Vec::from_iter(0..=u16::from(self.state.is_none() && self.is_odd_call()))
+    }
+
+    fn actions(&self, state: &u16, actions: &mut Vec<u16>) {
+        match *state {
+            0 => actions.extend(1..=300),
+            Self::GOAL => {}
+            _ => actions.push(Self::GOAL),
+        }
+    }
+
+    fn next_state(&self, state: &u16, next: u16) -> Option<u16> {
+        (self.state != Some(*state) || !self.is_odd_call()).then_some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![Property::eventually(GOAL, |_, state| *state == Self::GOAL)]
+    }
+}
+
+#[test]
+fn a_second_result_early_in_a_model_fails_each_engine() {
+    for (state, engine) in [
+        (Some(7), Engine::Safety),
+        (None, Engine::Safety),
+        (Some(0), Engine::Liveness),
+        (None, Engine::Liveness),
+    ] {
+        let calls = AtomicU8::new(0);
+        let all = checks(ModelScenario::new("flaky", Flaky { calls, state }));
+        let runs = run(all.only(|task| task.engine() == engine));
+        let mut reasons = runs[0].findings.iter().filter_map(|one| one.reason());
+        assert!(
+            !passed(&runs) && reasons.any(|why| why.contains("not deterministic")),
+            "{state:?}: {}",
+            Table(&runs)
+        );
+    }
+}
+
+#[test]
+fn every_report_names_a_limit_on_depth() {
+    let runs = run(checks(
+        scenario(graph(&[&[], &[2], &[3], &[]])).max_depth(1),
+    ));
+    let note = "is narrower than the stateright model: depth 1";
+    let xml = junit(&runs);
+    assert!(xml.contains(note) && xml.contains(r#""bound on depth" value="1""#));
+    assert!(quorate_check::Markdown(&runs).to_string().contains(note));
+}

@@ -384,3 +384,23 @@ fn protocol_without_a_simulation_says_so() {
         "{error}"
     );
 }
+
+#[test]
+fn wrong_options_leave_no_green_report() {
+    let folder = tempdir().unwrap();
+    let check = |configuration| {
+        let report = text(folder.path());
+        let arguments = [
+            "check",
+            "--report",
+            report,
+            "--configuration",
+            configuration,
+        ];
+        Line::parse_from(arguments).check.run(&all_engines)
+    };
+    let junit = folder.path().join("junit.xml");
+    fs::write(&junit, "<testsuites/>").unwrap();
+    assert!(matches!(check("no such name"), Err(Failure::Usage(_))));
+    assert_eq!(fs::read_to_string(junit).unwrap(), "");
+}

@@ -14,6 +14,7 @@ use std::borrow::Cow;
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The default bound on messages in flight. An `ActorModel` has none, so this is more than a finite model reaches.
 const IN_FLIGHT: usize = 64;
@@ -42,7 +43,7 @@ impl<H: Clone + Debug + PartialEq + Hash + Send + Sync + 'static> ModelHistory f
 /// | messages in the initial network | requests of a client, never lost |
 /// | the state of a crashed actor | the state with which it will restart |
 ///
-/// The safety check also searches the model as it is, so it finds every violation that stateright finds.
+/// The safety check also searches the model as it is, so it finds every violated invariant that stateright finds.
 /// [`ActorScenario::bounds`] limits the faults of a run instead. The result then says that the model was narrowed.
 pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelHistory = ()> {
     name: String,
@@ -55,6 +56,8 @@ pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelH
     /// Whether `bounds` are the user's.
     is_bounded: bool,
     repeats_crashes: bool,
+    /// Whether a search has seen an actor send a message to itself.
+    has_sent_to_itself: AtomicBool,
 }
 
 /// The reason why an `ActorModel` cannot be converted.
@@ -134,6 +137,7 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
             omitted: Vec::new(),
             is_bounded: false,
             repeats_crashes: true,
+            has_sent_to_itself: AtomicBool::new(false),
         })
     }
 
@@ -318,11 +322,18 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
         (!limits.is_empty()).then(|| limits.join(", "))
     }
 
+    fn narrowed_liveness(&self) -> Option<String> {
+        let is_unreliable = duplicates(&self.model.init_network) || self.is_lossy();
+        let is_narrowed = is_unreliable && self.has_sent_to_itself.load(Ordering::Relaxed);
+        is_narrowed.then(|| "an actor's messages to itself arrive exactly once".to_owned())
+    }
+
     fn original(&self) -> Option<Box<dyn PlainCheck>> {
         let in_flight = self.bounds.in_flight;
         let is_within =
             move |_: &_, state: &ActorModelState<A, H>| state.network.len() <= in_flight;
-        let original = || ModelScenario::original(&self.name, &self.model, is_within);
+        let limit = format!("messages in flight {in_flight}");
+        let original = || ModelScenario::original(&self.name, &self.model, limit, is_within);
         self.narrowed().is_none().then(original)
     }
 
@@ -384,6 +395,9 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
             Traffic::Sent(sent) => (self.model.record_msg_out, sent),
         };
         let (src, dst) = (*src, *dst);
+        if src == dst {
+            self.has_sent_to_itself.store(true, Ordering::Relaxed);
+        }
         if let Some(history) = record(
             &self.model.cfg,
             &clients.history,

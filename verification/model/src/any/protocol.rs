@@ -80,6 +80,7 @@ forwarded! {
     fn keeps_delivered() -> bool { P::keeps_delivered(p) }
     fn repeats_crashes() -> bool { P::repeats_crashes(p) }
     fn narrowed() -> Option<String> { P::narrowed(p) }
+    fn narrowed_liveness() -> Option<String> { P::narrowed_liveness(p) }
     fn original() -> Option<Box<dyn crate::PlainCheck>> { P::original(p) }
     fn shows_output(output: &AnyValue) -> bool { P::shows_output(p, output.get()) }
     fn clients() -> AnyValue { AnyValue::new(P::clients(p)) }

@@ -24,11 +24,17 @@ pub(crate) fn fields(text: &str) -> String {
 
 /// The [`fields`] of the second value, with each changed field as `log: [1] → []`, even if it is empty now.
 pub(crate) fn changes(before: &str, after: &str) -> String {
-    changed_fields(before, after).unwrap_or_else(|| format!("{} → {}", brief(before), brief(after)))
+    let whole = || format!("{} → {}", brief(before), brief(after));
+    changed_fields(before, after, true).unwrap_or_else(whole)
+}
+
+/// Like [`changes`], but without the fields that have not changed.
+pub(crate) fn changes_only(before: &str, after: &str) -> String {
+    changed_fields(before, after, false).unwrap_or_else(|| changes(before, after))
 }
 
 /// `None` unless both are structs of one name with the same fields.
-fn changed_fields(before: &str, after: &str) -> Option<String> {
+fn changed_fields(before: &str, after: &str, shows_equal: bool) -> Option<String> {
     let ((name, was), (other, is)) = (split(before)?, split(after)?);
     let are_alike = was.iter().map(|one| one.0).eq(is.iter().map(|one| one.0));
     if name != other || !are_alike {
@@ -42,9 +48,10 @@ fn changed_fields(before: &str, after: &str) -> Option<String> {
     };
     let shown = was.iter().zip(&is).filter_map(|((field, was), (_, is))| {
         if was == is {
-            return Some(fields(&format!("_ {{ {field}: {is} }}"))).filter(|text| text != NO_DATA);
+            return Some(fields(&format!("_ {{ {field}: {is} }}")))
+                .filter(|text| shows_equal && text != NO_DATA);
         }
-        Some(match changed_fields(was, is) {
+        Some(match changed_fields(was, is, shows_equal) {
             Some(inner) => format!("{field}: {{ {inner} }}"),
             None => format!("{field}: {} → {}", plain(was), plain(is)),
         })

@@ -108,7 +108,11 @@ pub(super) fn decide<P: Protocol>(
         let mut live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
         live.system.repeated.activities = Arc::clone(&watch.limits.activities);
         prepare(&mut live);
-        search(&live, report, &watch, options, &tuning)
+        let mut covered = search(&live, report, &watch, options, &tuning)?;
+        let narrowed = protocol.narrowed_liveness();
+        let narrowed = narrowed.map(|how| format!("{}: {how}", crate::NARROWED));
+        covered.report.assumptions.extend(narrowed);
+        Ok(covered)
     };
     match watchdog.run(Box::new(engine)) {
         Ok(result) => result,

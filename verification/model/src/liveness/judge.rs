@@ -277,6 +277,7 @@ pub(crate) fn arguments<C: std::fmt::Display>(fairness: &[Argument<C>]) -> Vec<S
         .collect();
     match fairness.iter().filter(idle).count() {
         0 => {}
+        _ if lines.is_empty() => lines.push("no fair step is enabled in the cycle".to_owned()),
         1 => lines.push("one more class: enabled nowhere in the cycle".to_owned()),
         more => lines.push(format!("{more} more classes: enabled nowhere in the cycle")),
     }

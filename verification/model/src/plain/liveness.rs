@@ -1,17 +1,18 @@
 //! The liveness check of a plain model.
 
-use super::search::search;
+use super::safety::notes;
+use super::search::{Cuts, EARLY_STATES, search};
 use super::trace::trace;
 use super::{Condition, ModelScenario, Promise, SharedModel};
 use crate::declared::duplicate;
 use crate::liveness::{Watch, arguments, undecided};
 use crate::watchdog::Abandoned;
 use crate::{CheckError, Cycle, LivenessError, LivenessFinding, LivenessReport, Options};
-use crate::{Trace, Tuning, Verdict};
+use crate::{Stop, Trace, Tuning, Verdict};
 use quorate_fair::{Explored, Explorer, Fairness, Form, Lasso, Property, StallKind, Vacuity};
 use stateright::Model;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 /// The actions of one fairness assumption, or one of them.
@@ -119,25 +120,42 @@ fn decide<M: SharedModel>(
     mut options: Options,
     tuning: &Tuning,
 ) -> Result<LivenessReport, CheckError> {
+    // A state does not know its depth, so the states within a limit are listed first. Without a limit, a short search
+    // still looks for steps with two results.
+    scenario.properties.clear();
+    options.threads = options.threads.max(1);
+    let mut short = Options {
+        states_max: Some(EARLY_STATES),
+        threads: 1,
+        ..Options::default()
+    };
+    let limits = match scenario.depth {
+        Some(_) => &mut options,
+        None => &mut short,
+    };
+    let searched = search(&scenario, watch, limits, tuning);
+    let is_cut_short = scenario.depth.is_none() && searched.stopped == Some(Stop::States);
+    if searched.stopped.is_some() && !is_cut_short {
+        let failure = searched.discoveries.into_iter().flatten().next();
+        let reason = failure.and_then(|failure| failure.reason);
+        return Ok(undecided(report, searched.stopped, reason, watch.began).report);
+    }
     if scenario.depth.is_some() {
-        // A state does not know its depth, so the states within the limit are listed first.
-        scenario.properties.clear();
-        options.threads = options.threads.max(1);
-        let searched = search(&scenario, watch, &mut options, tuning);
-        if searched.stopped.is_some() {
-            let failure = searched.discoveries.into_iter().flatten().next();
-            let reason = failure.and_then(|failure| failure.reason);
-            return Ok(undecided(report, searched.stopped, reason, watch.began).report);
-        }
+        let cuts = Cuts {
+            depth: searched.cuts.depth,
+            ..Cuts::default()
+        };
+        report.assumptions.extend(notes(cuts, &scenario));
         scenario = scenario.restricted(searched.parents.into_keys().collect());
     }
+    let overlap = OnceLock::new();
     let bounded = Bounded(scenario);
     let scenario = &bounded.0;
     let properties = scenario
         .promises
         .iter()
         .map(|one| property(one, &scenario.model));
-    let mut explorer = Explorer::new(&bounded, |_, action| class(scenario, action))
+    let mut explorer = Explorer::new(&bounded, |_, action| class(scenario, action, &overlap))
         .properties(properties)
         .max_states(options.states_max.unwrap_or(usize::MAX))
         .progress(|progress| {
@@ -151,15 +169,33 @@ fn decide<M: SharedModel>(
     if explored.size().states == 0 {
         return Err(CheckError::NothingExplored);
     }
+    if let Some(reason) = overlap.get() {
+        return Ok(undecided(report, None, Some(reason.clone()), watch.began).report);
+    }
     for finding in &mut report.properties {
         judge(scenario, &explored, finding)?;
     }
     Ok(watch.completed(report, explored.size(), explored.bounded(), explored.stop()))
 }
 
-fn class<M: SharedModel>(scenario: &ModelScenario<M>, action: &M::Action) -> Option<Class> {
+/// An action has one class. Leaving it out of a later group would assume fairness of the rest of that group, which is more
+/// than the user has said. So `overlap` gets the reason why nothing can be decided.
+fn class<M: SharedModel>(
+    scenario: &ModelScenario<M>,
+    action: &M::Action,
+    overlap: &OnceLock<String>,
+) -> Option<Class> {
     let mut rules = scenario.rules.iter().enumerate();
     let (position, rule) = rules.find(|(_, rule)| (rule.matches)(action))?;
+    if let Some((_, later)) = rules.find(|(_, rule)| !rule.is_for_each && (rule.matches)(action)) {
+        overlap.get_or_init(|| {
+            let action = scenario.model.format_action(action);
+            format!(
+                "the assumptions `{}` and `{}` both select `{action}`: leave it out of one of them",
+                rule.name, later.name
+            )
+        });
+    }
     Some(Class {
         rule: position,
         name: rule.name,

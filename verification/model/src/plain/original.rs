@@ -5,21 +5,24 @@
 //! only if the original's invariants hold too.
 
 use super::{ModelScenario, PlainCheck, SharedModel};
-use crate::{CheckError, Covered, Expectation, Options, Report, Tuning, Verdict};
+use crate::{CheckError, Covered, Expectation, NARROWED, Options, Report, Tuning, Verdict};
 use std::sync::Arc;
 use std::time::Duration;
 
 impl<M: SharedModel> ModelScenario<M> {
-    /// The check of the invariants of `model`, in the states that `is_within` is true of.
+    /// The check of the invariants of `model`, in the states that `is_within` is true of. The result names `limit` if that
+    /// has cut off a step.
     pub(crate) fn original(
         name: &str,
         model: &Arc<M>,
+        limit: String,
         is_within: impl Fn(&M, &M::State) -> bool + Send + Sync + 'static,
     ) -> Box<dyn PlainCheck> {
         let mut scenario = Self::shared(name.to_owned(), Arc::clone(model));
         let properties = &mut scenario.properties;
         properties.retain(|property| property.expectation == Expectation::Always);
         scenario.limits.push(Arc::new(is_within));
+        scenario.added_limit = Some(limit);
         Box::new(scenario)
     }
 }
@@ -43,7 +46,11 @@ pub(crate) fn confirm(
     };
     let spent = Duration::from_secs_f64(report.seconds);
     second.timeout = second.timeout.map(|limit| limit.saturating_sub(spent));
-    let theirs = original.check_safety(second, &Tuning::default())?.report;
+    let theirs = original.check_safety(second, &Tuning::default())?;
+    let notes = theirs.notes.into_iter();
+    let narrowed = notes.filter(|note| note.starts_with(NARROWED));
+    covered.notes.extend(narrowed);
+    let theirs = theirs.report;
     report.seconds += theirs.seconds;
     report.stopped = theirs.stopped;
     for property in &mut report.properties {

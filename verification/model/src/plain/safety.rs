@@ -32,7 +32,7 @@ pub(super) fn check<M: SharedModel>(
     let mut report = planned.clone();
     let engine = move || {
         let searched = search(&scenario, &watch, &mut options, &tuning);
-        if searched.parents.is_empty() {
+        if searched.parents.is_empty() && !searched.has_violation() {
             return Err(CheckError::NothingExplored);
         }
         for (index, property) in report.properties.iter_mut().enumerate() {
@@ -49,7 +49,7 @@ pub(super) fn check<M: SharedModel>(
             ..report
         };
         Ok(Covered {
-            notes: notes(searched.cuts, scenario.depth),
+            notes: notes(searched.cuts, &scenario),
             ..Covered::from(report)
         })
     };
@@ -113,11 +113,12 @@ fn judge(model: &impl SharedModel, searched: &Searched, index: usize, report: &m
         };
         report.length = Some(path.len() - 1);
         let trace = followed(model, &path, discovery.reason.clone());
-        report.trace = trace.or_else(|| Some(Trace::undecided(PATH_IS_GONE.to_owned())));
+        let reason = discovery.reason.as_deref().unwrap_or(PATH_IS_GONE);
+        report.trace = trace.or_else(|| Some(Trace::undecided(reason.to_owned())));
         return;
     }
     report.verdict = match report.expectation {
-        _ if searched.stopped.is_some() => Verdict::Undecided,
+        _ if searched.stopped.is_some() || searched.parents.is_empty() => Verdict::Undecided,
         Expectation::Sometimes => Verdict::NotFound,
         Expectation::Always if searched.parents.len() == 1 => {
             let reason = "nothing happens in the model: it has one state within the bounds";
@@ -128,10 +129,14 @@ fn judge(model: &impl SharedModel, searched: &Searched, index: usize, report: &m
     };
 }
 
-fn notes(cuts: Cuts, depth: Option<usize>) -> Vec<String> {
+/// The bounds that have cut off a step. All but the model's own boundary make the check narrower than stateright's.
+pub(super) fn notes<M: SharedModel>(cuts: Cuts, scenario: &ModelScenario<M>) -> Vec<String> {
     let boundary = "states outside the model's boundary are not explored";
     let boundary = cuts.boundary.then(|| boundary.to_owned());
-    let depth = depth.filter(|_| cuts.depth);
-    let depth = depth.map(|steps| format!("{NARROWED}: {DEPTH} {steps}"));
-    boundary.into_iter().chain(depth).collect()
+    let depth = scenario.depth.filter(|_| cuts.depth);
+    let depth = depth.map(|steps| format!("{DEPTH} {steps}"));
+    let added = scenario.added_limit.clone().filter(|_| cuts.added);
+    let narrowed = depth.into_iter().chain(added);
+    let narrowed = narrowed.map(|limit| format!("{NARROWED}: {limit}"));
+    boundary.into_iter().chain(narrowed).collect()
 }

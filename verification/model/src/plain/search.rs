@@ -4,7 +4,7 @@
 //! panic ends it without a path. Here the threads share out a batch of states of one depth, and their results are merged
 //! in order. So depths are exact, and the number of threads does not change the result.
 
-use super::{ModelScenario, SharedModel};
+use super::{Keys, ModelScenario, SharedModel};
 use crate::liveness::Watch;
 use crate::step::panic_text;
 use crate::watchdog::Activities;
@@ -23,7 +23,7 @@ const SHARE_MIN: usize = 64;
 const GROUP: usize = 16;
 /// The steps of the first states of a search are all repeated, and more often, because a small model has few states in
 /// which to notice a second result.
-const EARLY_STATES: usize = 256;
+pub(super) const EARLY_STATES: usize = 256;
 const EARLY_TIMES: usize = 20;
 
 /// The hash by which a state is known.
@@ -51,11 +51,13 @@ pub(super) struct Searched {
 pub(super) struct Cuts {
     pub(super) boundary: bool,
     pub(super) depth: bool,
+    /// A limit that the scenario adds to the model's boundary.
+    pub(super) added: bool,
 }
 
 /// A state that decides a property.
 pub(super) struct Discovery {
-    /// A state inside the bounds.
+    /// A state inside the bounds, or an initial one.
     at: u64,
     /// The successor of that state which decides the property, if it is outside the bounds.
     beyond: Option<u64>,
@@ -79,7 +81,7 @@ impl Searched {
         path
     }
 
-    fn has_violation(&self) -> bool {
+    pub(super) fn has_violation(&self) -> bool {
         let mut discoveries = self.discoveries.iter().flatten();
         discoveries.any(|discovery| discovery.is_violation)
     }
@@ -89,6 +91,7 @@ impl Searched {
         self.generated += share.generated;
         self.cuts.boundary |= share.cuts.boundary;
         self.cuts.depth |= share.cuts.depth;
+        self.cuts.added |= share.cuts.added;
         for (property, discovery) in share.discoveries {
             let known = &mut self.discoveries[property];
             if known
@@ -117,14 +120,13 @@ pub(super) fn search<M: SharedModel>(
     let mut searched = Searched::default();
     let slots = scenario.properties.len() + 1;
     searched.discoveries.resize_with(slots, || None);
-    let (mut level, mut initial) = (Vec::new(), Share::new());
-    for state in scenario.model.init_states() {
-        initial.generated += 1;
-        match scenario.is_within(&state) {
-            true => initial.successors.push((key(&state), key(&state), state)),
-            false => initial.cuts.boundary = true,
-        }
-    }
+    let start = Expansion {
+        scenario,
+        searched: &searched,
+        activities: &watch.limits.activities,
+        expanded: 0,
+    };
+    let (mut level, initial) = (Vec::new(), start.initial());
     searched.merge(initial, &mut level);
     let mut expanded = 0;
     while !level.is_empty() {
@@ -137,7 +139,7 @@ pub(super) fn search<M: SharedModel>(
                 scenario,
                 searched: &searched,
                 activities: &watch.limits.activities,
-                is_early: expanded + batch.len() <= EARLY_STATES,
+                expanded,
             };
             for share in expansion.of(&batch, options.threads) {
                 searched.merge(share, &mut level);
@@ -171,6 +173,8 @@ pub(super) fn search<M: SharedModel>(
 struct Share<S> {
     /// The states that were not known before the batch, each after the hash of its parent and its own.
     successors: Vec<(u64, u64, S)>,
+    /// Their hashes, and those of the successors outside the bounds.
+    seen: Keys,
     discoveries: Vec<(usize, Discovery)>,
     generated: usize,
     cuts: Cuts,
@@ -180,6 +184,7 @@ impl<S> Share<S> {
     fn new() -> Self {
         Share {
             successors: Vec::new(),
+            seen: Keys::default(),
             discoveries: Vec::new(),
             generated: 0,
             cuts: Cuts::default(),
@@ -191,23 +196,93 @@ impl<S> Share<S> {
     }
 }
 
+/// Where a state is whose properties are evaluated.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Inside,
+    /// An initial state outside the bounds.
+    Outside,
+    /// A successor outside the bounds, with its hash.
+    Beyond(u64),
+}
+
 /// The work on one batch.
 struct Expansion<'a, M: SharedModel> {
     scenario: &'a ModelScenario<M>,
     searched: &'a Searched,
     activities: &'a Activities,
-    is_early: bool,
+    /// The number of states before the batch.
+    expanded: usize,
 }
 
 impl<M: SharedModel> Expansion<'_, M> {
+    /// The initial states. One that is outside the bounds must still satisfy the invariants.
+    fn initial(&self) -> Share<M::State> {
+        let initial = || {
+            let states = self.scenario.model.init_states().into_iter();
+            Vec::from_iter(states.map(|state| (key(&state), state)))
+        };
+        let (states, mut share) = (initial(), Share::new());
+        let times = match states.len() {
+            0..=EARLY_STATES => EARLY_TIMES,
+            _ => 2,
+        };
+        let reason = (1..times).find_map(|_| {
+            let again = initial();
+            let state = difference(&again, &states)?;
+            Some(format!(
+                "the model is not deterministic: it has this initial state only sometimes: {state:?}"
+            ))
+        });
+        if let Some(reason) = reason {
+            let at = states.first().map_or(0, |(key, _)| *key);
+            self.fail(at, reason, &mut share);
+        }
+        for (key, state) in states {
+            share.generated += 1;
+            match self.admits(&state, &mut share.cuts) {
+                true => share.successors.push((key, key, state)),
+                false => self.evaluate(&state, key, Place::Outside, &mut share),
+            }
+        }
+        share
+    }
+
+    /// Whether `state` is inside the boundary. If it is not, `cuts` records why.
+    fn admits(&self, state: &M::State, cuts: &mut Cuts) -> bool {
+        let is_within = self.scenario.is_within(state);
+        if !is_within {
+            match self.scenario.model.within_boundary(state) {
+                true => cuts.added = true,
+                false => cuts.boundary = true,
+            }
+        }
+        is_within
+    }
+
+    /// Records that a step of the state `at` has failed.
+    fn fail(&self, at: u64, reason: String, share: &mut Share<M::State>) {
+        let discovery = Discovery {
+            at,
+            beyond: None,
+            is_violation: true,
+            reason: Some(reason),
+        };
+        let failure = self.scenario.properties.len();
+        share.discoveries.push((failure, discovery));
+    }
+
     /// The results in the order of the states, up to the first violation.
     fn of(&self, batch: &[(u64, M::State)], threads: usize) -> Vec<Share<M::State>> {
         let size = batch.len().div_ceil(threads).max(SHARE_MIN);
-        let mut parts = batch.chunks(size.next_multiple_of(GROUP));
-        let own = parts.next().unwrap_or_default();
+        let size = size.next_multiple_of(GROUP);
+        let mut parts = batch.chunks(size).zip((self.expanded..).step_by(size));
+        let (own, _) = parts.next().unwrap_or_default();
         let mut shares = thread::scope(|scope| {
-            let others = Vec::from_iter(parts.map(|part| scope.spawn(|| self.share(part))));
-            let mut shares = vec![self.share(own)];
+            let others = Vec::from_iter(
+                parts.map(|(part, first)| scope.spawn(move || self.share(part, first))),
+            );
+            let mut shares = vec![self.share(own, self.expanded)];
             for other in others {
                 shares.push(other.join().unwrap_or_else(|panic| resume_unwind(panic)));
             }
@@ -219,29 +294,23 @@ impl<M: SharedModel> Expansion<'_, M> {
         shares
     }
 
-    fn share(&self, states: &[(u64, M::State)]) -> Share<M::State> {
+    /// Expands `states`, of which the first has the number `first` in the whole search.
+    fn share(&self, states: &[(u64, M::State)], first: usize) -> Share<M::State> {
         let mut share = Share::new();
         let steps = self.searched.depth - 1;
-        for group in states.chunks(GROUP) {
+        for (group, first) in states.chunks(GROUP).zip((first..).step_by(GROUP)) {
             let describe = move || format!("a step or a property of the model at depth {steps}");
             let _activity = self.activities.begin(Box::new(describe));
             for (place, (key, state)) in group.iter().enumerate() {
-                let times = match self.is_early {
+                let times = match first + place < EARLY_STATES {
                     true => EARLY_TIMES,
                     false => 1 + usize::from(place == 0),
                 };
-                self.evaluate(state, *key, None, &mut share);
+                self.evaluate(state, *key, Place::Inside, &mut share);
                 if !share.has_violation()
                     && let Err(reason) = self.expand(state, *key, times, &mut share)
                 {
-                    let discovery = Discovery {
-                        at: *key,
-                        beyond: None,
-                        is_violation: true,
-                        reason: Some(reason),
-                    };
-                    let failure = self.scenario.properties.len();
-                    share.discoveries.push((failure, discovery));
+                    self.fail(*key, reason, &mut share);
                 }
                 if share.has_violation() {
                     return share;
@@ -252,18 +321,16 @@ impl<M: SharedModel> Expansion<'_, M> {
     }
 
     /// Evaluates the properties that are still open. Only invariants apply to a state beyond the bounds.
-    fn evaluate(
-        &self,
-        state: &M::State,
-        at: u64,
-        beyond: Option<u64>,
-        share: &mut Share<M::State>,
-    ) {
+    fn evaluate(&self, state: &M::State, at: u64, place: Place, share: &mut Share<M::State>) {
+        let beyond = match place {
+            Place::Beyond(key) => Some(key),
+            Place::Inside | Place::Outside => None,
+        };
         for (index, property) in self.scenario.properties.iter().enumerate() {
             let is_invariant = property.expectation == Expectation::Always;
             let is_decided = self.searched.discoveries[index].is_some()
                 || share.discoveries.iter().any(|(known, _)| *known == index);
-            if is_decided || beyond.is_some() && !is_invariant {
+            if is_decided || place != Place::Inside && !is_invariant {
                 continue;
             }
             let condition = || (property.condition)(&self.scenario.model, state);
@@ -293,7 +360,7 @@ impl<M: SharedModel> Expansion<'_, M> {
         let successors = self.successors(state)?;
         for _ in 1..times {
             let again = self.successors(state)?;
-            if let Some(next) = missing(&again, &successors).or(missing(&successors, &again)) {
+            if let Some(next) = difference(&again, &successors) {
                 return Err(format!(
                     "the model is not deterministic: the last state has this successor only sometimes: {next:?}"
                 ));
@@ -303,17 +370,16 @@ impl<M: SharedModel> Expansion<'_, M> {
         let is_too_deep = self.scenario.depth.is_some_and(|max| steps > max);
         for (key, next) in successors {
             share.generated += 1;
-            if self.searched.parents.contains_key(&key) {
+            if self.searched.parents.contains_key(&key) || !share.seen.insert(key) {
                 continue;
             }
-            let is_within = self.scenario.is_within(&next);
+            let is_within = self.admits(&next, &mut share.cuts);
             if is_within && !is_too_deep {
                 share.successors.push((at, key, next));
                 continue;
             }
-            share.cuts.boundary |= !is_within;
             share.cuts.depth |= is_within;
-            self.evaluate(&next, at, Some(key), share);
+            self.evaluate(&next, at, Place::Beyond(key), share);
         }
         Ok(())
     }
@@ -342,8 +408,16 @@ impl<M: SharedModel> Expansion<'_, M> {
     }
 }
 
-/// A state of `these` that is not in `those`.
-fn missing<'a, S>(these: &'a [(u64, S)], those: &[(u64, S)]) -> Option<&'a S> {
-    let is_missing = |(key, _): &&(u64, S)| those.iter().all(|(other, _)| other != key);
-    these.iter().find(is_missing).map(|(_, state)| state)
+/// A state that only one of the lists has.
+fn difference<'a, S>(one: &'a [(u64, S)], other: &'a [(u64, S)]) -> Option<&'a S> {
+    let keys = |states: &'a [(u64, S)]| states.iter().map(|(key, _)| *key);
+    if keys(one).eq(keys(other)) {
+        return None;
+    }
+    let missing = |these: &'a [(u64, S)], those| {
+        let those = Keys::from_iter(keys(those));
+        these.iter().find(|(key, _)| !those.contains(key))
+    };
+    let found = missing(one, other).or_else(|| missing(other, one));
+    found.map(|(_, state)| state)
 }

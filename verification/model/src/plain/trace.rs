@@ -2,12 +2,15 @@
 
 use super::SharedModel;
 use super::search::key;
-use crate::explore::{changes, fields};
+use crate::explore::{changes, changes_only, fields};
 use crate::{Trace, TraceStep, What};
 use std::fmt::Debug;
 
 /// The only node of a plain model's trace. Its steps are requests, because [`What`] cannot get another variant.
 pub(crate) const MODEL: &str = "model";
+
+/// If the state after a step is longer than this, only its changed fields are shown.
+const LINE_MAX: usize = 120;
 
 /// The trace of `steps`, each with the state after it. The initial state follows the reason, since no step shows it.
 pub(super) fn trace<'a, S: Debug + 'a>(
@@ -19,7 +22,10 @@ pub(super) fn trace<'a, S: Debug + 'a>(
     let start = format!("initial state: {}", fields(&before));
     let steps = steps.map(|(label, state)| {
         let after = format!("{state:?}");
-        let now = changes(&before, &after);
+        let mut now = changes(&before, &after);
+        if now.len() > LINE_MAX {
+            now = changes_only(&before, &after);
+        }
         before = after;
         TraceStep {
             at: None,
