@@ -53,9 +53,9 @@ pub(crate) async fn keep_discovering(shared: Arc<Shared>, members: Arc<Members>,
                 _ = changes.changed() => {}
             }
         }
-        // The connection is not kept until something changes.
+        // The connection is not kept until something changes. If the peer has moved, that change has already been seen.
         drop(client);
-        if changes.changed().await.is_err() {
+        if place == shared.place(peer) && changes.changed().await.is_err() {
             return;
         }
     }
