@@ -37,6 +37,7 @@ mod levels;
 mod limits;
 mod local;
 mod lost_writes;
+mod member_operations;
 mod membership;
 mod monitoring;
 mod packaging;
