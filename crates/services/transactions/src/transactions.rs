@@ -265,6 +265,10 @@ impl Transactions {
 }
 
 impl quorate::MembersListener for Transactions {
+    fn delays_restores(&self) -> bool {
+        false
+    }
+
     fn enter(&self, view: View) {
         let handle = self.0.handle.clone();
         tokio::spawn(async move {

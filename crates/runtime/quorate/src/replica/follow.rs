@@ -13,6 +13,13 @@ pub trait MembersListener: Send + 'static {
 
     /// The number of the latest view that a majority of its members has entered; 0 at first.
     fn settled(&self) -> watch::Receiver<u64>;
+
+    /// Whether the restore of a member must wait until the group has settled. A group that restored members drop out of
+    /// may never settle again.
+    #[doc(hidden)]
+    fn delays_restores(&self) -> bool {
+        true
+    }
 }
 
 impl<S> Replica<S>
@@ -23,10 +30,12 @@ where
     pub fn share_members_with(&self, follower: impl MembersListener) {
         self.0.followers.lock().push(follower.settled());
         let (replica, settled) = (Arc::downgrade(&self.0), follower.settled());
-        self.node().refuse_restores_while(move || {
-            let replica = replica.upgrade().map(Replica);
-            replica.is_some_and(|replica| replica.is_changing(*settled.borrow()))
-        });
+        if follower.delays_restores() {
+            self.node().refuse_restores_while(move || {
+                let replica = replica.upgrade().map(Replica);
+                replica.is_some_and(|replica| replica.is_changing(*settled.borrow()))
+            });
+        }
         let mut members = self.0.shared.members();
         tokio::spawn(async move {
             loop {
