@@ -456,7 +456,7 @@ impl Scratch {
             command.env("RUSTFLAGS", "--cfg loom");
         }
         let tested = command
-            .args(["--", "--exact", &test.name])
+            .args(["--", "--include-ignored", "--exact", &test.name])
             .env("CARGO_TARGET_DIR", self.build.join(build))
             .env("CARGO_INCREMENTAL", "1")
             // Do not replay a failing input that was saved for an earlier mutant.

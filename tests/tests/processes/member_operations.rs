@@ -1,6 +1,6 @@
 //! The [operations test](quorate_tests::operations) of a cluster of members.
 //!
-//! Four tests play fixed rounds. Another plays every procedure in a drawn order, on a new cluster for each seed, for as
+//! Five tests play fixed rounds. Another plays every procedure in a drawn order, on a new cluster for each seed, for as
 //! long as it is asked to:
 //!
 //! ```text
@@ -156,9 +156,15 @@ impl Members {
         let summary = self.summary()?;
         // The verdict continues after these words if a member does not follow the leader yet.
         let verdict = summary["verdict"].as_str().unwrap();
+        // `member restore` has named this loss already.
+        let is_known = |warning: &Value| {
+            warning
+                .to_string()
+                .contains("lost its store for transactions")
+        };
         let works = summary["works"] == true
             && verdict.ends_with("members answer")
-            && summary["warnings"] == Value::Array(Vec::new())
+            && summary["warnings"].as_array().unwrap().iter().all(is_known)
             && summary["members"] == self.machines.members().len()
             && summary["answering"] == self.running().len();
         works.then_some(()).ok_or(summary.to_string())
@@ -285,6 +291,7 @@ fn play_fixed(consensus: &'static str, rounds: &[(Procedure, Circumstance)]) {
 }
 
 #[test]
+#[ignore = "takes a minute or two"]
 fn fixed_renewal_of_all_disks() {
     play_fixed(
         "zab",
@@ -293,6 +300,7 @@ fn fixed_renewal_of_all_disks() {
 }
 
 #[test]
+#[ignore = "takes a minute or two"]
 fn fixed_restore_in_place_and_new_token() {
     let restore = (Procedure::RestoreInPlace, Circumstance::MemberIsDown);
     play_fixed(
@@ -302,6 +310,7 @@ fn fixed_restore_in_place_and_new_token() {
 }
 
 #[test]
+#[ignore = "takes a minute or two"]
 fn fixed_switch_of_the_protocol() {
     play_fixed(
         "raft",
@@ -310,12 +319,25 @@ fn fixed_switch_of_the_protocol() {
 }
 
 #[test]
+#[ignore = "takes a minute or two"]
 fn fixed_repair_and_replacement() {
     let replace = (Procedure::ReplaceMember, Circumstance::MemberIsDown);
     play_fixed(
         "raft",
         &[(Procedure::RepairCopy, Circumstance::Calm), replace],
     );
+}
+
+/// Restored members take no part in transactions, so that group lacks a majority in the view of the replacement.
+#[test]
+#[ignore = "takes a minute or two"]
+fn fixed_restores_after_a_replacement() {
+    let procedures = [
+        Procedure::ReplaceMember,
+        Procedure::RenewDisks,
+        Procedure::MoveMember,
+    ];
+    play_fixed("raft", &procedures.map(|one| (one, Circumstance::Calm)));
 }
 
 /// A seed determines the protocol and the circumstance, so that any 15 consecutive seeds cover all combinations.
