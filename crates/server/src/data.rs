@@ -37,7 +37,7 @@ pub trait Data: Send + Sync + 'static {
     /// That reason.
     fn check_complete(&self) -> Result<(), String>;
 
-    /// What the comparisons of the members' checksums have shown; `None` if this data has no checksums. A member in the
+    /// The results of comparing the members' checksums; `None` if this data has no checksums. A member in the
     /// minority counts as incomplete.
     fn comparison(&self) -> Option<Comparison>;
 

@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// A circumstance ends when it has kept the operator waiting for so long. No verdict depends on this time.
-const PATIENCE: Duration = Duration::from_secs(8);
+const CIRCUMSTANCE_WAIT: Duration = Duration::from_secs(8);
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -91,7 +91,7 @@ pub trait Operator: Deployment {
         let begun = Instant::now();
         self.insist(Check::Recovers, |this| {
             attempt(this).inspect_err(|_| {
-                if begun.elapsed() > PATIENCE {
+                if begun.elapsed() > CIRCUMSTANCE_WAIT {
                     this.end();
                 }
             })

@@ -57,7 +57,7 @@ pub type Sums = Vec<Option<u32>>;
 
 /// Data of which every member has a copy.
 pub trait Compared: Send + Sync + 'static {
-    /// What a member keeps until the position of a round is known.
+    /// The data that a member keeps until the position of a round is known.
     type Prepared: Send;
 
     /// The members that have a copy.
@@ -163,7 +163,7 @@ impl Checksums {
         (checksums, rounds)
     }
 
-    /// What the comparisons have shown so far.
+    /// The results of the comparisons so far.
     pub fn comparison(&self) -> Comparison {
         let state = self.0.state.lock();
         state.findings.summary(&state.members, state.rounds)

@@ -390,7 +390,7 @@ impl<S: StateMachine> Replica<S> {
         self.0.has_reached_leader.load(Ordering::Relaxed)
     }
 
-    /// What the members have found by comparing [checksums](StateMachine::write_checksum) of their states, which they do
+    /// The results of comparing [checksums](StateMachine::write_checksum) of the members' states, which the members do
     /// every five seconds, or less often if the state is large. States differ if [`StateMachine::apply`] is not
     /// deterministic, or if a member has run on an older copy of its data directory.
     pub fn comparison(&self) -> Comparison {

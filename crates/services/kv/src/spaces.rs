@@ -131,7 +131,7 @@ impl Spaces {
         self.0.available.status().await
     }
 
-    /// What the members have found by comparing checksums of their available spaces.
+    /// The results of comparing checksums of the members' available spaces.
     pub fn comparison(&self) -> Comparison {
         self.0.checksums.comparison()
     }

@@ -30,7 +30,7 @@ pub(crate) struct Holding {
 }
 
 impl Holding {
-    /// What two nodes have together. A node that missed the later ledgers may lack traces in any slot.
+    /// The combined record of two nodes. A node that missed the later ledgers may lack traces in any slot.
     pub(crate) fn with(self, other: Holding) -> Holding {
         match self.next_ledger.cmp(&other.next_ledger) {
             std::cmp::Ordering::Less => other,

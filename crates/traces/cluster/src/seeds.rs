@@ -54,7 +54,7 @@ pub(crate) fn have_one_name(id: &str, other: &str) -> bool {
         .is_some_and(|(name, _)| is_named(other, name))
 }
 
-/// What a probe means to a node that has neither data nor seeds.
+/// The meaning of a probe to a node that has neither data nor seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Prober {
     /// The node should join the probing cluster.

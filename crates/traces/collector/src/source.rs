@@ -56,7 +56,7 @@ impl Answers {
         let Some(before) = pipeline.now().0.checked_sub(millis(age)) else {
             return;
         };
-        // Traces from before the start are listed once they are judged anew: answers stay as they were before a restart.
+        // Traces from before the start are listed once they are analysed again: answers stay as they were before a restart.
         let Some(&since) = pipeline.serving_since.get() else {
             return;
         };

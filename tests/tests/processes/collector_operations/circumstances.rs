@@ -1,4 +1,4 @@
-//! What happens to a cluster while the operator works. A circumstance that the system cannot provide does nothing.
+//! Faults that affect a cluster while the operator works. A circumstance that the system cannot provide does nothing.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -49,7 +49,7 @@ pub(super) const ALL: [Data; 5] = [
     Data::Queued,
 ];
 
-/// What is known about a trace. The counts are of spans.
+/// The test's record of a trace. The counts are of spans.
 #[derive(Clone, Debug, Default)]
 struct Trace {
     has_root: bool,

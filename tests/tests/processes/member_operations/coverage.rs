@@ -1,4 +1,4 @@
-//! What the completed rounds have covered, as two tables in Markdown.
+//! The coverage of the completed rounds, as two tables in Markdown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,7 +7,7 @@ use super::data::{self, Data};
 use super::procedures::{self, Procedure};
 use super::{Circumstance, PROTOCOLS};
 
-/// What a procedure has done to a kind of data.
+/// The effect of a procedure on a kind of data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outcome {
     Kept,

@@ -29,7 +29,7 @@ pub(super) enum Procedure {
     /// A member runs on an old copy of its directory until the status names it, and is then restored.
     RepairCopy,
     RestoreInPlace,
-    /// The same with `quorate kv snapshot`.
+    /// A snapshot of `quorate kv snapshot` is restored into the running cluster.
     RestoreSnapshot,
     RestoreIntoNewCluster,
     SwitchProtocol,

@@ -4,7 +4,7 @@ use super::Sums;
 use crate::{NodeId, majority};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the comparisons of the members' copies of some data have shown, as one member knows it. A member stays in a list
+/// The results of comparing the members' copies of some data, as one member knows them. A member stays in a list
 /// until its copy agrees with a majority again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

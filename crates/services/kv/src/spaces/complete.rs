@@ -23,7 +23,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The time for which the report of a live member is awaited although a majority has reported.
 const REPORT_WAIT: Duration = Duration::from_millis(300);
 
-/// The same for a member's first copy after it has joined. The majority may then consist of other new members.
+/// Replaces `REPORT_WAIT` for a member's first copy after it has joined. The majority may then consist of other new members.
 const FIRST_REPORT_WAIT: Duration = Duration::from_secs(30);
 
 impl Spaces {
