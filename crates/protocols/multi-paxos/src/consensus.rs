@@ -1,12 +1,15 @@
 //! Multi-Paxos as an implementation of [`Consensus`].
 
-use crate::{Consensus, MultiPaxos, Role, Timer};
+use crate::{Consensus, Message, MultiPaxos, Role, Timer};
 use quorate_machine::NodeId;
-use quorate_replicated::{Index, Payload, Replicated, RoleName, Snapshot, StateMachine, Term};
+use quorate_replicated::{
+    Contents, Index, Payload, Replicated, RoleName, Snapshot, StateMachine, Term,
+};
 use std::sync::Arc;
 
 impl<S: StateMachine> Consensus<S> for MultiPaxos<S> {
     const NAME: &'static str = "multi-paxos";
+    const HAS_CONTENTS: bool = true;
 
     fn replicated(&self) -> &Replicated<S> {
         &self.replicated
@@ -62,5 +65,13 @@ impl<S: StateMachine> Consensus<S> for MultiPaxos<S> {
     fn election_timer(&self) -> Option<Timer> {
         let is_idle = matches!(self.role, Role::Follower | Role::PreCandidate(_));
         (is_idle && self.leader.is_none()).then_some(Timer::Election)
+    }
+
+    fn contents(message: &Self::Message) -> Contents {
+        match message {
+            Message::Accept(accept) if !accept.run.values.is_empty() => Contents::Entries,
+            Message::Install { part, .. } => Contents::Snapshot(part.at.index),
+            _ => Contents::Other,
+        }
     }
 }

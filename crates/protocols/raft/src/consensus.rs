@@ -1,14 +1,16 @@
 //! Raft as an implementation of [`Consensus`].
 
 use crate::{
-    Consensus, Flow, Index, Payload, Raft, Replicated, Role, RoleName, Snapshot, StateMachine,
-    Term, Timer,
+    Consensus, Flow, Index, Message, Payload, Raft, Replicated, Role, RoleName, Snapshot,
+    StateMachine, Term, Timer,
 };
 use quorate_machine::NodeId;
+use quorate_replicated::Contents;
 use std::sync::Arc;
 
 impl<S: StateMachine> Consensus<S> for Raft<S> {
     const NAME: &'static str = "raft";
+    const HAS_CONTENTS: bool = true;
 
     fn replicated(&self) -> &Replicated<S> {
         &self.replicated
@@ -54,5 +56,13 @@ impl<S: StateMachine> Consensus<S> for Raft<S> {
 
     fn election_timer(&self) -> Option<Timer> {
         (self.leader.is_none() && self.promise.is_none()).then_some(Timer::Election)
+    }
+
+    fn contents(message: &Self::Message) -> Contents {
+        match message {
+            Message::Append { entries, .. } if !entries.is_empty() => Contents::Entries,
+            Message::Install { part, .. } => Contents::Snapshot(part.at.index),
+            _ => Contents::Other,
+        }
     }
 }

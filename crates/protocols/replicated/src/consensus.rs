@@ -29,6 +29,9 @@ pub trait Consensus<S: StateMachine>:
     /// The name of the protocol, in lower case with hyphens. It is stored in data directories, so it must not change.
     const NAME: &'static str;
 
+    /// Whether the protocol implements [`Consensus::contents`].
+    const HAS_CONTENTS: bool = false;
+
     /// The replicated state as of [`Consensus::commit`].
     fn replicated(&self) -> &Replicated<S>;
 
@@ -64,4 +67,22 @@ pub trait Consensus<S: StateMachine>:
     fn election_timer(&self) -> Option<Self::Timer> {
         None
     }
+
+    /// What `message` would add to the state of its receiver. A state machine on disk drops such messages while its
+    /// store is behind, and does not start on a protocol without [`Consensus::HAS_CONTENTS`].
+    fn contents(_message: &Self::Message) -> Contents {
+        Contents::Other
+    }
+}
+
+/// What a message would add to the state of its receiver, see [`Consensus::contents`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Contents {
+    /// At least one new entry for the log.
+    Entries,
+    /// A part of the snapshot that covers the log up to this index.
+    Snapshot(Index),
+    /// Neither: a heartbeat, a vote or an answer.
+    Other,
 }

@@ -32,7 +32,7 @@ pub mod wire;
 
 pub use command::{Command, Output, Refusal, Request, RoleName};
 pub use config::{Config, ConfigError};
-pub use consensus::Consensus;
+pub use consensus::{Consensus, Contents};
 pub use log::Log;
 pub use members::Members;
 pub use session::{Outcome, Replicated, StateMachine};

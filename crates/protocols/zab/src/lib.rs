@@ -52,7 +52,7 @@ pub use storage::{Durable, Epochs, Record};
 
 use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId};
 use quorate_replicated::transfer::Incoming;
-use quorate_replicated::{Entry, Index, Log, Payload, Replicated, RoleName, Snapshot};
+use quorate_replicated::{Contents, Entry, Index, Log, Payload, Replicated, RoleName, Snapshot};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -298,6 +298,7 @@ impl<S: StateMachine> Machine for Zab<S> {
 
 impl<S: StateMachine> Consensus<S> for Zab<S> {
     const NAME: &'static str = "zab";
+    const HAS_CONTENTS: bool = true;
 
     fn replicated(&self) -> &Replicated<S> {
         &self.replicated
@@ -352,5 +353,17 @@ impl<S: StateMachine> Consensus<S> for Zab<S> {
     fn election_timer(&self) -> Option<Timer> {
         let is_idle = matches!(&self.role, Role::Looking(election) if election.is_idle());
         is_idle.then_some(Timer::Election)
+    }
+
+    fn contents(message: &Self::Message) -> Contents {
+        match message {
+            Message::Diff { entries, .. } | Message::Propose { entries, .. }
+                if !entries.is_empty() =>
+            {
+                Contents::Entries
+            }
+            Message::Snap { part, .. } => Contents::Snapshot(part.at.index),
+            _ => Contents::Other,
+        }
     }
 }

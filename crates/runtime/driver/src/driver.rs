@@ -73,7 +73,7 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     compaction: Compaction<M::Record>,
     delays: Delays<Instant>,
     suspension: Suspension,
-    filter: Option<Filter<M>>,
+    filters: Vec<Filter<M>>,
     retransmissions: Retransmissions,
     started: Instant,
     /// Events of the current turn, and effects of the current step: buffers that are reused, so that a turn allocates
@@ -215,7 +215,7 @@ where
             compaction: Compaction::new(turn.now),
             delays: Delays::new(turn.now + taken, config.tick),
             suspension: Suspension::new(),
-            filter: None,
+            filters: Vec::new(),
             retransmissions: Retransmissions::default(),
             started: turn.now,
             signals,
@@ -309,7 +309,8 @@ where
             match waiting {
                 Waiting::Event { event, .. } if !self.admits(&event) => {}
                 Waiting::Event { event, .. } => self.step(event),
-                Waiting::Filter(filter) => self.filter = Some(filter),
+                Waiting::Filter(filter) => self.filters = vec![filter],
+                Waiting::AddFilter(filter) => self.filters.push(filter),
                 Waiting::Look(look) => look(&self.host.machine),
                 Waiting::Hasten(choose) => {
                     let timer = choose(&self.host.machine);
@@ -437,14 +438,13 @@ where
         Some(Progress::default())
     }
 
-    /// Whether `event` passes the filter. A dropped message is not in the event log, like one that the network has lost.
+    /// Whether `event` passes the filters. A dropped message is not in the event log, like one that the network has lost.
     fn admits(&mut self, event: &Event<M>) -> bool {
-        match (event, &mut self.filter) {
-            (Event::Receive { from, message }, Some(filter)) => {
-                filter(&self.host.machine, *from, message)
-            }
-            _ => true,
-        }
+        let Event::Receive { from, message } = event else {
+            return true;
+        };
+        let mut filters = self.filters.iter_mut();
+        filters.all(|filter| filter(&self.host.machine, *from, message))
     }
 
     /// Steps the machine. Nothing leaves the node here.

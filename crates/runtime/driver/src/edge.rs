@@ -197,10 +197,13 @@ pub(crate) enum Waiting<M: Machine> {
     Hasten(Choice<M>),
     /// A new filter for the messages of peers.
     Filter(Filter<M>),
+    /// A filter for the messages that pass the present one.
+    AddFilter(Filter<M>),
 }
 
 /// Decides whether a peer's message is stepped.
-pub(crate) type Filter<M> = Box<dyn FnMut(&M, NodeId, &<M as Machine>::Message) -> bool + Send>;
+#[doc(hidden)]
+pub type Filter<M> = Box<dyn FnMut(&M, NodeId, &<M as Machine>::Message) -> bool + Send>;
 
 /// Chooses a timer of a machine, or none.
 pub(crate) type Choice<M> = Box<dyn FnOnce(&M) -> Option<<M as Machine>::Timer> + Send>;
@@ -209,7 +212,7 @@ impl<M: Machine> Waiting<M> {
     fn bytes(&self) -> u64 {
         match self {
             Waiting::Event { bytes, .. } => *bytes,
-            Waiting::Look(_) | Waiting::Hasten(_) | Waiting::Filter(_) => 0,
+            Waiting::Look(_) | Waiting::Hasten(_) | Waiting::Filter(_) | Waiting::AddFilter(_) => 0,
         }
     }
 }

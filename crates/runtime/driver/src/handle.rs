@@ -1,7 +1,7 @@
 //! Starting a driver, and its handle.
 
 use crate::driver::{Counters, Driver};
-use crate::edge::{DrivenMachine, Edge, Inbox, Log, LogError, Network, Waiting};
+use crate::edge::{DrivenMachine, Edge, Filter, Inbox, Log, LogError, Network, Waiting};
 use crate::event_log::{Fingerprint, Recorder};
 use quorate_handoff::{Budget, Signals};
 use quorate_machine::{Event, GroupId, Machine, NodeId};
@@ -115,6 +115,19 @@ pub fn spawn_recovered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
     network: impl Network,
     recovered: impl FnOnce(&M::Durable) -> O,
 ) -> Result<Handle<M>, StartError> {
+    spawn_filtered(config, machine_config, log, network, recovered, None)
+}
+
+/// Like `spawn_recovered`, with a [filter](Handle::add_filter) that already sees the first message.
+#[doc(hidden)]
+pub fn spawn_filtered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
+    config: DriverConfig,
+    machine_config: M::Config,
+    log: impl Log,
+    network: impl Network,
+    recovered: impl FnOnce(&M::Durable) -> O,
+    filter: Option<Filter<M>>,
+) -> Result<Handle<M>, StartError> {
     let (durable, fingerprint) = recover::<M>(&config, &log).map_err(StartError::Replay)?;
     let recorder = match &config.event_log {
         None => None,
@@ -136,6 +149,10 @@ pub fn spawn_recovered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
         counters: Arc::new(Counters::default()),
         stopped,
     };
+    if let Some(filter) = filter {
+        // The inbox is open and empty, so this cannot fail.
+        let _ = handle.offer(Waiting::AddFilter(filter));
+    }
     let edge = Edge {
         inbox: sender,
         budget,
@@ -250,7 +267,7 @@ impl<M: Machine> Handle<M> {
 
     /// Calls `filter` with each later message of a peer, before the machine is stepped. A message for which it returns
     /// false is dropped, as if the network had lost it. The filter runs on the driver's task and must not block. It
-    /// replaces an earlier one.
+    /// replaces all earlier ones.
     ///
     /// # Errors
     ///
@@ -260,6 +277,18 @@ impl<M: Machine> Handle<M> {
         filter: impl FnMut(&M, NodeId, &M::Message) -> bool + Send + 'static,
     ) -> Result<(), TrySubmitError> {
         self.offer(Waiting::Filter(Box::new(filter)))
+    }
+
+    /// Like [`Handle::filter_messages`], but keeps the earlier filters. A message must pass all of them.
+    ///
+    /// # Errors
+    ///
+    /// If the inbox is full or the driver has stopped.
+    pub fn add_filter(
+        &self,
+        filter: impl FnMut(&M, NodeId, &M::Message) -> bool + Send + 'static,
+    ) -> Result<(), TrySubmitError> {
+        self.offer(Waiting::AddFilter(Box::new(filter)))
     }
 
     fn offer(&self, waiting: Waiting<M>) -> Result<(), TrySubmitError> {

@@ -73,10 +73,11 @@ mod suspension;
 #[cfg(test)]
 mod tests;
 
-pub use edge::{DrivenMachine, Log, LogError, Network};
+pub use edge::{DrivenMachine, Filter, Log, LogError, Network};
 pub use event_log::{Fingerprint, Recorder, event_log_node, event_log_other_format, event_logs};
 pub use excerpt::{around_difference, shortened};
 pub use handle::{
-    Closed, DriverConfig, DriverStats, Handle, StartError, TrySubmitError, spawn, spawn_recovered,
+    Closed, DriverConfig, DriverStats, Handle, StartError, TrySubmitError, spawn, spawn_filtered,
+    spawn_recovered,
 };
 pub use replay::{Divergence, Moment, ReplayReport, Replayer, replay};

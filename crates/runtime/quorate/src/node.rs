@@ -43,7 +43,7 @@ pub use space::{DiskFull, NoRoom};
 use crate::{GroupId, NodeId};
 use memory::Memory;
 use parking_lot::Mutex;
-use quorate_driver::{DrivenMachine, DriverConfig, Handle};
+use quorate_driver::{DrivenMachine, DriverConfig, Filter, Handle};
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog, StorageError};
 use quorate_transport::{Identity, Membership, PeerConfig, Transport};
 use std::collections::{BTreeMap, BTreeSet};
@@ -295,6 +295,17 @@ impl Node {
         config: M::Config,
         recovered: impl FnOnce(&M::Durable) -> O,
     ) -> Result<Handle<M>, GroupError> {
+        self.spawn_filtered(group, config, recovered, None)
+    }
+
+    /// Like [`Node::spawn_recovered`], with a filter that already sees the first message.
+    pub(crate) fn spawn_filtered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
+        &self,
+        group: GroupId,
+        config: M::Config,
+        recovered: impl FnOnce(&M::Durable) -> O,
+        filter: Option<Filter<M>>,
+    ) -> Result<Handle<M>, GroupError> {
         let options = &self.0.options;
         let mut groups = self.0.groups.lock();
         if groups.stopped {
@@ -310,8 +321,9 @@ impl Node {
             ..DriverConfig::new(group)
         };
         let (log, transport) = (self.0.log.clone(), self.0.transport.clone());
-        let handle =
-            quorate_driver::spawn_recovered::<M, O>(driver, config, log, transport, recovered)?;
+        let handle = quorate_driver::spawn_filtered::<M, O>(
+            driver, config, log, transport, recovered, filter,
+        )?;
         let stopping = handle.clone();
         let stop: Stop = Box::new(move || Box::pin(stopping.clone().shutdown()));
         groups.stops.insert(group, stop);
@@ -542,6 +554,25 @@ impl Node {
         finish: impl Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + 'static,
     ) {
         self.0.groups.lock().finishes.push(Box::new(finish));
+    }
+
+    /// Makes stopping `group` also wait for `then`, which begins once the group's driver has stopped.
+    pub(crate) fn after_stop(
+        &self,
+        group: GroupId,
+        then: impl Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + 'static,
+    ) {
+        let stops = &mut self.0.groups.lock().stops;
+        if let Some(stop) = stops.remove(&group) {
+            let both: Stop = Box::new(move || {
+                let (first, second) = (stop(), then());
+                Box::pin(async move {
+                    first.await;
+                    second.await;
+                })
+            });
+            stops.insert(group, both);
+        }
     }
 
     /// Stops all groups gracefully. Replicas accept no more requests and answer the pending ones; without a majority

@@ -24,6 +24,8 @@ struct Waiting<R, A> {
     requests: HashMap<R, (oneshot::Sender<A>, usize)>,
     bytes: usize,
     stopped: bool,
+    /// See [`Pending::set_congested`].
+    is_congested: bool,
 }
 
 /// A request that was registered as pending.
@@ -57,6 +59,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 requests: HashMap::new(),
                 bytes: 0,
                 stopped: false,
+                is_congested: false,
             }),
             finished: Notify::new(),
         }
@@ -81,12 +84,17 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
         // One beyond the limit still has to get through when it is alone.
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
-        if too_long || waiting.requests.len() >= self.limit {
+        if too_long || (waiting.is_congested && bytes > 0) || waiting.requests.len() >= self.limit {
             return Err(Rejected::Busy);
         }
         waiting.bytes = waiting.bytes.saturating_add(bytes);
         waiting.requests.insert(request, (sender, bytes));
         Ok(Entered { answer, new: true })
+    }
+
+    /// While `is_congested`, rejects new requests that have contents as busy.
+    pub(crate) fn set_congested(&self, is_congested: bool) {
+        self.waiting.lock().is_congested = is_congested;
     }
 
     /// Answers a request, if it is pending. Its caller may have stopped waiting, which does not undo the request.

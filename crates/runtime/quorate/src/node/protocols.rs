@@ -87,6 +87,12 @@ impl Node {
         Ok(())
     }
 
+    /// Whether this member has taken part in `group` before, with this data directory or with one that it has lost.
+    pub(crate) fn has_history(&self, group: GroupId) -> Result<bool, ReadError> {
+        let is_restored = self.0.returning.lock().iter().any(|it| it.has(group));
+        Ok(is_restored || self.has_records(group)?)
+    }
+
     fn has_records(&self, group: GroupId) -> Result<bool, ReadError> {
         match self
             .0

@@ -112,6 +112,11 @@ impl RestoreError {
 }
 
 impl Returning {
+    /// Whether another member has sent records of `group`.
+    pub(super) fn has(&self, group: GroupId) -> bool {
+        self.memories.contains_key(&group)
+    }
+
     /// Checks that the records received for `group` were written by the protocol `configured`.
     pub(super) fn check_protocol(
         &self,

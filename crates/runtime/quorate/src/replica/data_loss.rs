@@ -40,7 +40,7 @@ pub(super) fn watch<S: StateMachine>(
     let statements = GroupId(group.0 ^ STATEMENTS);
     let (diverge, diverged) = watch::channel(None);
     let transport = node.transport().clone();
-    let filter = raft.filter_messages(move |raft, from, message| {
+    let filter = raft.add_filter(move |raft, from, message| {
         if let Some(acknowledged) = raft.disputed(from, message) {
             transport.send(from, statements, encode(acknowledged));
         }

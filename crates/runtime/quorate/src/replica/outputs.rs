@@ -261,6 +261,7 @@ impl<S: StateMachine> Outputs<S> {
             Output::Unreadable { at } => self.growth.tell(Told::Unreadable(at)),
             Output::Installed { at, applied } => {
                 tracing::info!(node = %shared.id, index = %at.index, "snapshot loaded");
+                self.growth.tell(Told::Installed);
                 let before = shared.applied.swap(applied.0, Ordering::Relaxed);
                 let skipped = applied.0.saturating_sub(before);
                 // An error means that there are no subscribers.

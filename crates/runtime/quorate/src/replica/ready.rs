@@ -1,7 +1,7 @@
 //! Whether a member can serve, and if not, why.
 
 use crate::replica::{Replica, SubmitError};
-use crate::{FoundingError, MembershipStatus, NodeId, StateMachine, Wire, majority};
+use crate::{FoundingError, Index, MembershipStatus, NodeId, StateMachine, Wire, majority};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -35,6 +35,19 @@ pub enum NotReady {
         /// The leader.
         leader: NodeId,
     },
+    /// The [store](crate::stored::Store) of this member has not applied the committed commands yet.
+    #[error("the store of member {} has not reached entry {needed}: {why}", member.0)]
+    StoreBehind {
+        /// This member.
+        member: NodeId,
+        /// The index that the store must reach.
+        needed: Index,
+        /// What the member is doing about it.
+        why: String,
+    },
+    /// The [store](crate::stored::Store) of this member has failed, for this reason, and the replica has stopped.
+    #[error("the replica has stopped: {0}")]
+    StoreFailed(String),
     /// The replica has stopped.
     #[error("the replica has stopped")]
     Stopped,

@@ -59,6 +59,8 @@ pub(crate) enum Told<S: StateMachine> {
     Copied(Position, StateCopy<S>),
     /// A part of it is durable.
     Saved,
+    /// Another member's snapshot, or the stored one at a start, has replaced the state.
+    Installed,
     /// None can be taken now.
     Refused,
     /// A snapshot cannot be read, so the replica cannot go on.
@@ -101,6 +103,11 @@ impl<S: StateMachine> Growth<S> {
         (growth, snapshots)
     }
 
+    /// Makes no snapshot ever due, for a replica that takes them by rules of its own.
+    pub(crate) fn disable(&self) {
+        self.due_bytes.store(u64::MAX, Ordering::Relaxed);
+    }
+
     /// An entry with a command of this size was applied.
     pub(crate) fn applied(&mut self, bytes: usize) {
         // Only this task changes `log_bytes`, so load and store need not be one step.
@@ -118,7 +125,7 @@ impl<S: StateMachine> Growth<S> {
 
     pub(crate) fn tell(&mut self, told: Told<S>) {
         match told {
-            Told::Copied(..) => self.log_bytes.store(0, Ordering::Relaxed),
+            Told::Copied(..) | Told::Installed => self.log_bytes.store(0, Ordering::Relaxed),
             // Tried again when the log has grown further.
             Told::Refused => {
                 let log_bytes = self.log_bytes.load(Ordering::Relaxed);
@@ -246,6 +253,13 @@ impl<S: StateMachine> Snapshots<S> {
                         let (index, bytes) = (saving.0.at.index, saving.0.size_bytes());
                         tracing::info!(%index, bytes, "snapshot saved");
                     }
+                }
+                Told::Installed => {
+                    due = due_after(engine.look(saved_bytes).await?);
+                    let later = |before| (before != u64::MAX).then_some(due);
+                    // An error means that there are no snapshots, or that one is being taken.
+                    let _ = self.due_bytes.fetch_update(order, order, later);
+                    continue;
                 }
                 Told::Refused => saving = Default::default(),
                 Told::Unreadable(at) => {

@@ -14,10 +14,10 @@ use super::{
 };
 use crate::checksums::Checksums;
 use crate::node::RAFT;
-use crate::{Consensus, GroupId, Node, StateMachine, Wire};
+use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};
 use parking_lot::Mutex;
-use quorate_driver::{DrivenMachine, Handle};
-use quorate_raft::Raft;
+use quorate_driver::{DrivenMachine, Filter, Handle};
+use quorate_raft::{Config, Output, Raft};
 use std::any::Any;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
@@ -25,6 +25,13 @@ use tokio::sync::mpsc;
 
 /// The members that a cluster may grow to before each has too large a share of the sessions.
 const GROWN: usize = 5;
+
+/// The callbacks by which a [store](crate::stored) follows and restrains the machine `M`. It also takes the snapshots.
+pub(super) struct StoreHooks<S: StateMachine, M: Machine> {
+    /// Sees each output first, and returns it unless it concerns the store alone.
+    pub(super) observe: Box<dyn FnMut(Output<S>) -> Option<Output<S>> + Send>,
+    pub(super) filter: Filter<M>,
+}
 
 impl<S> Replica<S>
 where
@@ -85,6 +92,19 @@ where
         reads: Reads,
         genesis: S,
     ) -> Result<Self, ConsensusError> {
+        let config = Self::configure::<M>(node, group, &tuning, reads, genesis, M::NAME)?;
+        Self::start_machine::<M>(node, group, &tuning, config, None)
+    }
+
+    /// Checks the options, binds `group` to the protocol name `bound`, and returns the machine's configuration.
+    pub(super) fn configure<M: Consensus<S>>(
+        node: &Node,
+        group: GroupId,
+        tuning: &Tuning,
+        reads: Reads,
+        genesis: S,
+        bound: &'static str,
+    ) -> Result<Config<S>, ConsensusError> {
         if reads == Reads::Leased {
             Unsupported::check(M::NAME, Unsupported::LEASES)?;
         }
@@ -96,17 +116,39 @@ where
         };
         reads.configure(node.options().tick, &mut config);
         config.validate().map_err(StartError::from)?;
-        node.bind_protocol(group, M::NAME)?;
+        node.bind_protocol(group, bound)?;
         promises::remember(&node.options().data, group, reads).map_err(StartError::unreadable)?;
+        Ok(config)
+    }
+
+    /// Starts the machine with a `config` from [`Replica::configure`].
+    pub(super) fn start_machine<M: Consensus<S> + DrivenMachine>(
+        node: &Node,
+        group: GroupId,
+        tuning: &Tuning,
+        config: Config<S>,
+        hooks: Option<StoreHooks<S, M>>,
+    ) -> Result<Self, ConsensusError> {
         let (growth, snapshots) = Growth::new();
+        let (mut observe, filter) = hooks.map(|it| (it.observe, it.filter)).unzip();
+        if observe.is_some() {
+            growth.disable();
+        }
         let founders = Known::founders(config.members.clone());
         let roster = RosterUpdates::new(node);
         let updates = roster.clone();
         let update_roster = Box::new(move |known| updates.update(known));
-        let mut outputs = Outputs::new(node.id(), &tuning, growth, founders, update_roster);
+        let mut outputs = Outputs::new(node.id(), tuning, growth, founders, update_roster);
         outputs.measure(length::<_, S>);
         let shared = outputs.shared();
-        let handle = node.spawn::<M>(group, config, move |output| outputs.take(output));
+        let take = move |output| {
+            let output = match &mut observe {
+                Some(observe) => observe(output),
+                None => Some(output),
+            };
+            output.into_iter().for_each(|output| outputs.take(output));
+        };
+        let handle = node.spawn_filtered::<M, _>(group, config, |_| take, filter);
         let handle = handle.map_err(StartError::from)?;
         if M::NAME == RAFT
             && let Some(raft) = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>()
@@ -122,7 +164,7 @@ where
         ));
         let engine = Arc::new(handle);
         Ok(Self::around(
-            node, group, &tuning, engine, shared, snapshots, roster,
+            node, group, tuning, engine, shared, snapshots, roster,
         ))
     }
 
