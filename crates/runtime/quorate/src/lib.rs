@@ -27,6 +27,7 @@ mod pending;
 pub mod replica;
 #[cfg(feature = "check")]
 mod scenario;
+pub mod testing;
 
 #[cfg(feature = "actors")]
 pub use quorate_actors as actors;
@@ -61,9 +62,9 @@ pub use raft::{
     Consensus, Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term,
 };
 pub use replica::{
-    Change, ChangeError, Changes, ConsensusError, HandOverError, Lagged, MembersChange,
-    MembersListener, NotReady, Reads, Replica, RequestError, SalvageError, StartError, Status,
-    SubmitError, Tuning, Unsupported, WriteError,
+    Change, ChangeError, Changes, ConsensusError, HandOverError, Lagged, LeadershipEvent,
+    LeadershipEvents, MembersChange, MembersListener, NotReady, Reads, Replica, RequestError,
+    SalvageError, StartError, Status, SubmitError, Tuning, Unsupported, WriteError,
 };
 #[cfg(feature = "check")]
 pub use scenario::{Answer, Answers, Callers, ReplicaScenario};

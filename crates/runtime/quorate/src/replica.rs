@@ -125,6 +125,7 @@ mod first_election;
 mod follow;
 mod follow_replica;
 mod hand_over;
+mod leadership;
 mod members;
 mod options;
 mod outputs;
@@ -143,6 +144,7 @@ pub use error::{
     WriteError,
 };
 pub use follow::MembersListener;
+pub use leadership::{LeadershipEvent, LeadershipEvents};
 pub use members::{ChangeError, MembersChange};
 pub use options::{Reads, Tuning};
 pub use outputs::{Change, Changes, Status};

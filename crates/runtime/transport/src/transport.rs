@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     groups: RwLock<Arc<Groups>>,
     dialers: Mutex<Dialers>,
     announced: Announced,
+    /// See [`Transport::drop_messages_from`].
+    is_cut: OnceLock<Box<dyn Fn(NodeId) -> bool + Send + Sync>>,
     stopped: AtomicBool,
 }
 
@@ -107,6 +109,7 @@ impl Transport {
             groups: RwLock::default(),
             dialers: Mutex::default(),
             announced: Announced::default(),
+            is_cut: OnceLock::new(),
             stopped: AtomicBool::new(false),
         }))
     }
@@ -132,6 +135,13 @@ impl Transport {
         self.0.change_groups(|groups| {
             groups.remove(&group);
         });
+    }
+
+    /// For tests: drops the incoming messages of every peer for which `is_cut` returns true at that moment, and reports
+    /// that peer as disconnected. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn drop_messages_from(&self, is_cut: impl Fn(NodeId) -> bool + Send + Sync + 'static) {
+        let _ = self.0.is_cut.set(Box::new(is_cut));
     }
 
     /// Queues a message for the group's part on node `to`. Never waits: a message that cannot be queued is dropped and
@@ -314,7 +324,11 @@ impl Transport {
     /// The counters of every peer.
     pub fn stats(&self) -> BTreeMap<NodeId, PeerStats> {
         let links = self.0.links.all();
-        let stats = links.iter().map(|link| (link.peer, link.stats()));
+        let stats = links.iter().map(|link| {
+            let mut stats = link.stats();
+            stats.connected &= !self.0.is_cut(link.peer);
+            (link.peer, stats)
+        });
         stats.collect()
     }
 }
@@ -322,6 +336,10 @@ impl Transport {
 impl Shared {
     pub(crate) fn link(&self, peer: NodeId) -> Option<Arc<Link>> {
         self.links.get(peer)
+    }
+
+    fn is_cut(&self, peer: NodeId) -> bool {
+        self.is_cut.get().is_some_and(|is_cut| is_cut(peer))
     }
 
     /// Whether all peers know notices of delays.
@@ -496,6 +514,9 @@ impl Shared {
     }
 
     fn deliver(&self, link: &Link, frame: proto::Frame) {
+        if self.is_cut(link.peer) {
+            return;
+        }
         let packets = match Frame::try_from(frame) {
             Ok(Frame::Packets(packets)) => packets,
             Ok(Frame::Hello(_)) => return malformed(link, "a second hello"),

@@ -104,8 +104,8 @@ pub(crate) struct Shared<S: StateMachine> {
 /// The leader, as far as this member knows.
 #[derive(Clone, Copy)]
 pub(crate) struct Leadership {
-    term: Term,
-    role: RoleName,
+    pub(crate) term: Term,
+    pub(crate) role: RoleName,
     pub(crate) leader: Option<NodeId>,
 }
 

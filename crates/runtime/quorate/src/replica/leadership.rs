@@ -1,0 +1,222 @@
+//! Leadership events, and jobs that run only while this member leads.
+//!
+//! Both are derived from the watch that holds the replica's term and role. A watch skips values, but a member leads at
+//! most once in a term. So a different term proves that the leadership was lost in between, however late the reader is.
+
+use super::outputs::Leadership;
+use super::{Replica, SubmitError};
+use crate::{NodeId, RoleName, StateMachine, Term, Wire};
+use std::fmt;
+use std::future::{pending, poll_fn};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_stream::Stream;
+use tokio_stream::wrappers::WatchStream;
+
+/// The pause before a new leader repeats a request that was refused as busy.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// A change of the leadership, as one member sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LeadershipEvent {
+    /// This member has become the leader. Its state may not reflect all commands of earlier terms yet.
+    Gained {
+        /// The term in which it leads.
+        term: Term,
+    },
+    /// This member no longer leads, or its replica has stopped.
+    Lost {
+        /// The term in which it led.
+        term: Term,
+    },
+    /// Another member leads.
+    Following {
+        /// The leader.
+        leader: NodeId,
+        /// The leader's term.
+        term: Term,
+    },
+    /// This member no longer knows a leader.
+    NoLeader,
+}
+
+/// The stream that [`Replica::leadership_events`] returns.
+pub struct LeadershipEvents {
+    /// `None` once the replica has stopped.
+    updates: Option<WatchStream<Leadership>>,
+    /// The event that describes the latest update.
+    current: LeadershipEvent,
+    /// The last event that was returned.
+    reported: LeadershipEvent,
+}
+
+impl LeadershipEvents {
+    fn new(leadership: watch::Receiver<Leadership>) -> Self {
+        // The channel keeps its last value when the replica has stopped.
+        let is_running = leadership.has_changed().is_ok();
+        LeadershipEvents {
+            updates: is_running.then(|| WatchStream::new(leadership)),
+            current: LeadershipEvent::NoLeader,
+            reported: LeadershipEvent::NoLeader,
+        }
+    }
+
+    /// Waits for the next event, and returns `None` once the replica has stopped. Cancelling the call loses no event.
+    pub async fn recv(&mut self) -> Option<LeadershipEvent> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    /// Takes all updates that have arrived, so that an outdated one is never reported.
+    fn refresh(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some(updates) = &mut self.updates {
+            match ready!(Pin::new(updates).poll_next(cx)) {
+                Some(update) => self.current = describe(update),
+                None => (self.updates, self.current) = (None, LeadershipEvent::NoLeader),
+            }
+        }
+        Poll::Ready(())
+    }
+}
+
+fn describe(Leadership { term, role, leader }: Leadership) -> LeadershipEvent {
+    match (role, leader) {
+        (RoleName::Leader, _) => LeadershipEvent::Gained { term },
+        (_, Some(leader)) => LeadershipEvent::Following { leader, term },
+        (_, None) => LeadershipEvent::NoLeader,
+    }
+}
+
+impl Stream for LeadershipEvents {
+    type Item = LeadershipEvent;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let has_stopped = self.refresh(cx).is_ready();
+        self.reported = match self.reported {
+            LeadershipEvent::Gained { term } if self.reported != self.current => {
+                LeadershipEvent::Lost { term }
+            }
+            _ if has_stopped => return Poll::Ready(None),
+            reported if reported == self.current => return Poll::Pending,
+            _ => self.current,
+        };
+        Poll::Ready(Some(self.reported))
+    }
+}
+
+impl fmt::Debug for LeadershipEvents {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut events = f.debug_struct("LeadershipEvents");
+        events.field("reported", &self.reported);
+        events.finish_non_exhaustive()
+    }
+}
+
+impl LeadershipEvents {
+    /// Runs `job` once in each term in which this member leads, after `caught_up` has returned in that term.
+    pub(crate) async fn run_while_leader<C, J>(
+        mut self,
+        caught_up: impl Fn() -> C,
+        mut job: impl FnMut(Term) -> J,
+    ) where
+        C: Future<Output = Result<(), SubmitError>>,
+        J: Future<Output = ()>,
+    {
+        while let Some(event) = self.recv().await {
+            let LeadershipEvent::Gained { term } = event else {
+                continue;
+            };
+            let work = async {
+                if caught_up().await.is_ok() {
+                    job(term).await;
+                }
+                pending::<()>().await;
+            };
+            tokio::select! {
+                // The job must not be polled once the loss is known.
+                biased;
+                // The event after `Gained` is always `Lost`.
+                _ = self.recv() => {}
+                () = work => {}
+            }
+        }
+    }
+}
+
+impl<S: StateMachine> Replica<S> {
+    /// A stream of changes of the leadership. It begins with the current leader, if one is known, and ends with the
+    /// replica.
+    ///
+    /// Every [`Gained`](LeadershipEvent::Gained) is directly followed by the [`Lost`](LeadershipEvent::Lost) of the same
+    /// term, even if this member has been elected again by the time the stream is read. Nothing is queued for a slow
+    /// reader: it skips the terms that began and ended between two reads.
+    pub fn leadership_events(&self) -> LeadershipEvents {
+        LeadershipEvents::new(self.0.shared.leadership())
+    }
+}
+
+impl<S> Replica<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// Returns a future that runs `job` whenever this member leads, and completes when the replica has stopped. Spawn or
+    /// await the future; dropping it cancels the job.
+    ///
+    /// - The job starts once in each term in which this member leads, after the member has applied all commands of
+    ///   earlier terms. A job that returns is not started again in the same term.
+    /// - The job's future is dropped when the member steps down or the replica stops, and always before the next job
+    ///   starts. Tasks that the job has spawned are not cancelled, unless it owns them, as with a
+    ///   [`JoinSet`](tokio::task::JoinSet).
+    /// - **The jobs of two members can overlap**, because a leader that is cut off or paused learns late that it was
+    ///   replaced. The job's argument is the term, which is higher for every later leader. Use it as a fencing token: send
+    ///   it with each write, and have the receiver refuse a lower term than it has seen.
+    ///
+    /// ```no_run
+    /// # use quorate::{Replica, StateMachine, Term};
+    /// # use std::time::Duration;
+    /// # fn example<S: StateMachine<Command = u64, Query = ()>>(replica: Replica<S>) {
+    /// # async fn send_reminders(_: Term) {}
+    /// tokio::spawn(replica.while_leader(|term| async move {
+    ///     loop {
+    ///         send_reminders(term).await;
+    ///         tokio::time::sleep(Duration::from_secs(60)).await;
+    ///     }
+    /// }));
+    /// # }
+    /// ```
+    pub fn while_leader<F, J>(&self, job: F) -> impl Future<Output = ()> + use<S, F, J>
+    where
+        F: FnMut(Term) -> J,
+        J: Future<Output = ()>,
+    {
+        let replica = self.clone();
+        async move {
+            let events = replica.leadership_events();
+            events.run_while_leader(|| replica.barrier(), job).await;
+        }
+    }
+
+    /// Waits until this member has applied every entry that was committed before the call. Fails only if the replica has
+    /// stopped.
+    pub(crate) async fn barrier(&self) -> Result<(), SubmitError> {
+        loop {
+            // The entry that opens a session follows all committed ones, and this member's own machine reports it.
+            match self.open().await {
+                Ok(session) => {
+                    if let Ok(mut lent) = self.0.sessions.lend() {
+                        lent.fill(session);
+                    }
+                    return Ok(());
+                }
+                Err(SubmitError::Stopped) => return Err(SubmitError::Stopped),
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,55 @@
+//! The error of a test cluster.
+
+use super::StartFailure;
+use crate::{ChangeError, NodeError, NodeId, RestoreError};
+use quorate_storage::StorageError;
+use std::io;
+use std::time::Duration;
+
+/// Why an operation of a [`Cluster`](super::Cluster) failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ClusterError {
+    /// The cluster was to start without members.
+    #[error("a cluster needs at least one member")]
+    NoMembers,
+    /// A file, port or thread could not be created.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// A node could not be opened.
+    #[error(transparent)]
+    Open(#[from] NodeError),
+    /// A member that had lost its disk could not be restored.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    /// The start function returned an error.
+    #[error("the start function failed on member {}: {source}", member.0)]
+    Start {
+        /// The member.
+        member: NodeId,
+        /// The function's error.
+        source: StartFailure,
+    },
+    /// The start function, or a destructor on the member's thread, panicked.
+    #[error("the thread of member {} panicked", .0.0)]
+    Panicked(NodeId),
+    /// A node's disk had failed when the node was shut down.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The leader refused a membership change.
+    #[error(transparent)]
+    Change(#[from] ChangeError),
+    /// A condition did not become true in time.
+    #[error("waited {waited:?} until {what}; members that are down: {down:?}; cut links: {cut:?}")]
+    #[non_exhaustive]
+    Timeout {
+        /// The condition.
+        what: String,
+        /// The time that the test waited.
+        waited: Duration,
+        /// The members that were down.
+        down: Vec<NodeId>,
+        /// The sender and receiver of each link that was cut.
+        cut: Vec<(NodeId, NodeId)>,
+    },
+}
