@@ -4,7 +4,7 @@
 //!
 //! [`Replica`] keeps a [`StateMachine`] the same on every member of a cluster: you write what a command does to the
 //! state, Quorate provides consensus (Raft, or [another protocol](Replica::start_on)), the disk and the network. `examples/inventory` is a whole service on it,
-//! explained in `docs/library/embedding.md`.
+//! explained in `docs/library/embedding.md`. For a state on disk, see [`stored`].
 //!
 //! # A protocol of your own
 //!
@@ -27,6 +27,7 @@ mod pending;
 pub mod replica;
 #[cfg(feature = "check")]
 mod scenario;
+pub mod stored;
 pub mod testing;
 
 #[cfg(feature = "actors")]

@@ -138,6 +138,7 @@ mod salvage;
 mod sessions;
 mod snapshots;
 mod start;
+pub(crate) mod stored;
 
 pub use error::{
     ConsensusError, HandOverError, Lagged, RequestError, StartError, SubmitError, Unsupported,

@@ -65,7 +65,7 @@ where
     }
 
     /// The error in words for callers of any member, who need not know of leaders.
-    fn explain(&self, error: SubmitError) -> RequestError {
+    pub(super) fn explain(&self, error: SubmitError) -> RequestError {
         match error {
             SubmitError::NotLeader { leader: None } => self.what_is_missing().into(),
             SubmitError::NotLeader {
@@ -178,7 +178,7 @@ where
         latest.map_err(|error| self.explain(error))
     }
 
-    fn request_timeout(&self) -> Duration {
+    pub(super) fn request_timeout(&self) -> Duration {
         self.election_timeout() * REQUEST_ELECTION_TIMEOUTS
     }
 }

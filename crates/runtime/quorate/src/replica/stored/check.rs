@@ -1,0 +1,301 @@
+//! A test of an application's [`Store`], without a cluster.
+
+use super::store::transact;
+use super::{Encoded, NoteChange, Store, StoreError, image};
+use crate::{Bytes, Index};
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// With fewer commands, the batches and the interruptions would hardly differ.
+const COMMANDS_MIN: usize = 4;
+
+/// The first violation of the contract of [`Store`] that [`check_store`] has found.
+#[derive(thiserror::Error)]
+#[error("{step}: {problem}")]
+#[non_exhaustive]
+pub struct CheckStoreError {
+    /// What the test was doing.
+    pub step: String,
+    /// The store's error, or the difference from the expected result.
+    pub problem: String,
+}
+
+/// Prints the message, because tests unwrap this error.
+impl Debug for CheckStoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// What happens to the store around each batch.
+#[derive(Clone, Copy)]
+enum Interruption {
+    Nothing,
+    Reopen,
+    ReopenWithoutSync,
+    FailedBatch,
+    Transfer,
+    ConcurrentExport,
+}
+
+const INTERRUPTIONS: [(Interruption, &str); 6] = [
+    (Interruption::Nothing, "in another store"),
+    (Interruption::Reopen, "with a sync and a reopening"),
+    (
+        Interruption::ReopenWithoutSync,
+        "with a reopening but no sync",
+    ),
+    (
+        Interruption::FailedBatch,
+        "after a first attempt that fails",
+    ),
+    (Interruption::Transfer, "with an import into an older store"),
+    (Interruption::ConcurrentExport, "during an export"),
+];
+
+/// Tests that a store keeps the contract of [`Store`] for `commands`, of which there must be at least four.
+///
+/// `open` opens the store in a directory, and creates it if the directory is empty. `contents` returns the whole state,
+/// without the notes, in a form that can be compared.
+///
+/// The commands are first applied one by one. Then other stores apply them in batches of several sizes, and must have the
+/// same responses, contents and notes. Between the batches, these stores are reopened with and without a sync, fail in the
+/// middle of a batch, and are exported and imported, also while a batch is applied.
+///
+/// The test cannot cut the power, so it does not notice a [`Store::sync`] that leaves data in the operating system's cache,
+/// and it cannot stop a store between two transactions that should have been one.
+///
+/// # Errors
+///
+/// The first violation, or the reason why the test would prove nothing.
+pub fn check_store<S: Store, T: PartialEq + Debug>(
+    open: impl Fn(&Path) -> Result<S, StoreError>,
+    commands: impl IntoIterator<Item = S::Command>,
+    contents: impl Fn(&S::Reader) -> Result<T, StoreError>,
+) -> Result<(), CheckStoreError> {
+    let failed = |step: String| {
+        |problem: StoreError| CheckStoreError {
+            step,
+            problem: problem.to_string(),
+        }
+    };
+    let mut test = Test {
+        open: &open,
+        contents: &contents,
+        commands: commands.into_iter().map(|it| Encoded::new(&it)).collect(),
+        responses: Vec::new(),
+        states: Vec::new(),
+    };
+    let step = "applying the commands one by one".to_owned();
+    test.record().map_err(failed(step))?;
+    for (interruption, description) in INTERRUPTIONS {
+        for size in [1, 3, test.commands.len()] {
+            let step = format!("applying batches of {size} {description}");
+            test.run(interruption, size).map_err(failed(step))?;
+        }
+    }
+    Ok(())
+}
+
+/// The notes that are changed with the command at `index`. They are replaced, deleted and created in turn.
+fn note_changes(index: u64) -> [NoteChange; 3] {
+    let key = |index: u64| [1, 2, i64::MAX as u64][index as usize % 3];
+    let value = Some(index.to_le_bytes().to_vec());
+    [
+        (0, value.clone()),
+        (key(index + 1), None),
+        (key(index), value),
+    ]
+}
+
+/// The notes after `applied` commands.
+fn notes_after(applied: usize) -> BTreeMap<u64, Vec<u8>> {
+    let changes = (1..=applied as u64).flat_map(note_changes);
+    let latest: BTreeMap<_, _> = changes.collect();
+    let kept = latest.into_iter();
+    kept.filter_map(|(key, value)| Some((key, value?)))
+        .collect()
+}
+
+struct Test<'a, S: Store, T> {
+    open: &'a dyn Fn(&Path) -> Result<S, StoreError>,
+    contents: &'a dyn Fn(&S::Reader) -> Result<T, StoreError>,
+    commands: Vec<Encoded>,
+    /// The response to each command, and the contents before the first one and after each.
+    responses: Vec<Bytes>,
+    states: Vec<T>,
+}
+
+impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
+    fn open(&self, dir: &Path) -> Result<S, StoreError> {
+        fs::create_dir_all(dir)?;
+        (self.open)(dir).map_err(|error| format!("cannot open the store: {error}").into())
+    }
+
+    /// Applies the commands one by one, and records the results.
+    fn record(&mut self) -> Result<(), StoreError> {
+        if self.commands.len() < COMMANDS_MIN {
+            return Err(format!("the test needs at least {COMMANDS_MIN} commands").into());
+        }
+        let dir = tempfile::tempdir()?;
+        let mut store = self.open(dir.path())?;
+        self.states.push((self.contents)(&store.reader()?)?);
+        for applied in 0..self.commands.len() {
+            self.responses
+                .extend(self.apply(&mut store, applied, applied + 1, false)?);
+            self.states.push((self.contents)(&store.reader()?)?);
+            self.expect(&mut store, applied + 1)?;
+        }
+        match self.states.iter().all(|state| *state == self.states[0]) {
+            true => Err("no command changes the contents, so the test would prove nothing".into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Applies the commands after `from` and up to `to` as one batch, which `fails` after its last command if asked to.
+    fn apply(
+        &self,
+        store: &mut S,
+        from: usize,
+        to: usize,
+        fails: bool,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        transact(store, |apply| {
+            let (mut notes, mut responses) = (Vec::new(), Vec::new());
+            for (index, command) in (from as u64 + 1..).zip(&self.commands[from..to]) {
+                responses.push(apply(Index(index), command)?);
+                notes.extend(note_changes(index));
+            }
+            match fails {
+                true => Err("a failure that the test has caused".into()),
+                false => Ok((notes, responses)),
+            }
+        })
+    }
+
+    /// Like [`Test::apply`], and compares the results with the recorded ones.
+    fn advance(&self, store: &mut S, from: usize, to: usize) -> Result<(), StoreError> {
+        let responses = self.apply(store, from, to, false)?;
+        let mut compared = (from..to).zip(responses);
+        if let Some((at, _)) = compared.find(|(at, response)| self.responses[*at] != response) {
+            return Err(format!(
+                "command {} has another response than in the first run",
+                at + 1
+            )
+            .into());
+        }
+        self.expect(store, to)
+    }
+
+    /// Returns the number of commands that the notes of `store` report, and checks the other notes and the contents.
+    fn examine(&self, store: &mut S) -> Result<usize, StoreError> {
+        let notes: BTreeMap<_, _> = store.notes()?.into_iter().collect();
+        let applied = (0..self.states.len()).find(|applied| notes == notes_after(*applied));
+        let applied =
+            applied.ok_or_else(|| format!("the notes are not those after any batch: {notes:?}"))?;
+        let (found, expected) = ((self.contents)(&store.reader()?)?, &self.states[applied]);
+        if found != *expected {
+            let why = format!(
+                "the notes are those after {applied} commands, but the contents are {found:?} instead of {expected:?}"
+            );
+            return Err(why.into());
+        }
+        Ok(applied)
+    }
+
+    fn expect(&self, store: &mut S, expected: usize) -> Result<(), StoreError> {
+        match self.examine(store)? {
+            applied if applied == expected => Ok(()),
+            applied => Err(format!(
+                "the notes are those after {applied} commands instead of {expected}"
+            )
+            .into()),
+        }
+    }
+
+    /// Imports the `image` into the store in `dir`, and opens that store again without a sync.
+    fn import(&self, image: &Path, dir: &Path) -> Result<(S, usize), StoreError> {
+        // A transfer refuses links and other special files.
+        image::list(image)?;
+        let mut store = self.open(dir)?;
+        store.import(image)?;
+        fs::remove_dir_all(image)?;
+        let imported = self.examine(&mut store)?;
+        drop(store);
+        let mut store = self.open(dir)?;
+        self.expect(&mut store, imported)?;
+        Ok((store, imported))
+    }
+
+    fn run(&self, interruption: Interruption, size: usize) -> Result<(), StoreError> {
+        let root = tempfile::tempdir()?;
+        let [mut dir, mut other, image]: [PathBuf; 3] =
+            ["a", "b", "image"].map(|it| root.path().join(it));
+        let mut store = self.open(&dir)?;
+        // A replica's first batch is empty.
+        self.advance(&mut store, 0, 0)?;
+        for from in (0..self.commands.len()).step_by(size) {
+            let to = self.commands.len().min(from + size);
+            match interruption {
+                Interruption::Nothing => self.advance(&mut store, from, to)?,
+                Interruption::Reopen | Interruption::ReopenWithoutSync => {
+                    self.advance(&mut store, from, to)?;
+                    let synced = match interruption {
+                        Interruption::Reopen => store.sync().map(|()| to)?,
+                        _ => from,
+                    };
+                    drop(store);
+                    store = self.open(&dir)?;
+                    let applied = self.examine(&mut store)?;
+                    if applied < synced {
+                        return Err(format!(
+                            "{synced} commands were synced, but {applied} are left"
+                        )
+                        .into());
+                    }
+                    self.advance(&mut store, applied, to)?;
+                    store.sync()?;
+                }
+                Interruption::FailedBatch => {
+                    store.sync()?;
+                    // The result is an error in any case.
+                    let _ = self.apply(&mut store, from, to, true);
+                    drop(store);
+                    store = self.open(&dir)?;
+                    self.expect(&mut store, from)?;
+                    self.advance(&mut store, from, to)?;
+                }
+                Interruption::Transfer => {
+                    self.advance(&mut store, from, to)?;
+                    fs::create_dir(&image)?;
+                    S::export(&store.reader()?, &image)?;
+                    drop(store);
+                    std::mem::swap(&mut dir, &mut other);
+                    store = self.import(&image, &dir)?.0;
+                    self.expect(&mut store, to)?;
+                }
+                Interruption::ConcurrentExport => {
+                    fs::create_dir(&image)?;
+                    let reader = store.reader()?;
+                    std::thread::scope(|scope| {
+                        let export = scope.spawn(|| S::export(&reader, &image));
+                        self.advance(&mut store, from, to)?;
+                        export
+                            .join()
+                            .unwrap_or_else(|_| Err("the export panicked".into()))
+                    })?;
+                    let (_, imported) = self.import(&image, &other)?;
+                    if imported != from && imported != to {
+                        return Err(format!(
+                            "the image has {imported} commands instead of {from} or {to}"
+                        )
+                        .into());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

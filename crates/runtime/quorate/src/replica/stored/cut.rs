@@ -1,0 +1,56 @@
+//! The task that submits the applier's commands, which cut the log.
+
+use super::Ordered;
+use super::progress::Progress;
+use crate::replica::engine::{EngineHandle, MachineView};
+use quorate_driver::Closed;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// The interval at which the task checks how much of the node's log this group holds back.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// A quiet group cuts its log early if that keeps this much of the node's log on the disk, and eight times its own length.
+const HELD_BACK_BYTES_MIN: u64 = 128 << 20;
+
+/// The protocol writes its uncommitted entries again when it copies a marker. After a start, these are the whole log.
+const UNCOMMITTED_MAX: u64 = 4096;
+
+/// The pause between two attempts. A leader refuses to copy a marker while it sends one.
+const PAUSE: Duration = Duration::from_millis(50);
+
+fn uncommitted(machine: MachineView<'_, Ordered>) -> u64 {
+    machine.last_index.0.saturating_sub(machine.commit.0)
+}
+
+/// Runs until the driver has stopped. `held_back` returns the bytes of the node's log that this group keeps on the disk.
+pub(super) async fn run(
+    progress: &Progress,
+    engine: &EngineHandle<Ordered>,
+    held_back: impl Fn() -> u64,
+) -> Result<Infallible, Closed> {
+    loop {
+        if timeout(CHECK_EVERY, progress.has_commands.notified())
+            .await
+            .is_err()
+        {
+            let own = progress.look(|applier| applier.log_bytes());
+            if held_back() >= HELD_BACK_BYTES_MIN.max(own.saturating_mul(8)) {
+                progress.change(|state| state.applier.hurry_cut());
+            }
+            continue;
+        }
+        // Under a steady load of many callers the number may never fall, so the wait is bounded.
+        for _ in 0..20 {
+            if engine.look(uncommitted).await? <= UNCOMMITTED_MAX {
+                break;
+            }
+            sleep(PAUSE).await;
+        }
+        for command in progress.change(|state| state.applier.commands()) {
+            engine.submit(command).await?;
+        }
+        sleep(PAUSE).await;
+    }
+}

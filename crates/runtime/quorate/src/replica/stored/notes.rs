@@ -1,0 +1,148 @@
+//! The encoding of a store's notes. All numbers have eight bytes, in little-endian order.
+//!
+//! | key | value |
+//! |---|---|
+//! | 0 | the format (1), the cluster's id, the group, the applied index |
+//! | a session's id | the index of its last command, and the response |
+
+use super::{NoteChange, Store, StoreError};
+use crate::{Bytes, GroupId, Index, SessionId};
+use quorate_stored::{Answer, Notes, Update};
+use std::fmt;
+
+const HEADER_KEY: u64 = 0;
+const FORMAT: u64 = 1;
+
+/// The log whose indices a store's notes refer to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Owner {
+    /// `None` in the first notes of a cluster that is not founded yet.
+    pub(super) cluster: Option<u64>,
+    pub(super) group: GroupId,
+}
+
+impl Owner {
+    /// Whether notes of this owner are valid for the log of `other`.
+    pub(super) fn fits(self, other: Owner) -> bool {
+        self.group == other.group && self.cluster.is_none_or(|id| Some(id) == other.cluster)
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cluster {
+            Some(id) => write!(f, "group {} of cluster {id:016x}", self.group.0),
+            None => write!(f, "group {} of a new cluster", self.group.0),
+        }
+    }
+}
+
+/// The notes of `store`; `None` if it has none.
+pub(super) fn read(store: &mut impl Store) -> Result<Option<(Owner, Notes<Bytes>)>, StoreError> {
+    decode(store.notes()?)
+}
+
+fn decode(stored: Vec<(u64, Vec<u8>)>) -> Result<Option<(Owner, Notes<Bytes>)>, StoreError> {
+    let damaged = |key| format!("the store's note {key} is damaged, or of a later release");
+    let (mut header, mut answers) = (None, Vec::new());
+    for (key, value) in stored {
+        if key == HEADER_KEY {
+            let (&[format, cluster, group, applied], []) = value.as_chunks() else {
+                return Err(damaged(key).into());
+            };
+            header = Some([format, cluster, group, applied].map(u64::from_le_bytes));
+        } else {
+            let index = value.first_chunk().ok_or_else(|| damaged(key))?;
+            let index = Index(u64::from_le_bytes(*index));
+            let response = Bytes::from(value).slice(8..);
+            answers.push(Answer::new(SessionId(key), index, response));
+        }
+    }
+    match header {
+        None if answers.is_empty() => Ok(None),
+        Some([FORMAT, cluster, group, applied]) => {
+            let owner = Owner {
+                cluster: (cluster != 0).then_some(cluster),
+                group: GroupId(group),
+            };
+            Ok(Some((owner, Notes::new(Index(applied), answers))))
+        }
+        _ => Err(damaged(HEADER_KEY).into()),
+    }
+}
+
+fn header(owner: Owner, applied: Index) -> NoteChange {
+    let numbers = [FORMAT, owner.cluster.unwrap_or(0), owner.group.0, applied.0];
+    (HEADER_KEY, Some(numbers.map(u64::to_le_bytes).concat()))
+}
+
+/// The changes that store `update`.
+pub(super) fn changes(owner: Owner, update: &Update<Bytes>) -> Vec<NoteChange> {
+    let mut changes = vec![header(owner, update.applied)];
+    changes.extend(update.expired.iter().map(|session| (session.0, None)));
+    changes.extend(update.answers.iter().map(|answer| {
+        let value = [&answer.index.0.to_le_bytes()[..], &answer.response].concat();
+        (answer.session.0, Some(value))
+    }));
+    changes
+}
+
+/// The changes that turn `earlier` notes into those of a store before the first command.
+pub(super) fn reset(owner: Owner, earlier: Option<&Notes<Bytes>>) -> Vec<NoteChange> {
+    let answers = earlier.into_iter().flat_map(Notes::answers);
+    let deleted = answers.map(|answer| (answer.session.0, None));
+    deleted.chain([header(owner, Index(0))]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_stored::Limits;
+
+    fn stored(changes: Vec<NoteChange>) -> Vec<(u64, Vec<u8>)> {
+        let kept = changes.into_iter();
+        kept.filter_map(|(key, value)| Some((key, value?)))
+            .collect()
+    }
+
+    #[test]
+    fn notes_are_read_as_they_were_written_and_damage_is_an_error() {
+        let owner = Owner {
+            cluster: Some(9),
+            group: GroupId(3),
+        };
+        let mut notes = Notes::new(Index(0), []);
+        let answer = Answer::new(SessionId(2), Index(5), Bytes::from("yes"));
+        let update = notes.update(&Limits::default(), Index(6), vec![answer]);
+        let written = stored(changes(owner, &update));
+        notes.commit(update);
+        assert_eq!(decode(written.clone()).unwrap(), Some((owner, notes)));
+        assert_eq!(decode(Vec::new()).unwrap(), None);
+
+        assert!(decode(written[1..].to_vec()).is_err(), "no header");
+        for (note, length) in [(0, 31), (0, 33), (1, 7)] {
+            let mut damaged = written.clone();
+            damaged[note].1.resize(length, 0);
+            assert!(decode(damaged).is_err(), "note {note} of {length} bytes");
+        }
+        let mut later = written;
+        later[0].1[0] = 2;
+        assert!(decode(later).is_err());
+    }
+
+    #[test]
+    fn random_notes_cause_no_panic() {
+        use rand::{Rng, SeedableRng, rngs::StdRng};
+        let (mut rng, mut decoded) = (StdRng::seed_from_u64(1), 0);
+        for _ in 0..10_000 {
+            let note = |_| {
+                let words = (0..rng.random_range(3..5)).map(|_| rng.random_range(0..3u64));
+                let mut value: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
+                value.truncate(rng.random_range(0..80));
+                (rng.random_range(0..4), value)
+            };
+            decoded += u32::from(decode((0..3).map(note).collect()).is_ok());
+        }
+        assert!((1..10_000).contains(&decoded), "{decoded}");
+    }
+}

@@ -1,0 +1,71 @@
+//! Options of a stored replica.
+
+use crate::{Reads, Tuning};
+use quorate_stored::Limits;
+use std::time::Duration;
+
+/// The options of a [`StoredReplica`](super::StoredReplica). Start from the default, and set fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// The timeouts and limits of the consensus protocol.
+    pub tuning: Tuning,
+    /// How the leader confirms a read.
+    pub reads: Reads,
+    /// The log keeps between one and two times this many bytes, in memory and on disk, and the store is synced once in
+    /// this many. A member that has missed more than the leader keeps needs an image. Default: 64 MiB.
+    pub log_bytes: u64,
+    /// The leader cuts nothing while a member fetches an image, so that the transfer ends however long it takes. Once its
+    /// log has this many bytes, commands wait for that end. At least three times `log_bytes`. Default: 1 GiB.
+    pub log_bytes_max: u64,
+    /// The total length of the responses that are kept for retries. Beyond it, and beyond [`Tuning::max_sessions`]
+    /// responses, the oldest are forgotten. Default: 16 MiB.
+    pub answer_bytes: usize,
+    /// The reads and exports that run at a time; others wait. Default: 16.
+    pub max_reads: u32,
+    /// The longest time for which a request waits for a busy store. Default: one minute.
+    pub max_wait: Duration,
+    /// Lets a new group begin with a store that was [imported](super::Store::import) from a
+    /// [backup](super::StoredReplica::backup) of another group or cluster. All first members must have the same backup.
+    /// Has no effect once the group has run. Default: false, so that a store is not used with another log by mistake.
+    pub from_backup: bool,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        let limits = Limits::default();
+        StoreOptions {
+            tuning: Tuning::default(),
+            reads: Reads::default(),
+            log_bytes: limits.log_bytes,
+            log_bytes_max: limits.log_bytes_max,
+            answer_bytes: limits.answer_bytes,
+            max_reads: 16,
+            max_wait: Duration::from_secs(60),
+            from_backup: false,
+        }
+    }
+}
+
+impl StoreOptions {
+    pub(super) fn validate(&self) -> Result<(), &'static str> {
+        if self.log_bytes == 0 || self.max_reads == 0 {
+            return Err("log_bytes and max_reads must not be zero");
+        }
+        match self.log_bytes_max / 3 < self.log_bytes {
+            true => Err("log_bytes_max must be at least three times log_bytes"),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn limits(&self) -> Limits {
+        let mut limits = Limits::default();
+        limits.log_bytes = self.log_bytes;
+        limits.log_bytes_max = self.log_bytes_max;
+        // One full window of waiting requests must not count as a backlog.
+        limits.backlog_bytes = self.log_bytes.max(self.tuning.max_waiting_bytes as u64);
+        limits.answers = self.tuning.max_sessions as usize;
+        limits.answer_bytes = self.answer_bytes;
+        limits
+    }
+}

@@ -1,0 +1,195 @@
+//! The applier of one replica, shared by the driver, the store's thread and the tasks.
+
+use super::{Encoded, StoreStatus};
+use crate::{Bytes, Index, NotReady};
+use parking_lot::{Condvar, Mutex};
+use quorate_stored::{Notes, Work};
+use std::path::PathBuf;
+use tokio::sync::{Notify, oneshot, watch};
+
+pub(super) type Applier = quorate_stored::Applier<Encoded, Bytes>;
+
+/// A complete image that waits for the store's thread.
+pub(super) struct Import {
+    pub(super) dir: PathBuf,
+    /// The image reaches at least this index.
+    pub(super) index: Index,
+    /// Dropped when the thread no longer needs the files.
+    pub(super) done: oneshot::Sender<()>,
+}
+
+/// The next task of the store's thread.
+pub(super) enum Task {
+    Work(Work<Encoded>),
+    Import(Import),
+    Stop,
+}
+
+pub(super) struct State {
+    pub(super) applier: Applier,
+    pub(super) import: Option<Import>,
+    /// Whether all messages of the protocol are dropped, after a failed attempt to fetch an image.
+    pub(super) is_silent: bool,
+    /// What this member is doing to get an image, for error messages.
+    pub(super) transfer: String,
+    pub(super) fetched_bytes: u64,
+    pub(super) imported_images: u64,
+    is_stopping: bool,
+    fault: Option<String>,
+    is_congested: bool,
+    report_congestion: Box<dyn Fn(bool) + Send>,
+}
+
+pub(super) struct Progress {
+    state: Mutex<State>,
+    has_task: Condvar,
+    /// Notified when the applier has commands for the protocol.
+    pub(super) has_commands: Notify,
+    /// Notified when the applier needs an image.
+    pub(super) needs_image: Notify,
+    /// The index that the published reader reflects. The store's thread drops the sender last.
+    applied: watch::Receiver<Option<Index>>,
+}
+
+impl Progress {
+    pub(super) fn new(applier: Applier) -> (Self, watch::Sender<Option<Index>>) {
+        let (sender, applied) = watch::channel(applier.notes().map(Notes::applied));
+        let state = State {
+            applier,
+            import: None,
+            is_silent: false,
+            transfer: String::new(),
+            fetched_bytes: 0,
+            imported_images: 0,
+            is_stopping: false,
+            fault: None,
+            is_congested: false,
+            report_congestion: Box::new(drop),
+        };
+        let progress = Progress {
+            state: Mutex::new(state),
+            has_task: Condvar::new(),
+            has_commands: Notify::new(),
+            needs_image: Notify::new(),
+            applied,
+        };
+        (progress, sender)
+    }
+
+    pub(super) fn look<T>(&self, look: impl FnOnce(&Applier) -> T) -> T {
+        look(&self.state.lock().applier)
+    }
+
+    /// Changes the state, and wakes the thread and the tasks that have work afterwards.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        if state.applier.is_congested() != state.is_congested {
+            state.is_congested = !state.is_congested;
+            (state.report_congestion)(state.is_congested);
+        }
+        if state.applier.has_commands() {
+            self.has_commands.notify_one();
+        }
+        if state.applier.needed_image().is_some() {
+            self.needs_image.notify_one();
+        }
+        let has_task = state.is_stopping || state.import.is_some() || state.applier.has_work();
+        drop(state);
+        if has_task {
+            self.has_task.notify_one();
+        }
+        result
+    }
+
+    /// Calls `report` whenever the member becomes congested, or stops being so.
+    pub(super) fn on_congestion(&self, report: impl Fn(bool) + Send + 'static) {
+        let mut state = self.state.lock();
+        report(state.is_congested);
+        state.report_congestion = Box::new(report);
+    }
+
+    /// Blocks until the store's thread has a task.
+    pub(super) fn next_task(&self) -> Task {
+        let mut state = self.state.lock();
+        loop {
+            if state.is_stopping {
+                return Task::Stop;
+            }
+            if let Some(import) = state.import.take() {
+                return Task::Import(import);
+            }
+            if let Some(work) = state.applier.work() {
+                return Task::Work(work);
+            }
+            self.has_task.wait(&mut state);
+        }
+    }
+
+    /// Ends the store's thread after its present task. Only the first `fault` is kept.
+    pub(super) fn stop(&self, fault: Option<String>) {
+        self.change(|state| {
+            state.is_stopping = true;
+            state.fault = state.fault.take().or(fault);
+        });
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.state.lock().is_stopping
+    }
+
+    pub(super) fn why_stopped(&self) -> NotReady {
+        let fault = self.state.lock().fault.clone();
+        fault.map_or(NotReady::Stopped, NotReady::StoreFailed)
+    }
+
+    /// Returns once the store's thread has dropped the store.
+    pub(super) async fn closed(&self) {
+        // The predicate never holds, so this ends with an error when the sender is dropped.
+        let _ = self.applied.clone().wait_for(|_| false).await;
+    }
+
+    /// The index that a read reflects at least; `None` before the first image.
+    pub(super) fn applied(&self) -> Option<Index> {
+        *self.applied.borrow()
+    }
+
+    /// Waits until a read reflects `index`.
+    pub(super) async fn reach(&self, index: Index) -> Result<(), NotReady> {
+        let mut applied = self.applied.clone();
+        let reached = applied.wait_for(|applied| *applied >= Some(index)).await;
+        reached.map(drop).map_err(|_| self.why_stopped())
+    }
+
+    pub(super) fn needed_image(&self) -> Option<Index> {
+        self.look(Applier::needed_image)
+    }
+
+    /// Describes how the store is catching up.
+    pub(super) fn activity(&self) -> String {
+        let state = self.state.lock();
+        match state.applier.needed_image() {
+            Some(_) if state.transfer.is_empty() => "it needs an image".to_owned(),
+            Some(_) => format!("it needs an image, and {}", state.transfer),
+            None => {
+                let bytes = state.applier.backlog_bytes();
+                format!("it has {bytes} bytes of commands to apply")
+            }
+        }
+    }
+
+    pub(super) fn status(&self) -> StoreStatus {
+        let applied = self.applied().unwrap_or_default();
+        let state = self.state.lock();
+        StoreStatus {
+            applied,
+            durable: state.applier.durable(),
+            backlog_bytes: state.applier.backlog_bytes(),
+            log_bytes: state.applier.log_bytes(),
+            needed_image: state.applier.needed_image(),
+            fetched_bytes: state.fetched_bytes,
+            imported_images: state.imported_images,
+            fault: state.fault.clone(),
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The source of a transfer: it exports an image when a member asks for one, and answers with its chunks.
+
+use super::image::{self, Image};
+use super::messages::{CHUNK_BYTES_MAX, Channel, Question, Range, Received, Reply};
+use super::{Store, StoredReplica};
+use crate::{Index, NodeId};
+use prost::Message;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// An image that no member has asked for is deleted after this time. Until then, a broken transfer can resume.
+pub(super) const KEEP_UNUSED: Duration = Duration::from_secs(600);
+
+/// The longest manifest, which is enough for some 50 000 files.
+const MANIFEST_BYTES_MAX: usize = 4 << 20;
+
+pub(super) struct Source<S: Store> {
+    replica: StoredReplica<S>,
+    dir: PathBuf,
+    image: Option<Arc<Image>>,
+    /// The members that have asked for the image, and are not done with it.
+    receivers: BTreeSet<NodeId>,
+    /// At most one export.
+    exporting: JoinSet<Result<Image, String>>,
+    /// The error of the last export, until a member has been told.
+    failure: Option<String>,
+}
+
+impl<S: Store> Source<S> {
+    /// Blocks on the disk.
+    pub(super) fn new(replica: StoredReplica<S>, dir: PathBuf) -> Self {
+        Source {
+            replica,
+            image: Image::load(&dir).map(Arc::new),
+            dir,
+            receivers: BTreeSet::new(),
+            exporting: JoinSet::new(),
+            failure: None,
+        }
+    }
+
+    pub(super) async fn run(mut self, channel: &Channel, mut questions: Received<Question>) {
+        if self.image.is_none() {
+            // An export may have been interrupted.
+            self.discard().await;
+        }
+        let mut used = Instant::now();
+        loop {
+            tokio::select! {
+                question = questions.recv() => {
+                    let Some((from, number, question)) = question else { return };
+                    if let Some(reply) = self.answer(from, question).await {
+                        channel.reply(from, number, reply);
+                    }
+                }
+                Some(exported) = self.exporting.join_next() => {
+                    self.finish(exported.unwrap_or_else(|error| Err(error.to_string()))).await;
+                }
+                () = sleep_until(used + KEEP_UNUSED), if self.image.is_some() => self.discard().await,
+            }
+            used = Instant::now();
+        }
+    }
+
+    async fn answer(&mut self, from: NodeId, question: Question) -> Option<Reply> {
+        let id = self.image.as_ref().map(|image| image.manifest.id);
+        let reply = match question {
+            Question::Describe(index) => self.describe(Index(index)).await,
+            Question::Read(range) => self.read(range).await,
+            Question::Done(done) | Question::Damaged(done) => {
+                self.receivers.remove(&from);
+                let is_damaged = matches!(question, Question::Damaged(_));
+                if id == Some(done) && (is_damaged || self.receivers.is_empty()) {
+                    self.discard().await;
+                }
+                return None;
+            }
+        };
+        if reply.is_ok() {
+            self.receivers.insert(from);
+        }
+        Some(reply.unwrap_or_else(Reply::Unavailable))
+    }
+
+    async fn describe(&mut self, needed: Index) -> Result<Reply, String> {
+        if let Some(failure) = self.failure.take() {
+            return Err(failure);
+        }
+        if !self.exporting.is_empty() {
+            return Ok(Reply::Exporting(()));
+        }
+        let looked = self.replica.log().0.engine.look(|machine| {
+            let marker = machine.snapshot.map(|marker| marker.at.index);
+            (machine.replicated.state.last(), machine.commit, marker)
+        });
+        let (last, commit, marker) = looked.await.map_err(|error| error.to_string())?;
+        // After an image from before this member's marker, the receiver would probably need another one.
+        let needed = needed.max(marker.unwrap_or_default());
+        if let Some(image) = self.image.iter().find(|it| it.manifest.index >= needed.0) {
+            return Ok(Reply::Manifest(image.manifest.clone()));
+        }
+        let progress = &self.replica.0.progress;
+        // After a restart without a leader, the store may be far ahead of the commit index.
+        let known = commit.max(progress.applied().unwrap_or_default());
+        if known < needed || progress.needed_image().is_some() {
+            return Err("it is behind too".to_owned());
+        }
+        progress.change(|state| state.applier.advance(last, commit));
+        self.image = None;
+        self.receivers.clear();
+        (self.exporting).spawn(export(self.replica.clone(), self.dir.clone(), needed));
+        Ok(Reply::Exporting(()))
+    }
+
+    async fn finish(&mut self, exported: Result<Image, String>) {
+        let node = self.replica.id();
+        match exported {
+            Ok(image) => {
+                let (index, bytes) = (image.manifest.index, image.manifest.total_bytes());
+                tracing::info!(%node, index, bytes, "image exported");
+                self.image = Some(Arc::new(image));
+            }
+            Err(error) => {
+                tracing::warn!(%node, error, "cannot export an image");
+                self.failure = Some(format!("its export failed: {error}"));
+                self.discard().await;
+            }
+        }
+    }
+
+    async fn read(&mut self, range: Range) -> Result<Reply, String> {
+        let image = self
+            .image
+            .clone()
+            .filter(|it| it.manifest.id == range.image);
+        let image = image.ok_or("it no longer has the image")?;
+        let length = range.length.min(CHUNK_BYTES_MAX);
+        let read = spawn_blocking(move || image.read(range.file as usize, range.offset, length));
+        match read.await.map_err(|error| error.to_string())? {
+            Ok(chunk) => Ok(Reply::Chunk(chunk)),
+            Err(error) => {
+                self.discard().await;
+                Err(format!("it cannot read its image: {error}"))
+            }
+        }
+    }
+
+    async fn discard(&mut self) {
+        self.image = None;
+        self.receivers.clear();
+        let dir = self.dir.clone();
+        if let Ok(Err(error)) = spawn_blocking(move || image::remove(&dir)).await {
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot delete an image");
+        }
+    }
+}
+
+/// Exports the store into `dir`, once it has reached `needed`.
+async fn export<S: Store>(
+    replica: StoredReplica<S>,
+    dir: PathBuf,
+    needed: Index,
+) -> Result<Image, String> {
+    let (progress, me) = (&replica.0.progress, replica.id());
+    let reached = timeout(replica.0.max_wait, progress.reach(needed)).await;
+    let reached = reached.unwrap_or_else(|_| Err(replica.behind(needed)));
+    reached.map_err(|why| why.to_string())?;
+    // The reader is taken after the index, so it reflects at least as much.
+    let index = progress.applied().unwrap_or(needed);
+    let turn = replica.0.readers.turn().await.ok_or("it has stopped")?;
+    let export = move |reader: &S::Reader| {
+        let exported = Image::export(&dir, me, index, |files| S::export(reader, files));
+        exported.map_err(|error| error.to_string())
+    };
+    let image = turn.run(export).await.map_err(|it| it.to_string())??;
+    match image.manifest.encoded_len() > MANIFEST_BYTES_MAX {
+        true => Err(format!("{} files are too many", image.manifest.files.len())),
+        false => Ok(image),
+    }
+}

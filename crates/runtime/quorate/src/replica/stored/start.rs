@@ -1,0 +1,234 @@
+//! Starting a stored replica: checking the store against the log, and starting the thread and the tasks.
+
+use super::fetch::Receiver;
+use super::messages::Channel;
+use super::notes::{self, Owner};
+use super::progress::{Applier, Progress};
+use super::readers::Readers;
+use super::serve::Source;
+use super::store::transact;
+use super::worker::Worker;
+use super::{Inner, Ordered, Store, StoreError, StoreOptions, StoredReplica, cut};
+use crate::replica::start::StoreHooks;
+use crate::{Bytes, Consensus, ConsensusError, GroupId, Index, Node, Replica, StartError};
+use quorate_driver::DrivenMachine;
+use quorate_raft::{Output, Raft, Request};
+use quorate_stored::Notes;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+/// Why a [`StoredReplica`] did not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StoreStartError {
+    /// The group cannot run on this node.
+    #[error(transparent)]
+    Consensus(#[from] ConsensusError),
+    /// The options are invalid.
+    #[error("invalid options: {0}")]
+    Options(&'static str),
+    /// The protocol does not implement [`Consensus::contents`].
+    #[error("the consensus protocol {0} does not classify its messages, which a store needs")]
+    Protocol(&'static str),
+    /// The store has failed.
+    #[error("the store failed: {0}")]
+    Store(#[source] StoreError),
+    /// The store has applied the commands of another group or cluster.
+    #[error(
+        "the store belongs to {stored}, but this is {expected}. A new member needs an empty store; to begin a new group \
+         with this data, set `from_backup`"
+    )]
+    Foreign {
+        /// The group and the cluster in the store's notes.
+        stored: String,
+        /// The group and the cluster that were to be started.
+        expected: String,
+    },
+}
+
+/// Stops the store's thread when the driver drops its callback.
+struct StopOnDrop(Arc<Progress>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.stop(None);
+    }
+}
+
+impl<S: Store> StoredReplica<S> {
+    /// Takes part in `group` on `node` by Raft, with `store` as this member's state.
+    ///
+    /// When the group starts for the first time, the stores of its members must have equal contents, which need not be
+    /// empty. Afterwards, a member with an empty store fetches an image from another one.
+    ///
+    /// Reads the store's notes and the end of the log, so it blocks; must be called within a tokio runtime.
+    ///
+    /// # Errors
+    ///
+    /// See [`StoreStartError`].
+    pub fn start(
+        node: &Node,
+        group: GroupId,
+        options: StoreOptions,
+        store: S,
+    ) -> Result<Self, StoreStartError> {
+        Self::start_on::<Raft<Ordered>>(node, group, options, store)
+    }
+
+    /// [`StoredReplica::start`] on the protocol `M`, such as `quorate_zab::Zab<Ordered>`. See [`Replica::start_on`].
+    ///
+    /// # Errors
+    ///
+    /// See [`StoreStartError`].
+    pub fn start_on<M: Consensus<Ordered> + DrivenMachine>(
+        node: &Node,
+        group: GroupId,
+        options: StoreOptions,
+        mut store: S,
+    ) -> Result<Self, StoreStartError> {
+        options.validate().map_err(StoreStartError::Options)?;
+        if !M::HAS_CONTENTS {
+            return Err(StoreStartError::Protocol(M::NAME));
+        }
+        let (tuning, genesis) = (&options.tuning, Ordered::default());
+        let name = bound_name(M::NAME);
+        let config = Replica::configure::<M>(node, group, tuning, options.reads, genesis, name)?;
+        let has_history = node.has_history(group).map_err(StartError::unreadable);
+        let is_first_start = !has_history.map_err(ConsensusError::from)? && !config.joins;
+        let cluster = node.cluster_id();
+        let owner = Owner { cluster, group };
+        let notes = prepare(&mut store, owner, is_first_start, options.from_backup)?;
+
+        let readers = Arc::new(Readers::new(options.max_reads));
+        readers.publish(Some(store.reader().map_err(StoreStartError::Store)?));
+        let (progress, applied) = Progress::new(Applier::new(options.limits(), notes));
+        let progress = Arc::new(progress);
+        let hooks = hooks::<M>(&progress);
+        let worker = Worker {
+            store,
+            owner,
+            transport: node.transport().clone(),
+            progress: progress.clone(),
+            readers: readers.clone(),
+            applied,
+        };
+        let thread = std::thread::Builder::new().name(format!("store-{}", group.0));
+        let thread = thread.spawn(move || worker.run());
+        let thread = thread.map_err(|error| StoreStartError::Store(error.into()))?;
+        let log = Replica::start_machine::<M>(node, group, tuning, config, Some(hooks));
+        // After an error the hooks are dropped, which stops the thread. The caller may want to open the store again.
+        let log = log.inspect_err(|_| drop(thread.join()))?;
+
+        let shared = log.0.shared.clone();
+        progress.on_congestion(move |is_congested| shared.waiting.set_congested(is_congested));
+        let replica = StoredReplica(Arc::new(Inner {
+            log,
+            progress,
+            readers,
+            max_wait: options.max_wait,
+            caught_up: AtomicBool::new(false),
+        }));
+        replica.spawn_tasks(group);
+        Ok(replica)
+    }
+
+    fn spawn_tasks(&self, group: GroupId) {
+        let (node, replica) = (self.node(), self.clone());
+        let dir = node.options().data.join(format!("images-{}", group.0));
+        let (channel, questions, replies) = Channel::open(node.transport().clone(), group);
+        let source = Source::new(self.clone(), dir.join("exported"));
+        let held_back = node.held_back_bytes(group);
+        tokio::spawn(async move {
+            let (progress, engine) = (&replica.0.progress, &replica.log().0.engine);
+            let receiver = Receiver {
+                replica: replica.clone(),
+                dir: dir.join("fetched"),
+                channel: &channel,
+                replies,
+            };
+            tokio::select! {
+                () = progress.closed() => {}
+                _ = cut::run(progress, engine, held_back) => {}
+                () = source.run(&channel, questions) => {}
+                () = receiver.run() => {}
+            }
+            engine.shutdown().await;
+        });
+
+        let replica = self.clone();
+        node.finish_first(move || {
+            let replica = replica.clone();
+            Box::pin(async move {
+                // Answers the callers whose commands are committed. An error means that the store has failed.
+                let _ = replica.drain().await;
+            })
+        });
+        let replica = self.clone();
+        node.after_stop(group, move || {
+            let replica = replica.clone();
+            Box::pin(async move { replica.stopped().await })
+        });
+    }
+}
+
+/// The name under which the group is bound. It differs from the protocol's own, so that neither a peer nor an earlier
+/// version of the program takes a marker for a state.
+fn bound_name(protocol: &str) -> &'static str {
+    match protocol {
+        "raft" => "raft-stored",
+        "multi-paxos" => "multi-paxos-stored",
+        "zab" => "zab-stored",
+        own => format!("{own}-stored").leak(),
+    }
+}
+
+/// Returns the durable notes of `store`. At a group's first start they are written here, so that a store without notes
+/// is later known to lack the initial state.
+fn prepare(
+    store: &mut impl Store,
+    owner: Owner,
+    is_first_start: bool,
+    from_backup: bool,
+) -> Result<Option<Notes<Bytes>>, StoreStartError> {
+    let notes = match notes::read(store).map_err(StoreStartError::Store)? {
+        Some((stored, notes)) if stored.fits(owner) => Some(notes),
+        Some((stored, _)) if !(is_first_start && from_backup) => {
+            return Err(StoreStartError::Foreign {
+                stored: stored.to_string(),
+                expected: owner.to_string(),
+            });
+        }
+        None if !is_first_start => None,
+        earlier => {
+            let changes = notes::reset(owner, earlier.as_ref().map(|(_, notes)| notes));
+            let reset = transact(store, |_| Ok((changes.clone(), ())));
+            reset.map_err(StoreStartError::Store)?;
+            Some(Notes::new(Index(0), []))
+        }
+    };
+    // After a crash of the process, the notes may be only in the operating system's cache.
+    store.sync().map_err(StoreStartError::Store)?;
+    Ok(notes)
+}
+
+fn hooks<M: Consensus<Ordered>>(progress: &Arc<Progress>) -> StoreHooks<Ordered, M> {
+    let (observed, filtered) = (StopOnDrop(progress.clone()), progress.clone());
+    StoreHooks {
+        observe: Box::new(move |output| {
+            let StopOnDrop(progress) = &observed;
+            progress.change(|state| state.applier.observe(&output));
+            match output {
+                Output::Copied { .. }
+                | Output::Saved { .. }
+                | Output::Refused {
+                    request: Request::Snapshot,
+                    ..
+                } => None,
+                output => Some(output),
+            }
+        }),
+        filter: Box::new(move |machine, _, message| {
+            filtered.change(|state| !state.is_silent && state.applier.admits(machine, message))
+        }),
+    }
+}

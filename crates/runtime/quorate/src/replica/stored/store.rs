@@ -1,0 +1,169 @@
+//! The trait that an application implements for its database.
+
+use crate::{Bytes, BytesMut, Index, Malformed, Wire};
+use prost::bytes::BufMut;
+use quorate_stored::Measured;
+use std::marker::PhantomData;
+use std::path::Path;
+
+/// A failure of the database, such as a full or damaged disk. It stops this member's replica.
+pub type StoreError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A note's key, which is below 2<sup>63</sup>, and its new value. `None` deletes the note, which may not exist.
+pub type NoteChange = (u64, Option<Vec<u8>>);
+
+/// A database that holds a replicated state, and beside it the replica's *notes*.
+///
+/// Notes are a small table from numbers to bytes, which the store does not interpret. They hold the applied index and the
+/// answers for retries, so they must change in the same transaction as the state, and must be part of an image.
+///
+/// All methods may block. Those with `&mut self` run on the store's own thread, apart from the first calls during
+/// [`StoredReplica::start`](super::StoredReplica::start). An error or a panic in them stops this member's replica.
+pub trait Store: Send + Sized + 'static {
+    /// Changes the state. Goes through the log.
+    type Command: Wire + Send;
+    /// The answer to a command, including a refusal such as a violated constraint.
+    type Response: Wire + Send;
+    /// Gives other threads access to the state: a read transaction, or a pool of connections.
+    type Reader: Send + Sync + 'static;
+
+    /// All notes, in any order. A new store has none.
+    ///
+    /// # Errors
+    ///
+    /// If the database cannot be read.
+    fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError>;
+
+    /// In one transaction, calls [`Batch::run`] and writes the notes that it returns. The transaction need not be durable,
+    /// but a crash must leave the store as it was after some batch, and not before the last [sync](Store::sync).
+    ///
+    /// # Errors
+    ///
+    /// If the database fails. The transaction must then have no effect.
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError>;
+
+    /// Makes all batches durable. The log is cut afterwards, so they must survive a power failure.
+    ///
+    /// # Errors
+    ///
+    /// If the database fails.
+    fn sync(&mut self) -> Result<(), StoreError>;
+
+    /// A reader that sees all batches so far. It may see later ones, but never a part of one. This is called after every
+    /// batch, so it must be cheap.
+    ///
+    /// # Errors
+    ///
+    /// If the database fails.
+    fn reader(&mut self) -> Result<Self::Reader, StoreError>;
+
+    /// Writes an *image* into the empty directory `dir`: regular files with the state and the notes of one moment. Batches
+    /// are applied meanwhile. The files need no sync, and must not change afterwards.
+    ///
+    /// # Errors
+    ///
+    /// If the image cannot be written. The replica goes on, and another member is asked for an image.
+    fn export(reader: &Self::Reader, dir: &Path) -> Result<(), StoreError>;
+
+    /// Replaces the state and the notes by the image in `dir`, atomically and durably. The replica holds no reader
+    /// meanwhile. The files are synced and may be moved; the directory is deleted afterwards.
+    ///
+    /// # Errors
+    ///
+    /// If the database fails.
+    fn import(&mut self, dir: &Path) -> Result<(), StoreError>;
+}
+
+/// Applies one encoded command, and returns the encoded response.
+pub(super) type Apply<'a> = &'a mut dyn FnMut(Index, &Encoded) -> Result<Bytes, StoreError>;
+
+type Run<'a> = &'a mut dyn FnMut(Apply<'_>) -> Result<Vec<NoteChange>, StoreError>;
+
+/// The commands of one transaction. A batch may be empty.
+pub struct Batch<'a, S> {
+    run: Run<'a>,
+    store: PhantomData<S>,
+}
+
+impl<S: Store> Batch<'_, S> {
+    /// Calls `apply` with each command and its index, and returns the changes of the notes. Write them in their order, in
+    /// the same transaction as the commands.
+    ///
+    /// `apply` must be deterministic: equal states and commands give equal states and responses on all members. So put
+    /// times and random numbers into the command. Report an invalid command in the response: after an error, every member
+    /// would stop at that command.
+    ///
+    /// # Errors
+    ///
+    /// The error of `apply`, or a command that this version of the program cannot decode.
+    pub fn run(
+        self,
+        mut apply: impl FnMut(Index, S::Command) -> Result<S::Response, StoreError>,
+    ) -> Result<Vec<NoteChange>, StoreError> {
+        (self.run)(&mut |index, command| {
+            let command = command.command().map_err(|error| {
+                format!("the command at index {index} {error}; a newer version may have sent it")
+            })?;
+            let mut response = BytesMut::new();
+            apply(index, command)?.encode(&mut response);
+            Ok(response.freeze())
+        })
+    }
+}
+
+/// Has `store` apply a batch. `run` applies the commands, and returns the changes of the notes and a result.
+pub(super) fn transact<S: Store, T>(
+    store: &mut S,
+    mut run: impl FnMut(Apply<'_>) -> Result<(Vec<NoteChange>, T), StoreError>,
+) -> Result<T, StoreError> {
+    let mut result = None;
+    store.apply(Batch {
+        run: &mut |apply| {
+            let (notes, done) = run(apply)?;
+            result = Some(done);
+            Ok(notes)
+        },
+        store: PhantomData,
+    })?;
+    let ignored = "`Store::apply` succeeded although it did not run its batch, or the batch failed";
+    result.ok_or_else(|| ignored.into())
+}
+
+/// The first byte of an application's command. It leaves room for entries of the replica's own.
+const APPLICATION: u8 = 1;
+
+/// A command as the log has it. It is encoded once, and decoded on the store's thread.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Encoded(Bytes);
+
+impl Encoded {
+    pub(super) fn new(command: &impl Wire) -> Self {
+        let mut bytes = BytesMut::new();
+        bytes.put_u8(APPLICATION);
+        command.encode(&mut bytes);
+        Encoded(bytes.freeze())
+    }
+
+    fn command<C: Wire>(&self) -> Result<C, Malformed> {
+        match self.0.first() {
+            Some(&APPLICATION) => C::decode(self.0.slice(1..)),
+            _ => Err(Malformed::new("unknown kind of entry")),
+        }
+    }
+}
+
+impl Measured for Encoded {
+    fn size_bytes(&self) -> usize {
+        self.0.len()
+    }
+}
+
+impl Wire for Encoded {
+    fn encode(&self, out: &mut BytesMut) {
+        self.0.encode(out);
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self, Malformed> {
+        Ok(Encoded(bytes))
+    }
+}

@@ -1,0 +1,178 @@
+//! A store for tests: a list of numbers, which reaches its file only with a sync. So a crash is like a power failure.
+
+use parking_lot::Mutex;
+use quorate::stored::{Batch, Store, StoreError};
+use quorate::{BytesMut, NodeId, Wire, wire_by_serde};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::thread::sleep;
+use std::time::Duration;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct State {
+    pub(crate) numbers: Vec<u64>,
+    notes: BTreeMap<u64, Vec<u8>>,
+}
+wire_by_serde!(State);
+
+/// A mistake that the author of a store may make.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mistake {
+    IgnoresDeletions,
+    AppliesOutsideTheTransaction,
+    SyncsNothing,
+    ExportsNoNotes,
+    MergesNotes,
+    ImportsIntoMemoryOnly,
+    AnswersWithTheSizeOfTheBatch,
+    IgnoresTheBatch,
+}
+
+/// The behaviour of all stores of a test, and their counters.
+#[derive(Default)]
+pub(crate) struct Controls {
+    pub(crate) mistake: Option<Mistake>,
+    pub(crate) apply_millis: AtomicU64,
+    /// The member whose `apply` fails, and the one whose `apply` waits; 0 for none.
+    pub(crate) failing: AtomicU64,
+    pub(crate) blocked: AtomicU64,
+    pub(crate) exports_fail: AtomicBool,
+    pub(crate) imports_wait: AtomicBool,
+    /// The length of a second file in each image.
+    pub(crate) padding_bytes: AtomicU64,
+    /// The commands that each member has applied.
+    pub(crate) applied: Mutex<BTreeMap<NodeId, u64>>,
+}
+
+pub(crate) struct List {
+    file: PathBuf,
+    member: NodeId,
+    pub(crate) state: State,
+    controls: Arc<Controls>,
+}
+
+pub(crate) struct Reader {
+    pub(crate) state: State,
+    controls: Arc<Controls>,
+}
+
+fn save(file: &Path, state: &State) -> Result<(), StoreError> {
+    let mut bytes = BytesMut::new();
+    state.encode(&mut bytes);
+    Ok(quorate_process::disk::replace(file, &bytes)?)
+}
+
+fn load(file: &Path) -> Result<State, StoreError> {
+    Ok(State::decode(fs::read(file)?.into())?)
+}
+
+impl List {
+    pub(crate) fn open(
+        dir: &Path,
+        member: NodeId,
+        controls: Arc<Controls>,
+    ) -> Result<Self, StoreError> {
+        let file = dir.join("list");
+        let state = file.exists().then(|| load(&file)).transpose()?;
+        Ok(List {
+            state: state.unwrap_or_default(),
+            file,
+            member,
+            controls,
+        })
+    }
+
+    fn makes(&self, mistake: Mistake) -> bool {
+        self.controls.mistake == Some(mistake)
+    }
+}
+
+impl Store for List {
+    type Command = u64;
+    /// The length of the list with the number.
+    type Response = u64;
+    type Reader = Reader;
+
+    fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        Ok(self.state.notes.clone().into_iter().collect())
+    }
+
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
+        let (controls, me) = (&self.controls, u64::from(self.member.0));
+        while controls.blocked.load(Relaxed) == me {
+            sleep(Duration::from_millis(5));
+        }
+        if controls.failing.load(Relaxed) == me {
+            return Err("the disk is on fire".into());
+        }
+        if self.makes(Mistake::IgnoresTheBatch) {
+            return Ok(());
+        }
+        let mut next = self.state.clone();
+        let notes = batch.run(|_, number| {
+            sleep(Duration::from_millis(controls.apply_millis.load(Relaxed)));
+            *controls.applied.lock().entry(self.member).or_default() += 1;
+            next.numbers.push(number);
+            if self.makes(Mistake::AppliesOutsideTheTransaction) {
+                save(&self.file, &next)?;
+            }
+            Ok(match self.makes(Mistake::AnswersWithTheSizeOfTheBatch) {
+                true => next.numbers.len() - self.state.numbers.len(),
+                false => next.numbers.len(),
+            } as u64)
+        })?;
+        for (key, value) in notes {
+            match value {
+                Some(value) => next.notes.insert(key, value),
+                None if self.makes(Mistake::IgnoresDeletions) => None,
+                None => next.notes.remove(&key),
+            };
+        }
+        self.state = next;
+        Ok(())
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        match self.makes(Mistake::SyncsNothing) {
+            true => Ok(()),
+            false => save(&self.file, &self.state),
+        }
+    }
+
+    fn reader(&mut self) -> Result<Reader, StoreError> {
+        let (state, controls) = (self.state.clone(), self.controls.clone());
+        Ok(Reader { state, controls })
+    }
+
+    fn export(Reader { state, controls }: &Reader, dir: &Path) -> Result<(), StoreError> {
+        if controls.exports_fail.load(Relaxed) {
+            return Err("no space for an image".into());
+        }
+        File::create(dir.join("padding"))?.set_len(controls.padding_bytes.load(Relaxed))?;
+        let mut state = state.clone();
+        if controls.mistake == Some(Mistake::ExportsNoNotes) {
+            state.notes.clear();
+        }
+        save(&dir.join("list"), &state)
+    }
+
+    fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
+        while self.controls.imports_wait.load(Relaxed) {
+            sleep(Duration::from_millis(5));
+        }
+        let earlier = std::mem::replace(&mut self.state, load(&dir.join("list"))?);
+        if self.makes(Mistake::MergesNotes) {
+            for (key, value) in earlier.notes {
+                self.state.notes.entry(key).or_insert(value);
+            }
+        }
+        match self.makes(Mistake::ImportsIntoMemoryOnly) {
+            true => Ok(()),
+            false => self.sync(),
+        }
+    }
+}
