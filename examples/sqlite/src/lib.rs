@@ -1,0 +1,117 @@
+//! SQLite as a replicated store.
+
+mod sql;
+
+pub use sql::{Outcome, Statement};
+
+use quorate::stored::{Batch, Store, StoreError};
+use rusqlite::{Connection, OpenFlags, backup::Backup, backup::StepResult};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "db.sqlite";
+
+/// One member's database.
+pub struct Database {
+    dir: PathBuf,
+    connection: Connection,
+}
+
+/// Opens a connection for each read. In WAL mode, readers and the writer do not block each other.
+pub struct Reader(PathBuf);
+
+impl Database {
+    pub fn open(dir: &Path) -> Result<Self, StoreError> {
+        let mut connection = Connection::open(dir.join(FILE))?;
+        connection.authorizer(Some(sql::authorize))?;
+        // A commit is atomic but not synced: the command is already durable in the log.
+        connection.execute_batch(
+            "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 16777216;
+             CREATE TABLE IF NOT EXISTS quorate_notes (key INTEGER PRIMARY KEY, value BLOB)",
+        )?;
+        sql::forbid_varying_functions(&connection)?;
+        let dir = dir.to_owned();
+        Ok(Database { dir, connection })
+    }
+}
+
+impl Reader {
+    fn connect(&self) -> rusqlite::Result<Connection> {
+        Connection::open_with_flags(&self.0, OpenFlags::SQLITE_OPEN_READ_ONLY)
+    }
+
+    pub fn query(&self, statement: &Statement) -> Result<Outcome, StoreError> {
+        let mut connection = self.connect()?;
+        connection.authorizer(Some(sql::authorize))?;
+        statement.run(&connection)
+    }
+}
+
+impl Store for Database {
+    type Command = Statement;
+    type Response = Outcome;
+    type Reader = Reader;
+
+    fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        let mut select = self.connection.prepare("SELECT * FROM quorate_notes")?;
+        let notes = select.query_map([], |row| Ok((row.get::<_, i64>(0)? as u64, row.get(1)?)))?;
+        Ok(notes.collect::<Result<_, _>>()?)
+    }
+
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
+        let mut transaction = self.connection.transaction()?;
+        let notes = batch.run(|_index, statement| {
+            // A refused statement changes nothing, and the others of its batch go on.
+            let savepoint = transaction.savepoint()?;
+            let outcome = statement.run(&savepoint)?;
+            if let Outcome::Rows(_) = outcome {
+                savepoint.commit()?;
+            }
+            Ok(outcome)
+        })?;
+        for (key, value) in notes {
+            let key = key as i64;
+            match value {
+                Some(value) => {
+                    transaction.execute("REPLACE INTO quorate_notes VALUES (?, ?)", (key, value))?
+                }
+                None => transaction.execute("DELETE FROM quorate_notes WHERE key = ?", [key])?,
+            };
+        }
+        Ok(transaction.commit()?)
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        // One synced commit makes all earlier ones durable. A checkpoint would not, if a reader holds it up.
+        let commit =
+            "PRAGMA synchronous = FULL; PRAGMA user_version = 0; PRAGMA synchronous = NORMAL";
+        Ok(self.connection.execute_batch(commit)?)
+    }
+
+    fn reader(&mut self) -> Result<Reader, StoreError> {
+        Ok(Reader(self.dir.join(FILE)))
+    }
+
+    fn export(reader: &Reader, dir: &Path) -> Result<(), StoreError> {
+        let (from, mut to) = (reader.connect()?, Connection::open(dir.join(FILE))?);
+        // One step copies all pages in one read transaction. `VACUUM INTO` could change row ids.
+        match Backup::new(&from, &mut to)?.step(-1)? {
+            StepResult::Done => Ok(()),
+            other => Err(format!("the copy ended as {other:?}").into()),
+        }
+    }
+
+    fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
+        // Closing the last connection empties and deletes the WAL, which must never meet the new file.
+        let connection = std::mem::replace(&mut self.connection, Connection::open_in_memory()?);
+        connection.close().map_err(|(_, error)| error)?;
+        if self.dir.join(format!("{FILE}-wal")).exists() {
+            return Err("another program has the database open".into());
+        }
+        File::open(&self.dir)?.sync_all()?;
+        fs::rename(dir.join(FILE), self.dir.join(FILE))?;
+        File::open(&self.dir)?.sync_all()?;
+        *self = Database::open(&self.dir)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,4 @@
+//! Tests of the store alone, and of members as processes.
+
+mod processes;
+mod store;
