@@ -28,6 +28,7 @@ pub struct Throttle {
 struct Link {
     /// Zero for no limit.
     bits_per_second: AtomicU64,
+    delay_ms: AtomicU64,
     bytes: AtomicU64,
     /// When the bytes that each direction has taken will have passed.
     free_at: [Mutex<Option<Instant>>; 2],
@@ -78,6 +79,11 @@ impl Throttle {
             .store(kbit_per_second * 1000, SeqCst);
     }
 
+    /// Holds each packet back for `delay` from now on. A connection has only one packet in flight in each direction.
+    pub fn delay(&self, delay: Duration) {
+        self.link.delay_ms.store(delay.as_millis() as u64, SeqCst);
+    }
+
     /// Ends every connection that has something to send from now on, or lets data pass again.
     pub fn cut(&self, is_cut: bool) {
         self.link.is_cut.store(is_cut, SeqCst);
@@ -126,7 +132,8 @@ impl Link {
             if self.is_cut.load(SeqCst) {
                 break;
             }
-            thread::sleep(self.reserve(direction, bytes as u64));
+            let delay = Duration::from_millis(self.delay_ms.load(SeqCst));
+            thread::sleep(delay + self.reserve(direction, bytes as u64));
             to.write_all(&packet[..bytes])?;
             self.bytes.fetch_add(bytes as u64, SeqCst);
         }

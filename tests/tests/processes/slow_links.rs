@@ -1,11 +1,12 @@
 //! Members and clients on links that take seconds for one message.
 
+use crate::backups::run;
 use quorate_kv::{Client, ClientOptions};
 use quorate_tests::cluster::{Cluster, Leader, Setup};
 use quorate_tests::throttle::Throttle;
-use quorate_tests::wait::DEADLINE;
+use quorate_tests::wait::{DEADLINE, until};
 use std::fs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const MIB: usize = 1 << 20;
 
@@ -84,8 +85,7 @@ impl Linked {
         let before = self.link_to_leader(behind).bytes();
         self.cluster.start_member(behind);
         let link = self.link_to_leader(behind);
-        quorate_tests::wait::until("the transfer begins", || link.bytes() > before + (32 << 10))
-            .await;
+        until("the transfer begins", || link.bytes() > before + (32 << 10)).await;
         let began = Instant::now();
         self.cluster.kill(other);
         self.cluster.caught_up(behind, applied).await;
@@ -113,6 +113,25 @@ async fn long_values_are_replicated_once_and_the_leader_stays() {
     let carried = linked.links.iter().map(Throttle::bytes).max().unwrap();
     assert!(carried < 3 * MIB as u64, "{carried} bytes");
     linked.cluster.finish().await;
+}
+
+/// A round trip takes longer than a member waits for the version vectors of the others.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_distant_member_hands_over_its_ap_writes_without_force() {
+    let Linked { cluster, links, .. } = Linked::start().await;
+    let succeeds = |line: &str| run(&cluster, &cluster, &format!("{line} --timeout 60")).0 == 0;
+    for line in [
+        "kv space define cart/ --kind ap",
+        "kv put cart/anna tea --level eventual",
+    ] {
+        until(line, || succeeds(line)).await;
+    }
+    for link in &links {
+        link.delay(Duration::from_millis(160));
+    }
+    until("the member is removed", || succeeds("member remove 3")).await;
+    let (_, value, _) = run(&cluster, &cluster, "kv get cart/anna --level eventual");
+    assert_eq!(value.trim_end(), "tea");
 }
 
 /// One message takes longer than a ping's interval and timeout together.

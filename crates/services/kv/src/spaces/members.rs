@@ -74,8 +74,10 @@ impl Spaces {
         }
         let own = self.0.available.vector(Vector::default()).await?;
         let mut kept = Vector::default();
-        for (id, vector) in self.0.probes.vectors(ANSWER_WAIT).await {
-            kept.merge(&vector.filter(|_| stays(&id)).unwrap_or_default());
+        // The writes that a member has reported are on its disk, so an answer to any round will do.
+        let answers = self.0.probes.recent_vectors(0, ANSWER_WAIT).await;
+        for (_, vector) in answers.iter().filter(|(id, _)| stays(id)) {
+            kept.merge(vector);
         }
         let alone = own
             .dots()
@@ -94,13 +96,11 @@ impl Inner {
     /// had at its first answer. The writes of a member that has stopped answering are not awaited, because they may never
     /// arrive.
     async fn wait_for_copies(&self, view: &View) {
-        let mut first = BTreeMap::new();
+        let (mut first, round) = (BTreeMap::new(), self.probes.begin_round());
         while self.has_available().await {
-            let mut answers = self.probes.vectors(ANSWER_WAIT).await;
+            let mut answers = self.probes.recent_vectors(round, ANSWER_WAIT).await;
             let own = self.available.vector(Vector::default()).await;
-            answers.push((self.replica.id(), own.ok()));
-            let answers = answers.into_iter();
-            let answers: Vec<_> = answers.filter_map(|(id, it)| Some((id, it?))).collect();
+            answers.extend(own.ok().map(|own| (self.replica.id(), own)));
             let mut required = Vector::default();
             for (id, vector) in &answers {
                 required.merge(first.entry(*id).or_insert_with(|| vector.clone()));

@@ -25,6 +25,9 @@ use tokio::time::{Instant, timeout};
 const PAUSE: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
+/// A member counts as answering for this long after its latest version vector has arrived.
+const VECTOR_AGE_MAX: Duration = Duration::from_secs(3);
+
 /// Questions that wait for their answers; further ones are dropped.
 const QUESTIONS_MAX: usize = 256;
 
@@ -36,6 +39,7 @@ struct Progress {
     spaces: u64,
     /// Its version vector, and the round of the question.
     vector: (u64, Vector),
+    vector_arrived_at: Option<Instant>,
 }
 
 pub(crate) struct Probes {
@@ -68,6 +72,7 @@ impl Inbound for Inbox {
             (progress.applied, progress.spaces) = (probe.applied, probe.spaces);
             if let Some(vector) = vector.filter(|_| probe.round >= progress.vector.0) {
                 progress.vector = (probe.round, vector);
+                progress.vector_arrived_at = Some(Instant::now());
             }
         });
         Ok(())
@@ -246,5 +251,22 @@ impl Probes {
         let current = |id| answers.get(&id).filter(|progress| is_current(progress));
         let vector = |id| (id, current(id).map(|progress| progress.vector.1.clone()));
         others.into_iter().map(vector).collect()
+    }
+
+    /// Like [`Probes::vectors`] for a caller that asks repeatedly. It also returns late answers to earlier calls, from
+    /// `round` on, so a member counts even if its link takes longer than `max_wait`.
+    pub(super) async fn recent_vectors(
+        &self,
+        round: u64,
+        max_wait: Duration,
+    ) -> Vec<(NodeId, Vector)> {
+        self.vectors(max_wait).await;
+        let (others, answers) = (self.others(), self.answers.borrow());
+        let recent = |id| {
+            let progress = answers.get(&id).filter(|it| it.vector.0 >= round)?;
+            let is_recent = progress.vector_arrived_at?.elapsed() <= VECTOR_AGE_MAX;
+            is_recent.then(|| (id, progress.vector.1.clone()))
+        };
+        others.into_iter().filter_map(recent).collect()
     }
 }
