@@ -32,6 +32,11 @@ pub const RESTORING: &str = "saga/.restoring";
 pub const HALF_RESTORED: &str = "a restore of a backup is running or was interrupted, and sagas wait for it: if it \
     was interrupted, run it again, or give it up with quorate kv delete saga/.restoring";
 
+/// The reason in the cluster's status if the leader could not look for [`RESTORING`] in time.
+#[doc(hidden)]
+pub const RESTORE_UNKNOWN: &str = "its key-value store has not answered in time, so it is unknown whether a restore of \
+    a backup is unfinished";
+
 /// Whether `item` marks a restore that is not complete. A client that may only submit sagas can write nothing but JSON,
 /// so it cannot make the others wait.
 #[doc(hidden)]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_client::Members;
+use quorate_kv::backup::RESTORE_UNKNOWN;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Code;
@@ -38,13 +39,11 @@ impl Survey {
     /// Asks the leader and its followers whether they are ready, as `/readyz` does. A member is not if it makes no
     /// progress, or one of its services is not. [`Survey::verdict`] then requires a ready leader and a ready majority.
     ///
-    /// A member that has just started needs a moment to catch up, so the survey is first repeated for up to `max_wait`
-    /// while one is incomplete.
+    /// A member that has just started needs a moment to catch up, and a busy leader may give a partial answer. In these
+    /// cases the survey is first repeated for up to `max_wait`.
     pub async fn check_readiness(&mut self, cluster: &Cluster, max_wait: Duration) {
         let deadline = Instant::now() + max_wait;
-        while self.leader().and_then(|it| self.incomplete(it)).is_some()
-            && Instant::now() < deadline
-        {
+        while self.is_provisional() && Instant::now() < deadline {
             sleep(PAUSE).await;
             match Survey::take(cluster, max_wait).await {
                 Ok(later) => *self = later,
@@ -66,6 +65,12 @@ impl Survey {
             }
         }
         self.unready = asked.join_all().await.into_iter().flatten().collect();
+    }
+
+    /// Whether the verdict is a fault that usually ends within a moment.
+    fn is_provisional(&self) -> bool {
+        self.leader().and_then(|it| self.incomplete(it)).is_some()
+            || self.stalled().is_some_and(|why| why == RESTORE_UNKNOWN)
     }
 
     /// The first reason why the cluster does not work although a majority follows `leader`.

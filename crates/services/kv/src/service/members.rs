@@ -1,7 +1,7 @@
 //! Membership changes over gRPC.
 
 use super::KvService;
-use crate::backup::{HALF_RESTORED, is_half_restored};
+use crate::backup::{HALF_RESTORED, RESTORE_UNKNOWN, is_half_restored};
 use crate::proto;
 use crate::spaces::in_minority;
 use crate::state::Map;
@@ -125,10 +125,11 @@ impl KvService {
             details.peer_states.insert(peer.0, state.to_string());
         }
         details.stalled = self.replica.node().stalled();
+        if status.leader == status.id {
+            let why = unfinished_restore(map);
+            details.stalled.extend(why.map(str::to_owned));
+        }
         if let Some(map) = map {
-            let is_unfinished = status.leader == status.id && is_half_restored(map);
-            let why = is_unfinished.then(|| HALF_RESTORED.to_owned());
-            details.stalled.extend(why);
             let joiners = self.replica.node().joiners().into_iter();
             let refused = joiners.filter_map(|it| Some((it.member.0, self.too_old(&it, map)?)));
             details.refused_joiners = refused.collect();
@@ -169,6 +170,14 @@ impl KvService {
     }
 }
 
+/// The leader's report on a restore; `None` only if `map` shows that none is unfinished.
+fn unfinished_restore(map: Option<&Map>) -> Option<&'static str> {
+    match map {
+        Some(map) => is_half_restored(map).then_some(HALF_RESTORED),
+        None => Some(RESTORE_UNKNOWN),
+    }
+}
+
 fn joiner(joiner: proto::Applicant) -> Result<Joiner, Status> {
     let incarnation = Incarnation::new(joiner.incarnation);
     Ok(Joiner {
@@ -181,4 +190,15 @@ fn joiner(joiner: proto::Applicant) -> Result<Joiner, Status> {
             certificate_name: joiner.certificate_name,
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_has_not_read_its_map_does_not_rule_out_a_restore() {
+        assert_eq!(unfinished_restore(Some(&Map::new())), None);
+        assert_eq!(unfinished_restore(None), Some(RESTORE_UNKNOWN));
+    }
 }
