@@ -26,6 +26,8 @@ pub enum Event {
     Removed(FoundingError),
     /// The data of the named service could not be restored, so it does not run on this member.
     ServiceLost(String),
+    /// The member is restored without the keys that its store for transactions had. Every restore reports this.
+    TransactionKeysLost,
     /// The member has shut down gracefully.
     Stopped(NodeId),
     /// A second signal has interrupted the graceful shutdown.
@@ -50,6 +52,10 @@ impl fmt::Display for Event {
                 f,
                 "the {name} are lost on this member, which takes no part in them until it is removed and added again \
                  with an empty data directory, which only Raft allows"
+            ),
+            Event::TransactionKeysLost => f.write_str(
+                "not restored: this member's store for transactions. No other member has its keys, so any that it had \
+                 are lost",
             ),
             Event::Stopped(member) => write!(f, "member {} has stopped", member.0),
             Event::Aborted(member) => write!(f, "member {} stops at once", member.0),

@@ -303,12 +303,13 @@ impl Server {
     /// Connects to the other members. This also completes a restore.
     pub(crate) fn connect(&self) {
         self.node().connect();
-        let lost = BUILT_IN
-            .iter()
-            .filter(|one| self.node().has_lost(one.group));
-        for service in lost.filter(|_| self.is_restoring) {
+        if !self.is_restoring {
+            return;
+        }
+        for service in BUILT_IN.iter().filter(|it| self.node().has_lost(it.group)) {
             (self.report)(Event::ServiceLost(service.name.to_owned()));
         }
+        (self.report)(Event::TransactionKeysLost);
     }
 
     /// Closes the data directory without serving clients. After [`Start::Restore`] the directory is then complete.

@@ -62,9 +62,6 @@ impl Member {
         let consensus = member.consensus();
         let restored = runtime.block_on(restore(member));
         restored.map_err(|error| failure(error, consensus))?;
-        eprintln!(
-            "quorate: not restored: this member's store for transactions. No other member has its keys, so any that it had are lost"
-        );
         let restored = writeln!(
             io::stdout(),
             "member {} of cluster {} is restored: start it with quorate node --config {}",
