@@ -1,5 +1,6 @@
 //! The services that every member runs. Each is one group, and one row of [`BUILT_IN`].
 
+use std::cell::OnceCell;
 use std::path::PathBuf;
 
 use axum::Router;
@@ -15,6 +16,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::data::{DataTable, InViews, KeyValueStore};
+use crate::transaction_views::TransactionViews;
 use crate::{Config, Error, Metrics, Service, access};
 
 /// The group of the key-value store. Its log also decides the members of the cluster.
@@ -38,13 +40,27 @@ const TRANSACTION_REASONS: GroupId = GroupId(6);
 pub(crate) const KV_NAME: &str = "key-value store";
 pub(crate) const AVAILABLE_NAME: &str = "AP key spaces";
 
+/// The parts that the built-in services share while they start.
+pub(crate) struct Starting<'s> {
+    /// For the service that reports the member's status.
+    table: &'s DataTable,
+    registers: OnceCell<Registers>,
+}
+
+/// Starts all services of [`BUILT_IN`], in its order.
+pub(crate) fn start_all(kv: &Replica<Map>, table: &DataTable) -> Result<Vec<Service>, Error> {
+    let registers = OnceCell::new();
+    let starting = Starting { table, registers };
+    let start = |one: &BuiltIn| (one.start)(one.name, kv, &starting);
+    BUILT_IN.iter().map(start).collect()
+}
+
 /// A service that every member runs.
 pub(crate) struct BuiltIn {
     pub(crate) group: GroupId,
     pub(crate) name: &'static str,
-    /// Starts the service with the given name. The replica leads to the node, and decides the members. The table is
-    /// for the service that reports the member's status.
-    pub(crate) start: fn(&str, &Replica<Map>, &DataTable) -> Result<Service, Error>,
+    /// Starts the service with the given name. The replica leads to the node, and decides the members.
+    start: fn(&str, &Replica<Map>, &Starting<'_>) -> Result<Service, Error>,
     /// Runs a member's event logs through the group's machine again.
     pub(crate) replay: fn(&Config, &[PathBuf]) -> Result<ReplayReport, Divergence>,
 }
@@ -53,7 +69,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: KV,
         name: KV_NAME,
-        start: |name, kv, table| crate::spaces::add_to(key_value_store(name, kv), kv, table),
+        start: |name, kv, it| crate::spaces::add_to(key_value_store(name, kv), kv, it.table),
         replay: |config, logs| {
             config
                 .consensus
@@ -63,7 +79,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: REGISTERS,
         name: "registers",
-        start: |name, kv, _| registers(name, kv),
+        start: registers,
         replay: |config, logs| {
             let machine = quorate_register::member_config(config.node.id, config.founders());
             replay::<quorate_register::Member>(&machine, logs)
@@ -81,7 +97,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
     BuiltIn {
         group: TRANSACTIONS,
         name: "transactions",
-        start: |name, kv, _| transactions(name, kv),
+        start: transactions,
         replay: |config, logs| {
             replay::<quorate_transactions::Member>(&config.transactions_machine(), logs)
         },
@@ -140,9 +156,9 @@ async fn log_metrics(kv: Replica<Map>, mut metrics: Metrics) -> Metrics {
     metrics
 }
 
-fn registers(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
+fn registers(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Result<Service, Error> {
     let registers = Registers::start(kv.node(), REGISTERS).map_err(Error::service(name))?;
-    let watched = registers.clone();
+    let watched = starting.registers.get_or_init(|| registers.clone()).clone();
     Ok(Service::new(name)
         .data(name, InViews(registers.clone(), Backup::BuiltIn))
         .grpc(RegisterService::new(registers.clone()).into_server())
@@ -169,7 +185,7 @@ fn feed(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
         .stops_with(async move { feed.stopped().await }))
 }
 
-fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
+fn transactions(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Result<Service, Error> {
     let node = kv.node();
     let started = Store::open(node, TRANSACTION_STORE)
         .map_err(Error::service(name))
@@ -187,8 +203,10 @@ fn transactions(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
         started => started?,
     };
     let watched = transactions.clone();
+    let registers = starting.registers.get().expect("the registers start first");
+    let views = TransactionViews::start(transactions.clone(), registers, kv);
     Ok(Service::new(name)
-        .data(name, InViews(transactions.clone(), Backup::LeftOut))
+        .data(name, InViews(views, Backup::LeftOut))
         .grpc(TransactionsService::new(transactions.clone(), store.clone()).into_server())
         .descriptors(quorate_transactions::proto::FILE_DESCRIPTOR_SET)
         .policy(access::transactions())

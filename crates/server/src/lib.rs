@@ -50,6 +50,7 @@ mod run;
 mod server;
 mod service;
 mod spaces;
+mod transaction_views;
 
 pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};
 pub use config::Config;

@@ -12,7 +12,7 @@ use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
 use tokio::net::TcpListener;
 
-use crate::built_in::{BUILT_IN, KV, KV_NAME};
+use crate::built_in::{self, BUILT_IN, KV, KV_NAME};
 use crate::data::{AddedMachine, DataTable};
 use crate::{Config, Error, Event, Service, access};
 
@@ -180,8 +180,7 @@ impl Server {
         let kv = kv.map_err(Error::replica(KV_NAME))?;
         let data = DataTable::new(access.clone());
         data.guard_restores(&node);
-        let services = BUILT_IN.iter().map(|one| (one.start)(one.name, &kv, &data));
-        let mut services: Vec<_> = services.collect::<Result<_, _>>()?;
+        let mut services = built_in::start_all(&kv, &data)?;
         services.push(crate::data::service(data.clone(), node.clone()));
         match &access {
             Some(access) => services.push(access::upkeep(access.clone())),

@@ -30,6 +30,8 @@ pub enum Progress {
     Unreachable(u32),
     /// The change is forced, and loses the data that is described.
     Discarding(String),
+    /// A majority has lost its stores for transactions, so this change stops transactions on the other members too.
+    StoppingTransactions,
     /// The change has begun, and continues even if the caller stops waiting. These members vote until it ends.
     UnderWay(Vec<u32>),
 }
@@ -75,6 +77,12 @@ pub enum ChangeError {
          remove or replace member {0} first"
     )]
     WouldStopTransactions(u32),
+    /// This member does not answer, and transactions need it for their majority, because others have lost their stores.
+    #[error(
+        "member {0} does not answer, and the change could stop transactions for good, because another member has lost \
+         its store for transactions: start member {0} first, or replace it"
+    )]
+    NeededByTransactions(u32),
     /// The consensus protocol of the cluster has fixed members.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
@@ -116,6 +124,12 @@ impl MembershipChange {
         if let Some(member) = survey.blocks_transactions(&self.remove) {
             return Err(ChangeError::WouldStopTransactions(member));
         }
+        let needed = survey.needed_by_transactions(&self.remove);
+        // A dead member must remain replaceable while a second one is down.
+        let is_repair = self.force && self.remove.iter().any(|id| !survey.answers(*id));
+        if let Some(member) = needed.filter(|_| !is_repair) {
+            return Err(ChangeError::NeededByTransactions(member));
+        }
         // A member that has just started needs a moment to catch up.
         let deadline = Instant::now() + timeout;
         while !survey.last_copies(&self.remove).is_empty() && Instant::now() + PAUSE < deadline {
@@ -132,6 +146,9 @@ impl MembershipChange {
         let leaving = Leaving::new(&self.remove, &survey, cluster).await?;
         let last_copies = survey.last_copies(&self.remove);
         self.hand_over(&leaving, last_copies, &report).await?;
+        if survey.has_majority_lost_stores() {
+            report(Progress::StoppingTransactions);
+        }
         tokio::select! {
             voters = self.ask_leader(&client, add, &report) => voters,
             never = leaving.remind() => match never {},

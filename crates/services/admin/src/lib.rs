@@ -13,6 +13,13 @@ mod survey;
 pub use change::{ChangeError, MembershipChange, Progress};
 pub use survey::{MemberStatus, STATUS_TIMEOUT, Survey};
 
+/// The reason that a member gives among its stalled work if its transactions have not settled in the latest view. The
+/// status shows it as a warning, as it shows the lost stores that cause it.
+#[doc(hidden)]
+pub const TRANSACTIONS_LACK_MAJORITY: &str = "transactions have not reached a majority since the last membership change, \
+    and may not run: start all members. If that does not help, too many stores for transactions are lost, and only a \
+    new cluster ends this";
+
 use quorate_kv::{Credentials, Tls, Token};
 
 /// The generated service, client and messages of `records.proto`.

@@ -130,6 +130,9 @@ fn report(progress: Progress) {
             list(&voters)
         ),
         Progress::Discarding(data) => eprintln!("quorate: discarded because of --force: {data}"),
+        Progress::StoppingTransactions => eprintln!(
+            "quorate: a majority has lost its stores for transactions, so no member runs transactions after this change. Only a new cluster ends this"
+        ),
         _ => {}
     }
 }

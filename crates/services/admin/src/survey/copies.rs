@@ -7,7 +7,7 @@ use quorate::{Comparison, NodeId, Unsupported};
 use quorate_client::{Backup, DataStatus, StatusDetails};
 
 use super::{MemberStatus, Survey};
-use crate::TRANSACTIONS;
+use crate::{TRANSACTIONS, TRANSACTIONS_LACK_MAJORITY};
 
 /// A clock that differs from the others by more than this is reported.
 const CLOCK_OFFSET_MAX_MS: u64 = 10_000;
@@ -140,12 +140,36 @@ impl Survey {
             .find(|id| is_harmful && !leaving.contains(id))
     }
 
+    /// Returns a member that stays and does not answer, if transactions lack a majority without it because others have
+    /// lost their stores. A change could then end before they have entered its view, and the next one would stop them.
+    pub(crate) fn needed_by_transactions(&self, leaving: &BTreeSet<u32>) -> Option<u32> {
+        let answering = self.answering_members();
+        let intact = answering.values().filter(|it| !it.lacks(TRANSACTIONS));
+        let intact = intact.count();
+        let is_at_risk = intact < answering.len() && intact < self.needed();
+        let mut staying = self.voters()?.iter().filter(|id| !leaving.contains(id));
+        let silent = staying.find(|id| !answering.contains_key(id)).copied();
+        silent.filter(|_| is_at_risk && !self.has_majority_lost_stores())
+    }
+
+    /// Whether a majority has lost its stores for transactions. Transactions then cannot enter another view.
+    pub(crate) fn has_majority_lost_stores(&self) -> bool {
+        let members = self.answering_members().into_values();
+        members.filter(|seen| seen.lacks(TRANSACTIONS)).count() >= self.needed()
+    }
+
     /// The differences between members that do not keep the cluster from working: access rules, clocks, and data that a
     /// member does not keep at all.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.different_rules());
         warnings.extend(self.wrong_clocks());
         warnings.extend(self.absent_data());
+        let mut stalled = self.stalled_work();
+        warnings.extend(
+            stalled
+                .find(|why| *why == TRANSACTIONS_LACK_MAJORITY)
+                .cloned(),
+        );
         warnings
     }
 
@@ -161,6 +185,9 @@ impl Survey {
                         .is_err();
                 let way_out = match is_fixed {
                     true => "the members are fixed, so only a new cluster ends this",
+                    false if self.has_majority_lost_stores() => {
+                        "a majority has lost its stores, so only a new cluster ends this"
+                    }
                     false => "remove it, and add it again with an empty data directory",
                 };
                 warnings.push(match *name {
@@ -310,6 +337,34 @@ mod tests {
         // Transactions have no majority anyway, and the other services need the repair.
         survey.members[2].answer = Err("stopped".to_owned());
         assert_eq!(survey.blocks_transactions(&[3].into()), None);
+    }
+
+    #[test]
+    fn transactions_without_a_majority_are_a_warning_that_recommends_a_new_cluster() {
+        let mut survey = with_data(|_, _| {});
+        for seen in &mut survey.members {
+            seen.details.stalled = vec![TRANSACTIONS_LACK_MAJORITY.to_owned()];
+        }
+        assert!(survey.verdict().is_ok());
+        assert_eq!(survey.warnings(), [TRANSACTIONS_LACK_MAJORITY]);
+        for seen in &mut survey.members[..2] {
+            seen.details.data.remove(1);
+        }
+        let warnings = survey.warnings();
+        assert!(warnings[0].contains("only a new cluster"), "{warnings:?}");
+    }
+
+    #[test]
+    fn a_change_waits_for_a_silent_member_that_transactions_need() {
+        let mut survey = with_data(|_, _| {});
+        for seen in &mut survey.members {
+            seen.details.voters = vec![1, 2, 3];
+        }
+        survey.members[2].answer = Err("stopped".to_owned());
+        assert_eq!(survey.needed_by_transactions(&[].into()), None);
+        survey.members[0].details.data.remove(1);
+        assert_eq!(survey.needed_by_transactions(&[].into()), Some(3));
+        assert_eq!(survey.needed_by_transactions(&[3].into()), None);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use super::{MemberStatus, Survey};
-use crate::Cluster;
+use crate::{Cluster, TRANSACTIONS_LACK_MAJORITY};
 
 /// The pause before a member that is not ready is asked again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -83,11 +83,16 @@ impl Survey {
 
     /// The first reason why a member cannot do some of its work, such as running sagas.
     pub fn stalled(&self) -> Option<String> {
-        let members = self.members.iter().filter(|seen| seen.answer.is_ok());
-        members
-            .flat_map(|seen| &seen.details.stalled)
-            .next()
+        let mut reasons = self.stalled_work();
+        reasons
+            .find(|why| *why != TRANSACTIONS_LACK_MAJORITY)
             .cloned()
+    }
+
+    /// All reasons that the members give for work that they cannot do.
+    pub(super) fn stalled_work(&self) -> impl Iterator<Item = &String> {
+        let members = self.members.iter().filter(|seen| seen.answer.is_ok());
+        members.flat_map(|seen| &seen.details.stalled)
     }
 
     /// The reason why the node that asks to become member `id` cannot be added.
