@@ -4,6 +4,7 @@ use super::{Check, Deployment, Reading};
 use crate::wait::DEADLINE;
 use std::fs::File;
 use std::io::{Read, Seek};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -178,5 +179,7 @@ impl<D: Deployment> Operator for D {}
 
 fn shell_line(command: &Command) -> String {
     let arguments = command.get_args().map(|word| word.to_string_lossy());
-    format!("quorate {}", Vec::from_iter(arguments).join(" "))
+    let program = Path::new(command.get_program()).file_name();
+    let program = program.unwrap_or_default().display();
+    format!("{program} {}", Vec::from_iter(arguments).join(" "))
 }

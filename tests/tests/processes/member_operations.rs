@@ -1,12 +1,13 @@
 //! The [operations test](quorate_tests::operations) of a cluster of members.
 //!
-//! Five tests play fixed rounds. Another plays every procedure in a drawn order, on a new cluster for each seed, for as
+//! Some tests play fixed rounds. Another plays every procedure in a drawn order, on a new cluster for each seed, for as
 //! long as it is asked to:
 //!
 //! ```text
 //! QUORATE_TEST_MINUTES=30 cargo test -p quorate-cli --test processes member_operations::drawn -- --ignored --nocapture
 //! ```
 
+mod application;
 mod backups;
 mod coverage;
 mod data;
@@ -24,8 +25,8 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use coverage::{Coverage, Outcome};
-use data::{Data, Records};
-use machines::Machines;
+use data::{Data, LOST_STORE, Records};
+use machines::{Machines, Program};
 use participant::Participant;
 use procedures::Procedure;
 
@@ -50,6 +51,8 @@ struct Members {
     records: Records,
     /// The circumstance that has begun and not ended.
     circumstance: Circumstance,
+    /// Whether the circumstance lasts even if the operator waits for long, because the procedure must succeed in spite of it.
+    is_circumstance_held: bool,
     /// The member that the circumstance has stopped or paused.
     absent: Option<usize>,
     /// Whether the cluster was founded without that member, which must then be restored.
@@ -62,7 +65,7 @@ struct Members {
 
 impl Members {
     /// Founds a cluster of three members, and defines its key spaces.
-    fn found(seed: u64, consensus: &'static str, coverage: Coverage) -> Self {
+    fn found(seed: u64, consensus: &'static str, program: Program, coverage: Coverage) -> Self {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
         let participant = Participant::start(&runtime);
@@ -70,10 +73,11 @@ impl Members {
             script: Script::new(seed),
             records: Records::default(),
             circumstance: Circumstance::Calm,
+            is_circumstance_held: false,
             absent: None,
             is_left_out: false,
             coverage,
-            machines: Machines::new(consensus, participant.url()),
+            machines: Machines::new(consensus, program, participant.url()),
             participant,
             runtime,
         };
@@ -84,8 +88,9 @@ impl Members {
 
     /// Starts all members that are not absent on empty directories, and waits until they have founded a cluster.
     fn start_new_cluster(&mut self) {
+        let (program, consensus) = (self.machines.program, self.machines.consensus);
         self.script
-            .note(&format!("a new cluster with {}", self.machines.consensus));
+            .note(&format!("a new cluster of {program:?} with {consensus}"));
         self.is_left_out = self.absent.is_some();
         let absent = self.absent.map(|id| format!("--found-without {id}"));
         for id in self.machines.members() {
@@ -152,22 +157,20 @@ impl Members {
     }
 
     /// Whether the status says that the cluster works, with all members that are not absent.
-    fn works(&self) -> Result<(), String> {
+    fn works(&self) -> Result<Value, String> {
         let summary = self.summary()?;
         // The verdict continues after these words if a member does not follow the leader yet.
         let verdict = summary["verdict"].as_str().unwrap();
-        // `member restore` has named this loss already.
-        let is_known = |warning: &Value| {
-            warning
-                .to_string()
-                .contains("lost its store for transactions")
-        };
+        let is_known = |warning: &Value| self.records.expects(warning.as_str().unwrap());
         let works = summary["works"] == true
             && verdict.ends_with("members answer")
             && summary["warnings"].as_array().unwrap().iter().all(is_known)
             && summary["members"] == self.machines.members().len()
             && summary["answering"] == self.running().len();
-        works.then_some(()).ok_or(summary.to_string())
+        match works {
+            true => Ok(summary),
+            false => Err(summary.to_string()),
+        }
     }
 
     fn wait_until_it_works(&mut self) {
@@ -221,6 +224,9 @@ impl Deployment for Members {
     }
 
     fn end(&mut self) {
+        if self.is_circumstance_held {
+            return;
+        }
         let ended = std::mem::replace(&mut self.circumstance, Circumstance::Calm);
         match (ended, self.absent.take()) {
             (Circumstance::MemberIsDown, Some(id)) => {
@@ -251,8 +257,11 @@ impl Deployment for Members {
         if let Some(id) = self.absent {
             return Err(format!("member {id} is absent"));
         }
-        self.works()?;
+        let warnings = self.works()?["warnings"].to_string();
         self.records.status_is_green();
+        self.records.named_as_lost = self.machines.members();
+        let is_named = |id: &usize| warnings.contains(&format!("member {id} {LOST_STORE}"));
+        self.records.named_as_lost.retain(is_named);
         Ok(())
     }
 
@@ -282,8 +291,8 @@ impl Deployment for Members {
 }
 
 /// The mutants in `tests/operations/mutants` name the tests that call this, and are found in the first round.
-fn play_fixed(consensus: &'static str, rounds: &[(Procedure, Circumstance)]) {
-    let mut members = Members::found(1, consensus, Coverage::default());
+fn play_fixed(consensus: &'static str, program: Program, rounds: &[(Procedure, Circumstance)]) {
+    let mut members = Members::found(1, consensus, program, Coverage::default());
     for (procedure, circumstance) in rounds {
         members.play(*procedure, *circumstance);
     }
@@ -291,56 +300,66 @@ fn play_fixed(consensus: &'static str, rounds: &[(Procedure, Circumstance)]) {
 }
 
 #[test]
-#[ignore = "takes a minute or two"]
 fn fixed_renewal_of_all_disks() {
     play_fixed(
         "zab",
+        Program::Quorate,
         &[(Procedure::RenewDisks, Circumstance::LinksAreSlow)],
     );
 }
 
 #[test]
-#[ignore = "takes a minute or two"]
 fn fixed_restore_in_place_and_new_token() {
     let restore = (Procedure::RestoreInPlace, Circumstance::MemberIsDown);
     play_fixed(
         "multi-paxos",
+        Program::Quorate,
         &[restore, (Procedure::ReplaceToken, Circumstance::Calm)],
     );
 }
 
 #[test]
-#[ignore = "takes a minute or two"]
 fn fixed_switch_of_the_protocol() {
     play_fixed(
         "raft",
+        Program::Application,
         &[(Procedure::SwitchProtocol, Circumstance::Interrupted)],
     );
 }
 
 #[test]
-#[ignore = "takes a minute or two"]
 fn fixed_repair_and_replacement() {
     let replace = (Procedure::ReplaceMember, Circumstance::MemberIsDown);
     play_fixed(
         "raft",
+        Program::Quorate,
         &[(Procedure::RepairCopy, Circumstance::Calm), replace],
     );
 }
 
 /// Restored members take no part in transactions, so that group lacks a majority in the view of the replacement.
 #[test]
-#[ignore = "takes a minute or two"]
 fn fixed_restores_after_a_replacement() {
     let procedures = [
         Procedure::ReplaceMember,
         Procedure::RenewDisks,
         Procedure::MoveMember,
     ];
-    play_fixed("raft", &procedures.map(|one| (one, Circumstance::Calm)));
+    let rounds = procedures.map(|one| (one, Circumstance::Calm));
+    play_fixed("raft", Program::Application, &rounds);
 }
 
-/// A seed determines the protocol and the circumstance, so that any 15 consecutive seeds cover all combinations.
+/// The renewal leaves transactions without a majority for good, so a leader that still runs them must not wait for them.
+#[test]
+fn fixed_addition_after_a_renewal() {
+    let rounds = [
+        (Procedure::RenewDisks, Circumstance::Calm),
+        (Procedure::AddMember, Circumstance::Calm),
+    ];
+    play_fixed("raft", Program::Quorate, &rounds);
+}
+
+/// A seed determines the program, the protocol and the circumstance, so that any 30 consecutive seeds cover all combinations.
 #[test]
 #[ignore = "takes minutes"]
 fn drawn_rounds_keep_every_promise() {
@@ -350,8 +369,9 @@ fn drawn_rounds_keep_every_promise() {
     let is_over = || !chance::duration().is_zero() && begun.elapsed() >= chance::duration();
     for seed in (0..).map(|step| first.wrapping_add(step)) {
         let consensus = PROTOCOLS[(seed % 3) as usize];
-        let circumstance = Members::CIRCUMSTANCES[(seed / 3 % 5) as usize];
-        let mut members = Members::found(seed, consensus, coverage);
+        let circumstance = Members::CIRCUMSTANCES[(seed % 5) as usize];
+        let program = [Program::Quorate, Program::Application][(seed % 2) as usize];
+        let mut members = Members::found(seed, consensus, program, coverage);
         // The switch comes last, so that all other procedures meet the seed's protocol.
         let mut left = Vec::from(procedures::ALL);
         left.retain(|it| *it != Procedure::SwitchProtocol);

@@ -50,9 +50,14 @@ impl Members {
 
     /// Undoes the mistakes of clients with `command`, which is `backup` or `kv snapshot`.
     pub(super) fn restore_in_place(&mut self, command: &str) {
+        // The manual promises all of this without an absent member. Its return would let the others purge their deletions.
+        self.is_circumstance_held = true;
         let saved = self.save(command);
         let mut restored = vec![Data::Keys, Data::CpSpace];
-        restored.extend(data::AP.iter().filter(|_| command == "backup"));
+        if command == "backup" {
+            restored.extend(data::AP);
+            restored.push(Data::UserMachine);
+        }
         let before = self.records.expected.clone();
 
         // Two AP spaces get only a deletion, which an export of the cluster does not show.
@@ -63,6 +68,7 @@ impl Members {
         for data in [Data::Keys, space, Data::Registers, Data::Messages] {
             self.write(data);
         }
+        self.write(Data::UserMachine);
 
         self.records.is_changing = true;
         self.release_lock();
@@ -71,11 +77,12 @@ impl Members {
         let output = self.operate(&format!("{command} restore saved --replace"));
         self.admit_losses([&saved, &output], true);
         for data in restored {
-            self.records.of(data).clone_from(&before[&data]);
+            *self.records.of(data) = before.get(&data).cloned().unwrap_or_default();
             self.records.may_lag(&absent, data);
             self.coverage.record(data, Outcome::Restored);
         }
         self.check_restored(&output, &running);
+        self.is_circumstance_held = false;
     }
 
     pub(super) fn move_to_new_cluster(&mut self, consensus: &'static str) {
@@ -100,7 +107,13 @@ impl Members {
         self.stop(survivor);
         let line = format!("backup save saved --config n{survivor}.toml");
         let saved = match earlier {
-            None => self.operate(&line),
+            None => {
+                let saved = self.operate(&line);
+                // `quorate` cannot read a user's state machine from a directory.
+                self.expect_admission(&saved, Data::UserMachine, "a program has added");
+                self.records.of(Data::UserMachine).clear();
+                saved
+            }
             Some(earlier) => {
                 self.expect_refusal(&line, &format!("{consensus} does not support"));
                 earlier
@@ -123,6 +136,8 @@ impl Members {
         let members = self.machines.members();
         members.iter().for_each(|id| self.lose_disk(*id));
         self.records.without_store.clear();
+        self.records.named_as_lost.clear();
+        self.records.are_transactions_stopped = false;
         self.machines.consensus = consensus;
         self.start_new_cluster();
 
@@ -135,6 +150,8 @@ impl Members {
         }
         for data in data::ALL {
             self.records.may_lag(&absent, data);
+        }
+        for data in self.records.kinds() {
             self.coverage.record(data, Outcome::Restored);
         }
         self.records.may_lag(&members, Data::Messages);

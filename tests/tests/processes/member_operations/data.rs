@@ -4,21 +4,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::time::Duration;
 
-use quorate::NodeId;
+use quorate::{NodeId, majority};
+use quorate_admin::TRANSACTIONS_LACK_MAJORITY;
 use quorate_coordination::{Hold, Observer, Session, saga};
 use quorate_kv::{Client, Credentials, Level, Token};
 use quorate_saga::{End, Next};
 use quorate_tests::operations::{Check, Deployment, Operator, Reading};
 
-use super::Members;
-use super::machines::OPERATOR_TOKEN;
+use super::machines::{OPERATOR_TOKEN, Program};
 use super::participant::WITNESS;
+use super::{Members, application};
 
 /// The timeout of a read. One that fails is an answer that says so.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The timeout of a write. It is long, because a write that is given up could take effect after later ones.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+
 const LOCK: &str = "held";
 const LOCK_TTL: Duration = Duration::from_secs(120);
+
+/// The words with which the status names a member whose store for transactions is lost.
+pub(super) const LOST_STORE: &str = "lost its store for transactions";
 
 /// The states of a saga before and after the participant has released it.
 const HALF_DONE: &str = "half done";
@@ -39,9 +46,11 @@ pub(super) enum Data {
     Sagas,
     /// A lock with its lease and its fencing token.
     Locks,
+    /// The state machine of [`Program::Application`].
+    UserMachine,
 }
 
-pub(super) const ALL: [Data; 11] = [
+pub(super) const ALL: [Data; 12] = [
     Data::Keys,
     Data::CpSpace,
     Data::ExpiringKeys,
@@ -53,6 +62,7 @@ pub(super) const ALL: [Data; 11] = [
     Data::Transactions,
     Data::Sagas,
     Data::Locks,
+    Data::UserMachine,
 ];
 
 pub(super) const AP: [Data; 3] = [Data::ApLastWriter, Data::ApMergeFields, Data::ApSiblings];
@@ -65,6 +75,7 @@ impl Data {
             Data::Registers => "registers",
             Data::Messages => "feed",
             Data::Transactions => "transactions",
+            Data::UserMachine => application::NAME,
             _ => "key-value store",
         }
     }
@@ -93,6 +104,10 @@ pub(super) struct Records {
     pub(super) is_changing: bool,
     /// The members that take no part in transactions, because they were restored.
     pub(super) without_store: BTreeSet<usize>,
+    /// Those of them that the latest green status has named. The others have continued with an empty store.
+    pub(super) named_as_lost: Vec<usize>,
+    /// Whether a membership change has left transactions without a majority, as the manual admits.
+    pub(super) are_transactions_stopped: bool,
     /// The members that may give an older answer for some data, until they have given the present one.
     lagging: BTreeSet<(usize, Data)>,
     /// The members that have stopped since the status was last green.
@@ -112,6 +127,12 @@ impl Records {
     pub(super) fn kinds(&self) -> Vec<Data> {
         let filled = self.expected.iter().filter(|(_, map)| !map.is_empty());
         filled.map(|(data, _)| *data).collect()
+    }
+
+    /// Whether a warning of the status follows from the loss of stores for transactions, which `member restore` has named.
+    pub(super) fn expects(&self, warning: &str) -> bool {
+        let is_consequence = warning.contains(LOST_STORE) || warning == TRANSACTIONS_LACK_MAJORITY;
+        is_consequence && (self.are_transactions_stopped || !self.without_store.is_empty())
     }
 
     pub(super) fn may_lag(&mut self, ids: &[usize], data: Data) {
@@ -181,7 +202,13 @@ impl Members {
 
     /// Runs a client's command until it succeeds.
     pub(super) fn request(&mut self, line: &str) {
-        self.wait_for(|this| this.quorate(&format!("{line} --timeout 60")));
+        let line = format!("{line} --timeout {}", WRITE_TIMEOUT.as_secs());
+        self.wait_for(|this| this.quorate(&line));
+    }
+
+    /// Whether the members' program has this kind of data.
+    fn keeps(&self, data: Data) -> bool {
+        data != Data::UserMachine || self.machines.program == Program::Application
     }
 
     /// Defines the key spaces, and checks that [`ALL`] covers the members' own table of data.
@@ -191,7 +218,8 @@ impl Members {
         let member: serde_json::Value = serde_json::from_str(member.unwrap()).unwrap();
         let listed = member["data"].as_array().unwrap().iter();
         let listed = BTreeSet::from_iter(listed.map(|it| it["name"].as_str().unwrap()));
-        assert_eq!(listed, ALL.map(Data::service).into());
+        let kept = ALL.into_iter().filter(|data| self.keeps(*data));
+        assert_eq!(listed, kept.map(Data::service).collect());
 
         for space in [
             "CpSpace/ --kind cp --quorum majority",
@@ -218,6 +246,9 @@ impl Members {
     }
 
     pub(super) fn write_data(&mut self, data: Data) {
+        if !self.keeps(data) {
+            return;
+        }
         self.change(data, |this, id| {
             let number = this.records.number;
             let name = format!("{number:04}");
@@ -236,6 +267,7 @@ impl Members {
                     this.records.of(data).insert(name, HALF_DONE.to_owned());
                 }
                 Data::Locks => this.take_lock(),
+                Data::UserMachine => this.change_inventory(id, &name),
                 _ => {
                     this.put(data, id, &name);
                     this.put(data, id, "overwritten");
@@ -297,11 +329,32 @@ impl Members {
         self.request(&format!("kv delete --endpoints {at} {level} {key}"));
     }
 
+    /// Adds the key `name` to the user's state machine, and deletes the oldest one of more than two.
+    fn change_inventory(&mut self, id: usize, name: &str) {
+        let expected = self.records.of(Data::UserMachine);
+        expected.insert(name.to_owned(), name.to_owned());
+        let oldest = (expected.len() > 2).then(|| expected.pop_first().unwrap().0);
+        let at = self.machines.address(id);
+        for command in [format!("{name}={name}")].into_iter().chain(oldest) {
+            let request = format!("--data {command} {at}/{}", application::NAME);
+            self.script
+                .step(&format!("curl --http2-prior-knowledge {request}"));
+            self.wait_for(|this| {
+                let applied = application::request(&at, Some(&command), WRITE_TIMEOUT);
+                this.runtime.block_on(applied).map_err(|it| it.to_string())
+            });
+        }
+    }
+
     /// The running members that take part in transactions.
     pub(super) fn transacting(&self) -> Vec<usize> {
         let mut ids = self.running();
-        ids.retain(|id| !self.records.without_store.contains(id));
+        ids.retain(|id| self.transacts(*id));
         ids
+    }
+
+    pub(super) fn transacts(&self, id: usize) -> bool {
+        !self.records.are_transactions_stopped && !self.records.without_store.contains(&id)
     }
 
     fn transact(&mut self, name: &str) {
@@ -311,7 +364,13 @@ impl Members {
             let expected = self.records.of(Data::Transactions);
             expected.insert(format!("{id}/{name}-{id}"), name.to_owned());
         }
-        let mode = self.script.pick(&["", "--non-blocking"]);
+        // Only a non-blocking transaction needs a majority.
+        let members = self.machines.members();
+        let intact = members.iter().filter(|id| self.transacts(**id)).count();
+        let mode = match intact >= majority(members.len()) {
+            true => self.script.pick(&["", "--non-blocking"]),
+            false => "",
+        };
         if !shares.is_empty() {
             self.request(&format!("txn run{shares} {mode}"));
         }
@@ -394,6 +453,12 @@ impl Members {
                     };
                     found.insert(name, state);
                 }
+            }
+            Data::UserMachine if !self.keeps(data) => {}
+            Data::UserMachine => {
+                let items = application::request(&at[0], None, READ_TIMEOUT).await?;
+                let items = items.lines().filter_map(|line| line.split_once('='));
+                found.extend(items.map(|(key, value)| (key.to_owned(), value.to_owned())));
             }
             Data::Locks => {
                 let holder = Observer::new(&store, LOCK).next().await?;

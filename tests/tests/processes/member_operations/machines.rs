@@ -6,18 +6,27 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_certificates::Authority;
-use quorate_tests::cluster::Cluster;
 use quorate_tests::operations::Script;
 use quorate_tests::process::{Process, free_addresses};
 use quorate_tests::throttle::Throttle;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use super::application;
+
 /// The token of the operator and of all clients.
 pub(super) const OPERATOR_TOKEN: &str = "operator-secret";
 
 /// The number of lines of a member's log that a failure shows.
 const LINES_SHOWN: usize = 40;
+
+/// The program that the members run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Program {
+    Quorate,
+    /// A user's program, which has a state machine of its own.
+    Application,
+}
 
 struct Machine {
     client: String,
@@ -35,6 +44,7 @@ pub(super) struct Machines {
     // Before the directory, so that the processes have ended when it is removed.
     all: BTreeMap<usize, Machine>,
     pub(super) consensus: &'static str,
+    pub(super) program: Program,
     participant: String,
     authority: Authority,
     /// The rate of all links; 0 for no limit.
@@ -45,11 +55,12 @@ pub(super) struct Machines {
 
 impl Machines {
     /// Three machines on which nothing runs yet.
-    pub(super) fn new(consensus: &'static str, participant: String) -> Self {
+    pub(super) fn new(consensus: &'static str, program: Program, participant: String) -> Self {
         let dir = TempDir::with_prefix("quorate-test-").unwrap();
         let mut this = Machines {
             all: BTreeMap::new(),
             consensus,
+            program,
             participant,
             authority: Authority::new(dir.path(), "ca"),
             kbit_per_second: 0,
@@ -123,9 +134,13 @@ impl Machines {
         Vec::from_iter(self.members().into_iter().map(|id| self.address(id)))
     }
 
-    /// `quorate` with the words of `line`, as the operator runs it.
+    /// `quorate` with the words of `line`, as the operator runs it. A member is started and restored with its own program.
     pub(super) fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(quorate_tests::binary::quorate());
+        let is_member = line.starts_with("node ") || line.starts_with("member restore ");
+        let mut command = match self.program {
+            Program::Application if is_member => application::command(),
+            _ => Command::new(quorate_tests::binary::quorate()),
+        };
         command.args(shlex::split(line).unwrap());
         command.env("QUORATE_ENDPOINTS", self.endpoints().join(","));
         command.env("QUORATE_AUTH_TOKEN", OPERATOR_TOKEN);
@@ -155,9 +170,10 @@ impl Machines {
         self.configure(id);
         let line = format!("node --config n{id}.toml {options}");
         script.step(&format!("quorate {line} &"));
-        let mut command = Cluster::quorate();
-        command.args(line.split_whitespace());
-        command.current_dir(self.dir.path());
+        let mut command = self.command(&line);
+        command.env("QUORATE_LOG", "info");
+        // The member's worker must use its own token.
+        command.env_remove("QUORATE_AUTH_TOKEN");
         let process = Process::start(&mut command, &self.path(&format!("n{id}.log")));
         let before = self.machine(id).process.replace(process);
         assert!(before.is_none(), "member {id} runs already");

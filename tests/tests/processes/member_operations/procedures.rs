@@ -1,5 +1,6 @@
 //! The procedures of `docs/operations`, step by step. Those with a backup are in [`super::backups`].
 
+use quorate::majority;
 use quorate_kv::Level;
 use quorate_kv::client::is_denied;
 use quorate_tests::operations::{Check, Deployment, Operator};
@@ -102,24 +103,26 @@ impl Members {
             Procedure::RestartAll => self.restart(&running),
             Procedure::RollingRestart => self.restart_in_turn(),
             Procedure::HandOver => self.hand_over(one),
-            Procedure::AddMember => self.add_member(),
+            Procedure::AddMember => {
+                self.lead_with_transactions();
+                self.add_member();
+            }
             Procedure::RemoveMember => {
                 if size == 3 {
                     self.add_member();
                 }
-                self.take_out(gone, None);
-                self.machines.discard(&self.script, gone);
+                let old = self.next_to_leave(gone);
+                self.take_out(old, None);
+                self.machines.discard(&self.script, old);
             }
             Procedure::ReplaceMember => {
                 let new = self.machines.add();
                 self.start_joining(new);
-                self.take_out(gone, Some(new));
-                self.machines.discard(&self.script, gone);
+                let old = self.next_to_leave(gone);
+                self.take_out(old, Some(new));
+                self.machines.discard(&self.script, old);
             }
-            Procedure::RejoinMember => {
-                self.take_out(one, None);
-                self.join(one);
-            }
+            Procedure::RejoinMember => self.rejoin(one),
             Procedure::RenewDisks => self.renew_disks(one),
             Procedure::MoveMember => self.move_member(gone),
             Procedure::RepairCopy => self.repair_copy(one),
@@ -184,6 +187,13 @@ impl Members {
         });
     }
 
+    /// If stores for transactions are lost, hands over to a member that has one. Only such a leader waits for transactions.
+    fn lead_with_transactions(&mut self) {
+        let (lost, mut ids) = (&self.records.named_as_lost, self.running());
+        ids.retain(|id| !lost.is_empty() && !lost.contains(id));
+        ids.first().inspect(|id| self.hand_over(**id));
+    }
+
     fn start_joining(&mut self, id: usize) {
         self.machines.set_aside(id, true);
         self.machines.start(&self.script, id, "--join");
@@ -196,11 +206,37 @@ impl Members {
 
     fn join(&mut self, id: usize) {
         self.start_joining(id);
-        self.change_members(&format!("member add {id}"), Some(id));
+        let size = self.machines.members().len();
+        self.change_members(&format!("member add {id}"), size, Some(id));
     }
 
-    /// Runs a change of the members, and checks its result at once.
-    fn change_members(&mut self, line: &str, new: Option<usize>) {
+    /// The manual has a member that has lost its store for transactions leave before any other that runs.
+    fn next_to_leave(&self, drawn: usize) -> usize {
+        let lost = self.records.named_as_lost.first();
+        *lost
+            .filter(|_| self.absent != Some(drawn))
+            .unwrap_or(&drawn)
+    }
+
+    fn rejoin(&mut self, drawn: usize) {
+        let id = self.next_to_leave(drawn);
+        if self.absent == Some(id) {
+            self.end();
+            self.wait_until_green();
+        }
+        // The directory still has the store that `--force` has given up.
+        if self.take_out(id, None) {
+            self.lose_disk(id);
+        }
+        self.join(id);
+    }
+
+    /// Runs a change of the members, and checks its result at once. `size` is the number of members before it.
+    fn change_members(&mut self, line: &str, size: usize, new: Option<usize>) {
+        let mut carriers = self.machines.members();
+        carriers.retain(|id| !self.records.without_store.contains(id));
+        let has_lost_stores = self.machines.members() != carriers;
+        self.records.are_transactions_stopped |= has_lost_stores && carriers.len() < majority(size);
         let output = self.operate(line);
         if let Some(id) = new {
             self.machines.set_aside(id, false);
@@ -222,20 +258,21 @@ impl Members {
         is_absent
     }
 
-    /// Removes a member, or replaces it with `new`. Its keys for transactions are moved if that is possible.
-    fn take_out(&mut self, old: usize, new: Option<usize>) {
+    /// Removes a member, or replaces it with `new`. Its keys for transactions are moved if that is possible. Returns
+    /// whether the change was forced.
+    fn take_out(&mut self, old: usize, new: Option<usize>) -> bool {
         let mut line = match new {
             Some(new) => format!("member replace {old} {new}"),
             None => format!("member remove {old}"),
         };
-        let is_gone = self.give_up(old);
+        let (is_gone, size) = (self.give_up(old), self.machines.members().len());
         self.machines.set_aside(old, true);
         let keys = self.records.take_store(old);
         if is_gone || !keys.is_empty() {
             self.expect_refusal(&line, "for transactions");
         }
         let heir = self.transacting().first().copied();
-        let mut is_forced = is_gone || self.records.without_store.contains(&old);
+        let mut is_forced = is_gone || !self.transacts(old);
         match heir.filter(|_| !is_gone) {
             _ if keys.is_empty() => {}
             Some(heir) => self.move_keys(keys, old, heir),
@@ -247,10 +284,11 @@ impl Members {
         if is_forced {
             line += " --force";
         }
-        self.change_members(&line, new);
+        self.change_members(&line, size, new);
         if !is_gone {
             self.expect_exit(old, None);
         }
+        is_forced
     }
 
     fn move_keys(&mut self, keys: data::Map, from: usize, to: usize) {

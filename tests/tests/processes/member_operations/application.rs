@@ -1,0 +1,121 @@
+//! A user's program on `quorate-server`, with a state machine of its own. The test program plays that part.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::future::poll_fn;
+use std::process::Command;
+use std::time::Duration;
+
+use axum::http::{Request, StatusCode};
+use axum::{Router, routing::get};
+use quorate::{GroupId, Index, NodeId, RequestError, StateMachine};
+use quorate_server::{Config, Right, Server, Service, Start};
+use tonic::body::Body;
+use tonic::client::GrpcService;
+use tonic::transport::Endpoint;
+
+use super::machines::OPERATOR_TOKEN;
+
+/// The name under which `cluster status` lists the state machine.
+pub(super) const NAME: &str = "inventory";
+
+/// A map. The command `KEY=VALUE` sets a key, `KEY` deletes it, and the empty command deletes all keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Inventory(BTreeMap<String, String>);
+
+impl Inventory {
+    fn items(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(key, value)| format!("{key}={value}"))
+    }
+}
+
+impl StateMachine for Inventory {
+    type Command = String;
+    type Query = ();
+    type Response = String;
+
+    fn apply(&mut self, _: Index, command: &String) -> String {
+        match command.split_once('=') {
+            Some((key, value)) => drop(self.0.insert(key.to_owned(), value.to_owned())),
+            None if command.is_empty() => self.0.clear(),
+            None => drop(self.0.remove(command)),
+        }
+        String::new()
+    }
+
+    fn query(&self, (): &()) -> String {
+        Vec::from_iter(self.items()).join("\n")
+    }
+
+    fn to_commands(&self) -> Option<Vec<String>> {
+        Some([String::new()].into_iter().chain(self.items()).collect())
+    }
+}
+
+/// The program, which takes the arguments of `quorate node` and `quorate member restore`.
+pub(super) fn command() -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    let test = "member_operations::application::member";
+    command.args([test, "--exact", "--ignored", "--nocapture", "--"]);
+    command
+}
+
+/// Applies `command` at the member with this address. Without one, returns a line `KEY=VALUE` for each key.
+pub(super) async fn request(
+    address: &str,
+    command: Option<&str>,
+    timeout: Duration,
+) -> Result<String, Box<dyn Error>> {
+    let request = Request::builder()
+        .method(if command.is_some() { "POST" } else { "GET" })
+        .uri(format!("/{NAME}"))
+        .header("authorization", format!("Bearer {OPERATOR_TOKEN}"))
+        .body(Body::new(command.unwrap_or_default().to_owned()))?;
+    // The client port speaks only HTTP/2, as a gRPC channel does.
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+    let mut channel = endpoint.timeout(timeout).connect().await?;
+    poll_fn(|context| channel.poll_ready(context)).await?;
+    let (head, body) = channel.call(request).await?.into_parts();
+    let body = axum::body::to_bytes(axum::body::Body::new(body), usize::MAX).await?;
+    let body = String::from_utf8(body.into())?;
+    match head.status.is_success() {
+        true => Ok(body),
+        false => Err(format!("{}: {body}", head.status).into()),
+    }
+}
+
+async fn run(config: &str, start: Start) -> Result<(), quorate_server::Error> {
+    let mut server = Server::open_with(Config::read(config)?, start.clone()).await?;
+    server.on_event(|event| eprintln!("{event}"));
+    let reader = server.replicate(GroupId(100), NAME, Inventory::default())?;
+    let writer = reader.clone();
+    let failed = |error: RequestError| (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+    let read = async move || reader.query(()).await.map_err(failed);
+    let write = async move |command: String| writer.apply(command).await.map_err(failed);
+    let routes = Router::new().route(&format!("/{NAME}"), get(read).post(write));
+    server.add(Service::new(NAME).http(routes).requires(Right::Admin));
+    match start {
+        Start::Restore => server.close().await,
+        _ => server.run().await,
+    }
+}
+
+/// The `main` of [`command`]. Returns at once in any other process.
+#[tokio::test]
+#[ignore = "a process of other tests"]
+async fn member() -> Result<(), quorate_server::Error> {
+    let words = Vec::from_iter(std::env::args().skip_while(|word| word != "--").skip(1));
+    let (config, start) = match Vec::from_iter(words.iter().map(String::as_str))[..] {
+        ["node", "--config", config] => (config, Start::Normal),
+        ["node", "--config", config, "--join"] => (config, Start::Join),
+        ["node", "--config", config, "--found-without", id] => {
+            let absent = NodeId(id.parse().unwrap());
+            (config, Start::FoundWithout(vec![absent]))
+        }
+        ["member", "restore", "--config", config] => (config, Start::Restore),
+        _ => return Ok(()),
+    };
+    let log = tracing_subscriber::fmt().with_writer(std::io::stderr);
+    log.with_ansi(false).init();
+    run(config, start).await
+}
