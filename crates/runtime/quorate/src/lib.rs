@@ -64,8 +64,10 @@ pub use raft::{
 };
 pub use replica::{
     Change, ChangeError, Changes, ConsensusError, HandOverError, Lagged, LeadershipEvent,
-    LeadershipEvents, MembersChange, MembersListener, NotReady, Reads, Replica, RequestError,
-    SalvageError, StartError, Status, SubmitError, Tuning, Unsupported, WriteError,
+    LeadershipEvents, MembersChange, MembersListener, NotObservable, NotReady, Observer,
+    ObserverAccess, ObserverError, ObserverOptions, ObserverStartError, ObserverStatus, Reads,
+    Replica, RequestError, SalvageError, StartError, Status, SubmitError, Tuning, Unsupported,
+    WriteError,
 };
 #[cfg(feature = "check")]
 pub use scenario::{Answer, Answers, Callers, ReplicaScenario};

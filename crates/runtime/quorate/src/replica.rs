@@ -127,6 +127,7 @@ mod follow_replica;
 mod hand_over;
 mod leadership;
 mod members;
+mod observer;
 mod options;
 mod outputs;
 mod position;
@@ -147,6 +148,10 @@ pub use error::{
 pub use follow::MembersListener;
 pub use leadership::{LeadershipEvent, LeadershipEvents};
 pub use members::{ChangeError, MembersChange};
+pub use observer::{
+    NotObservable, Observer, ObserverAccess, ObserverError, ObserverOptions, ObserverStartError,
+    ObserverStatus,
+};
 pub use options::{Reads, Tuning};
 pub use outputs::{Change, Changes, Status};
 pub use ready::NotReady;

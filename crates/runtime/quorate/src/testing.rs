@@ -49,7 +49,7 @@ mod process;
 pub use error::ClusterError;
 pub use group::Group;
 
-use crate::{Node, NodeId, NodeOptions};
+use crate::{GroupId, Node, NodeId, NodeOptions, ObserverOptions};
 use files::TempDir;
 use parking_lot::RwLock;
 use process::{Launch, Mode, Process};
@@ -334,6 +334,11 @@ impl<T> Cluster<T> {
     pub fn addresses(&self) -> BTreeMap<NodeId, String> {
         let own = |(id, member): (&NodeId, &Member<T>)| (*id, member.addresses[id].clone());
         self.members.iter().map(own).collect()
+    }
+
+    /// The options for an [`Observer`](crate::Observer) of `group`. Cuts do not affect its connections.
+    pub fn observer_options(&self, group: GroupId) -> ObserverOptions {
+        ObserverOptions::new(NAME, group, self.addresses())
     }
 
     /// Drops all messages between `a` and `b`, in both directions, until the link is healed. A cut outlasts restarts.

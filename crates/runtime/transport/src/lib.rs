@@ -60,6 +60,7 @@ mod identity;
 mod link;
 mod members;
 mod net;
+mod observe;
 mod pace;
 mod pieces;
 mod protocols;
@@ -83,6 +84,8 @@ pub use identity::{
 pub use link::PeerStats;
 pub use members::{Keep, Membership, MembershipStatus, ReadmitError};
 pub use net::{channel_to_peer, incoming, incoming_peers, serve, server, server_for_clients};
+#[doc(hidden)]
+pub use observe::{ObserveError, ObserverClient, ObserverFuture, ObserverService};
 pub use quorate_tls as tls;
 pub use quorate_wire::{
     Bytes, BytesMut, Malformed, Wire, decode_serde, encode_serde, wire_by_serde,

@@ -152,6 +152,14 @@ impl Peer for Acceptor {
         Ok(Response::new(members.introduction(theirs.member)))
     }
 
+    async fn observe(
+        &self,
+        request: Request<proto::ObserverRequest>,
+    ) -> Result<Response<proto::ObserverResponse>, Status> {
+        let response = crate::observe::serve(&self.0, request).await;
+        response.map(Response::new)
+    }
+
     type RecallStream = ReceiverStream<Result<proto::Recollection, Status>>;
 
     async fn recall(

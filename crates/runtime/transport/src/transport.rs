@@ -5,6 +5,7 @@ use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::{Identity, Incarnation, Joiner, Origin, Roster, RosterEntry};
 use crate::link::{DELAYED, Link, Links, PeerStats, SLOW_LINK};
 use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
+use crate::observe::ObserverService;
 use crate::pieces::Pieces;
 use crate::protocols::Protocols;
 use crate::restore::RestoreSource;
@@ -51,6 +52,8 @@ pub(crate) struct Shared {
     pub(crate) memory: OnceLock<Box<dyn RestoreSource>>,
     /// Replaced as a whole when a group comes or goes, so that a reader locks once a frame.
     groups: RwLock<Arc<Groups>>,
+    /// The groups that allow observers.
+    pub(crate) observers: parking_lot::Mutex<BTreeMap<GroupId, Arc<dyn ObserverService>>>,
     dialers: Mutex<Dialers>,
     announced: Announced,
     /// See [`Transport::drop_messages_from`].
@@ -107,6 +110,7 @@ impl Transport {
             members,
             memory: OnceLock::new(),
             groups: RwLock::default(),
+            observers: Default::default(),
             dialers: Mutex::default(),
             announced: Announced::default(),
             is_cut: OnceLock::new(),
@@ -130,8 +134,19 @@ impl Transport {
         });
     }
 
-    /// Drops the messages of `group` from now on.
+    /// Hands the requests of the observers of `group` to `service` from now on.
+    #[doc(hidden)]
+    pub fn serve_observers(&self, group: GroupId, service: Arc<dyn ObserverService>) {
+        let mut observers = self.0.observers.lock();
+        // The service holds this transport, so one that is added after the shutdown would never be dropped.
+        if !self.0.stopped.load(Ordering::SeqCst) {
+            observers.insert(group, service);
+        }
+    }
+
+    /// Drops the messages of `group` from now on, and refuses its observers.
     pub fn unregister(&self, group: GroupId) {
+        self.0.observers.lock().remove(&group);
         self.0.change_groups(|groups| {
             groups.remove(&group);
         });
@@ -319,6 +334,7 @@ impl Transport {
             link.close();
         }
         self.0.change_groups(Groups::clear);
+        self.0.observers.lock().clear();
     }
 
     /// The counters of every peer.

@@ -18,7 +18,7 @@ use tokio_stream::wrappers::BroadcastStream;
 use tokio_stream::wrappers::errors::BroadcastStreamRecvError;
 
 /// How many changes a subscriber may be behind. Their bytes are shared with the log.
-const CHANGES_BEHIND: usize = 4096;
+pub(super) const CHANGES_BEHIND: usize = 4096;
 
 /// The status of a member in its consensus protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub(crate) enum News<S: StateMachine> {
 }
 
 /// A stream of changes in the order of the log. It ends with the replica.
-pub struct Changes<S: StateMachine>(BroadcastStream<News<S>>);
+pub struct Changes<S: StateMachine>(pub(super) BroadcastStream<News<S>>);
 
 impl<S: StateMachine> Stream for Changes<S> {
     type Item = Result<Arc<Change<S>>, Lagged>;

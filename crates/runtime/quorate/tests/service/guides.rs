@@ -1,6 +1,7 @@
 //! The code of the guides in `docs/library`. Each guide quotes one of these modules in full.
 
 mod leadership;
+mod observers;
 mod testing;
 
 use std::fs::read_to_string;
@@ -9,7 +10,7 @@ use std::path::Path;
 #[test]
 fn guides_quote_the_current_code() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for name in ["leadership", "testing"] {
+    for name in ["leadership", "observers", "testing"] {
         let code = read_to_string(package.join(format!("tests/service/guides/{name}.rs")));
         let page = read_to_string(package.join(format!("../../../docs/library/{name}.md")));
         let quoted = format!("```rust\n{}```\n", code.unwrap());

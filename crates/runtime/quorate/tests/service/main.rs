@@ -6,6 +6,7 @@
 mod cluster;
 mod guides;
 mod leadership;
+mod observers;
 
 #[path = "../../../../../examples/inventory/src/lib.rs"]
 #[allow(unreachable_pub)]

@@ -1,0 +1,286 @@
+//! Observers: copies of a replicated state on nodes that never vote.
+//!
+//! ```text
+//! Observer ── pull ───────────► any member ──► committed entries, or a snapshot
+//!          ── read index ─────►            ──► leader
+//!          ── command ────────►            ──► leader ──► log ──► pulled like any other entry
+//! ```
+//!
+//! `follow.rs` runs the pure machine of `quorate-observer`, `requests.rs` has the reads and writes, and `service.rs` is
+//! the member's side.
+
+mod follow;
+mod format;
+mod requests;
+mod service;
+
+pub use service::{NotObservable, ObserverAccess};
+
+use super::Changes;
+use super::outputs::News;
+use super::sessions::Sessions;
+use crate::node::PeerTls;
+use crate::{GroupId, Index, NodeId, Outcome, Pending, SessionId, StateMachine, Wire};
+use follow::Follower;
+use quorate_transport::ObserverClient;
+use requests::ReadIndices;
+use std::collections::BTreeMap;
+use std::sync::{Arc, RwLock};
+use std::time::{Duration, Instant};
+use tokio::sync::{broadcast, watch};
+use tokio::task::AbortHandle;
+
+/// The longest time for which a member holds a pull when it has nothing new.
+const HOLD: Duration = Duration::from_secs(1);
+
+/// The most commands that may wait for their responses. Each needs a session in the replicated state.
+const WRITES_MAX: usize = 1024;
+
+/// The most bytes of commands that may wait for their responses.
+const WRITES_BYTES_MAX: usize = 8 << 20;
+
+/// The configuration of an [`Observer`].
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct ObserverOptions {
+    /// The cluster's name, as in [`NodeOptions::cluster`](crate::NodeOptions::cluster).
+    pub cluster: String,
+    /// The group to observe.
+    pub group: GroupId,
+    /// The peer addresses of some or all members. The observer learns of the others, and of later changes, from the
+    /// member that it follows.
+    pub members: BTreeMap<NodeId, String>,
+    /// The observer's certificate and the members' names, if the members use TLS.
+    pub tls: Option<PeerTls>,
+    /// The time without an answer after which the observer turns to another member; 10 s by default, and at least 2 s.
+    /// It must be enough to transfer the longest command, and at least 1 MiB.
+    pub source_timeout: Duration,
+    /// The time after which [`Observer::query`] and [`Observer::apply`] give up; 20 s by default.
+    pub request_timeout: Duration,
+}
+
+impl ObserverOptions {
+    /// The defaults for an observer of `group`, in plain text.
+    pub fn new(
+        cluster: impl Into<String>,
+        group: GroupId,
+        members: impl IntoIterator<Item = (NodeId, impl Into<String>)>,
+    ) -> Self {
+        let members = members.into_iter();
+        ObserverOptions {
+            cluster: cluster.into(),
+            group,
+            members: members.map(|(id, address)| (id, address.into())).collect(),
+            tls: None,
+            source_timeout: Duration::from_secs(10),
+            request_timeout: Duration::from_secs(20),
+        }
+    }
+}
+
+/// Why an observer did not start.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ObserverStartError {
+    /// The options list no member.
+    #[error("invalid configuration: an observer needs the address of at least one member")]
+    NoMembers,
+    /// A member's address is invalid.
+    #[error("invalid configuration: the address of member {} is not of the form host:port", .0.0)]
+    Address(NodeId),
+    /// [`ObserverOptions::source_timeout`] is too short.
+    #[error("invalid configuration: source_timeout must be at least {:?}", 2 * HOLD)]
+    SourceTimeout,
+}
+
+/// Why an observer did not answer a request. Only after [`ObserverError::Unknown`] can a command still take effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ObserverError {
+    /// The cluster did not answer in time, or the observer has not caught up with it.
+    #[error("the observer cannot serve: {reason}")]
+    #[non_exhaustive]
+    Unavailable {
+        /// The latest failure, for a log or a person.
+        reason: String,
+    },
+    /// The member does not accept commands from observers: see [`ObserverAccess`].
+    #[error("member {} does not accept commands from observers", .0.0)]
+    ReadOnly(NodeId),
+    /// Too many requests or bytes are pending.
+    #[error("too many pending requests")]
+    Busy,
+    /// The command is too long to be replicated.
+    #[error("a command of {bytes} bytes is too long: it may have {most}")]
+    TooLong {
+        /// The length of the command in bytes.
+        bytes: usize,
+        /// The maximum length in bytes.
+        most: usize,
+    },
+    /// The command may have reached the leader, but its response did not arrive.
+    #[error("the command may or may not take effect")]
+    Unknown,
+    /// The observer was shut down, or its state machine has panicked.
+    #[error("the observer has stopped")]
+    Stopped,
+}
+
+/// The progress of an [`Observer`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ObserverStatus {
+    /// The last entry that the observer's state reflects.
+    pub applied: Index,
+    /// The member that the observer is asking.
+    pub source: NodeId,
+    /// When a member last answered. An idle member answers once a second.
+    pub last_contact: Option<Instant>,
+    /// The latest failure, unless a member has answered since.
+    pub error: Option<String>,
+}
+
+/// A copy of a replicated state that never votes. Cheap to clone; the clones are one observer.
+///
+/// An observer needs no [`Node`](crate::Node), address or data directory. It pulls committed entries from any member
+/// that [allows observers](crate::Replica::allow_observers), with any consensus protocol, and keeps the state in memory.
+/// Members never wait for it. It stops when its last clone is dropped.
+///
+/// `docs/library/observers.md` has an example.
+pub struct Observer<S: StateMachine>(Arc<Owner<S>>);
+
+impl<S: StateMachine> Clone for Observer<S> {
+    fn clone(&self) -> Self {
+        Observer(self.0.clone())
+    }
+}
+
+struct Owner<S: StateMachine> {
+    shared: Arc<Shared<S>>,
+    /// The sender is dropped when the task ends.
+    status: watch::Receiver<ObserverStatus>,
+    changes: broadcast::WeakSender<News<S>>,
+    sessions: Sessions,
+    read_indices: ReadIndices,
+    request_timeout: Duration,
+    task: AbortHandle,
+}
+
+impl<S: StateMachine> Drop for Owner<S> {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// The state that requests share with the task that follows the log.
+struct Shared<S: StateMachine> {
+    client: ObserverClient,
+    /// A panic in `apply` poisons the lock, so that no query sees a state that is half changed.
+    machine: RwLock<quorate_observer::Observer<S>>,
+    /// The commands of this observer that wait for their entries, by session and sequence number.
+    writes: Pending<(SessionId, u64), Outcome<S::Response>>,
+}
+
+impl<S: StateMachine<Command: Wire>> Observer<S> {
+    /// Starts following the group of `options`. `genesis` is the state before the first command, the same as on the
+    /// members. Must be called within a tokio runtime. Call [`Observer::ready`] before you serve clients.
+    ///
+    /// # Errors
+    ///
+    /// If the options are invalid.
+    pub fn start(options: ObserverOptions, genesis: S) -> Result<Self, ObserverStartError> {
+        if options.members.is_empty() {
+            return Err(ObserverStartError::NoMembers);
+        }
+        if options.source_timeout < 2 * HOLD {
+            return Err(ObserverStartError::SourceTimeout);
+        }
+        let (cluster, group) = (options.cluster, options.group);
+        let client = ObserverClient::new(cluster, group, &options.members, options.tls);
+        let client = client.map_err(ObserverStartError::Address)?;
+        let follower = Follower::new(client, genesis, options.source_timeout);
+        Ok(Observer(Arc::new(Owner {
+            shared: follower.shared.clone(),
+            status: follower.status.subscribe(),
+            changes: follower.changes.downgrade(),
+            sessions: Sessions::new(WRITES_MAX),
+            read_indices: ReadIndices::default(),
+            request_timeout: options.request_timeout,
+            task: tokio::spawn(follower.run()).abort_handle(),
+        })))
+    }
+}
+
+impl<S: StateMachine> Observer<S> {
+    /// Answers `query` from the observer's current state, without any network traffic. Also returns the last entry that
+    /// the state reflects.
+    ///
+    /// The answer can be outdated by any amount, but is never older than an earlier answer of this observer.
+    ///
+    /// # Errors
+    ///
+    /// [`ObserverError::Stopped`] only.
+    pub fn query_stale(&self, query: &S::Query) -> Result<(S::Response, Index), ObserverError> {
+        self.look(|state| state.query(query))
+    }
+
+    /// A copy of the observer's current state, and the last entry that it reflects.
+    ///
+    /// # Errors
+    ///
+    /// [`ObserverError::Stopped`] only.
+    pub fn state(&self) -> Result<(S, Index), ObserverError> {
+        self.look(S::clone)
+    }
+
+    fn look<T>(&self, look: impl FnOnce(&S) -> T) -> Result<(T, Index), ObserverError> {
+        match self.0.shared.machine.read() {
+            Ok(machine) if self.0.status.has_changed().is_ok() => {
+                Ok((look(&machine.replicated().state), machine.applied()))
+            }
+            _ => Err(ObserverError::Stopped),
+        }
+    }
+
+    /// Waits, without a time limit, until the observer's state reflects the entry at `index`.
+    ///
+    /// # Errors
+    ///
+    /// [`ObserverError::Stopped`] only.
+    pub async fn wait_for_index(&self, index: Index) -> Result<(), ObserverError> {
+        let mut status = self.0.status.clone();
+        let reached = status.wait_for(|status| status.applied >= index).await;
+        reached.map(drop).map_err(|_| ObserverError::Stopped)
+    }
+
+    /// The changes that the observer applies from now on, in the order of the log. When it installs a snapshot, the
+    /// stream has [`Lagged`](crate::Lagged) in place of the changes.
+    pub fn subscribe(&self) -> Changes<S> {
+        let changes = self.0.changes.upgrade();
+        // The stream of an observer that has stopped ends at once.
+        let changes = changes.unwrap_or_else(|| broadcast::Sender::new(1));
+        Changes(changes.subscribe().into())
+    }
+
+    /// The observer's progress, and the member that it follows.
+    pub fn status(&self) -> ObserverStatus {
+        self.0.status.borrow().clone()
+    }
+
+    /// The members that the observer knows of.
+    pub fn members(&self) -> Vec<NodeId> {
+        self.0.shared.client.members()
+    }
+
+    /// Stops the observer for all its clones, and ends its subscriptions.
+    pub async fn shutdown(self) {
+        self.0.task.abort();
+        self.stopped().await;
+    }
+
+    /// Returns once the observer has stopped: it was shut down, or its state machine has panicked.
+    pub async fn stopped(&self) {
+        let mut status = self.0.status.clone();
+        while status.changed().await.is_ok() {}
+    }
+}

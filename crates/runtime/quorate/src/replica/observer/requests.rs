@@ -1,0 +1,232 @@
+//! An observer's linearizable reads and forwarded commands. Both go through the member that the observer follows.
+//!
+//! Responses do not travel: the observer applies every command too, so it computes them itself.
+
+use super::format::{Empty, Reply, Request, Write};
+use super::{Observer, ObserverError};
+use crate::replica::MESSAGE_OVERHEAD_BYTES;
+use crate::{Bytes, BytesMut, Index, Outcome, Rejected, SessionId, StateMachine, Wire};
+use quorate_transport::{Limits, ObserveError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+/// The pause before a request is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Lets concurrent reads share one request for a read index.
+#[derive(Default)]
+pub(super) struct ReadIndices {
+    /// The number of requests that have begun.
+    begun: AtomicU64,
+    /// The number of the latest answered request, and its index. Locked while a request is in flight.
+    latest: Mutex<(u64, Index)>,
+}
+
+/// What the attempts of one request have left behind, for its error.
+#[derive(Default)]
+struct Attempts {
+    /// Whether an attempt may have reached the leader.
+    may_take_effect: bool,
+    last_failure: Option<String>,
+}
+
+impl<S: StateMachine<Command: Wire>> Observer<S> {
+    /// Waits until the observer's state reflects every command that was answered before this call.
+    ///
+    /// # Errors
+    ///
+    /// [`ObserverError::Unavailable`] with the reason, if that takes longer than `max_wait`.
+    pub async fn ready(&self, max_wait: Duration) -> Result<(), ObserverError> {
+        let mut attempts = Attempts::default();
+        let caught_up = async {
+            let index = self.read_index(&mut attempts).await?;
+            self.wait_for_index(index).await
+        };
+        let caught_up = timeout(max_wait, caught_up).await;
+        caught_up.unwrap_or_else(|_| Err(self.unavailable(attempts)))
+    }
+
+    /// Answers `query` from the observer's state, once that reflects every command that was answered before this call,
+    /// on any member or observer. The query itself is not sent to the cluster.
+    ///
+    /// # Errors
+    ///
+    /// See [`ObserverError`]. A query changes nothing, so it may always be tried again.
+    pub async fn query(&self, query: S::Query) -> Result<S::Response, ObserverError> {
+        self.ready(self.0.request_timeout).await?;
+        Ok(self.query_stale(&query)?.0)
+    }
+
+    /// Forwards `command` to the cluster, and returns the response once the observer has applied it. The command is
+    /// applied once, even if it has to be sent to several members.
+    ///
+    /// # Errors
+    ///
+    /// See [`ObserverError`]: after [`ObserverError::Unknown`] the command may or may not take effect, after any other
+    /// error it does not.
+    pub async fn apply(&self, command: S::Command) -> Result<S::Response, ObserverError> {
+        let mut encoded = BytesMut::new();
+        command.encode(&mut encoded);
+        let (bytes, most) = (encoded.len(), command_bytes_max());
+        if bytes > most {
+            return Err(ObserverError::TooLong { bytes, most });
+        }
+        let mut attempts = Attempts::default();
+        let applied = self.apply_once(encoded.freeze(), &mut attempts);
+        match timeout(self.0.request_timeout, applied).await {
+            Ok(Ok(response)) => Ok(response),
+            _ if attempts.may_take_effect => Err(ObserverError::Unknown),
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(self.unavailable(attempts)),
+        }
+    }
+
+    async fn apply_once(
+        &self,
+        command: Bytes,
+        attempts: &mut Attempts,
+    ) -> Result<S::Response, ObserverError> {
+        let mut lent = self.0.sessions.lend().map_err(|_| ObserverError::Busy)?;
+        loop {
+            let Some((session, sequence)) = lent.next() else {
+                let opened = self.settle(Request::OpenSession(Empty {}), attempts);
+                lent.fill(SessionId(opened.await?));
+                continue;
+            };
+            let write = Write {
+                session: session.0,
+                sequence,
+                command: command.clone(),
+            };
+            match self.write(write, attempts).await? {
+                Some(response) => return Ok(response),
+                None => lent.expired(),
+            }
+            if attempts.may_take_effect {
+                return Err(ObserverError::Unknown);
+            }
+        }
+    }
+
+    /// Sends `write` until the observer has applied its entry. Returns `None` if its session has expired.
+    async fn write(
+        &self,
+        write: Write,
+        attempts: &mut Attempts,
+    ) -> Result<Option<S::Response>, ObserverError> {
+        let (writes, key) = (
+            &self.0.shared.writes,
+            (SessionId(write.session), write.sequence),
+        );
+        let entered = writes.enter(key, write.command.len());
+        let mut outcome = entered.map_err(|_: Rejected| ObserverError::Busy)?.answer;
+        let _forget = OnDrop(|| writes.forget(&key));
+        let request = Request::Write(write).into_bytes();
+        loop {
+            match self.attempt(&request, attempts).await? {
+                Some(Reply::Done(index)) => self.wait_for_index(Index(index)).await?,
+                Some(Reply::Expired(_)) => return Ok(None),
+                _ => {}
+            }
+            match outcome.try_recv() {
+                Ok(Outcome::Applied(response) | Outcome::Repeated(response)) => {
+                    return Ok(Some(response));
+                }
+                Ok(Outcome::Expired | Outcome::Superseded) => return Ok(None),
+                // The attempt has failed, or a snapshot has covered the entry. The session then repeats its response.
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn read_index(&self, attempts: &mut Attempts) -> Result<Index, ObserverError> {
+        let reads = &self.0.read_indices;
+        let before = reads.begun.load(Ordering::SeqCst);
+        let mut latest = reads.latest.lock().await;
+        // A request that began before this read may miss a command that was answered since.
+        if latest.0 <= before {
+            let number = reads.begun.fetch_add(1, Ordering::SeqCst) + 1;
+            let index = self.settle(Request::ReadIndex(Empty {}), attempts).await?;
+            *latest = (number, Index(index));
+        }
+        Ok(latest.1)
+    }
+
+    /// Repeats a request that does not change the application's state, until a member has answered it.
+    async fn settle(
+        &self,
+        request: Request,
+        attempts: &mut Attempts,
+    ) -> Result<u64, ObserverError> {
+        let request = request.into_bytes();
+        let mut own = Attempts::default();
+        loop {
+            if let Some(Reply::Done(number)) = self.attempt(&request, &mut own).await? {
+                return Ok(number);
+            }
+            attempts.last_failure = own.last_failure.take();
+        }
+    }
+
+    /// Sends `request` to the current source. Returns `None`, after a pause, if the request should be repeated.
+    async fn attempt(
+        &self,
+        request: &Bytes,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Reply>, ObserverError> {
+        let mut status = self.0.status.clone();
+        status.has_changed().map_err(|_| ObserverError::Stopped)?;
+        let source = status.borrow().source;
+        // Set before the call, because the caller's timeout can cancel it.
+        let before = std::mem::replace(&mut attempts.may_take_effect, true);
+        let reply = tokio::select! {
+            reply = self.0.shared.client.call(source, request.clone(), false) => reply,
+            // The source has failed, or the observer has stopped.
+            _ = status.wait_for(|status| status.source != source) => return Ok(None),
+        };
+        let reply = reply.map(Reply::from_bytes);
+        if let Err(ObserveError::Refused(_))
+        | Ok(Ok(
+            Reply::Unavailable(_) | Reply::Busy(_) | Reply::ReadOnly(_) | Reply::Expired(_),
+        )) = &reply
+        {
+            attempts.may_take_effect = before;
+        }
+        let failure = match reply {
+            Ok(Ok(reply @ (Reply::Done(_) | Reply::Expired(_)))) => return Ok(Some(reply)),
+            Ok(Ok(Reply::ReadOnly(_))) => return Err(ObserverError::ReadOnly(source)),
+            Ok(Ok(Reply::Busy(_))) if !before => return Err(ObserverError::Busy),
+            Ok(Ok(Reply::Unavailable(reason))) => format!("cannot serve: {reason}"),
+            Ok(Ok(_)) => "could not complete the request".to_owned(),
+            Ok(Err(error)) => format!("sends an invalid reply: {error}"),
+            Err(error) => error.to_string(),
+        };
+        attempts.last_failure = Some(format!("member {} {failure}", source.0));
+        sleep(RETRY_PAUSE).await;
+        Ok(None)
+    }
+
+    fn unavailable(&self, attempts: Attempts) -> ObserverError {
+        let status = self.status();
+        let behind = || format!("it has not caught up with member {}", status.source.0);
+        let reason = status.error.clone().or(attempts.last_failure);
+        ObserverError::Unavailable {
+            reason: reason.unwrap_or_else(behind),
+        }
+    }
+}
+
+/// The longest command that members can send to each other.
+pub(super) fn command_bytes_max() -> usize {
+    Limits::default().message_bytes - MESSAGE_OVERHEAD_BYTES
+}
+
+pub(super) struct OnDrop<F: Fn()>(pub(super) F);
+
+impl<F: Fn()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}

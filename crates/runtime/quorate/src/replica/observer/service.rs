@@ -1,0 +1,222 @@
+//! A member's service for observers. It keeps nothing about them between requests.
+
+use super::HOLD;
+use super::format::{Empty, Reply, Request, Write};
+use super::requests::{OnDrop, command_bytes_max};
+use crate::replica::outputs::Answer;
+use crate::replica::stored::Ordered;
+use crate::replica::{Replica, SubmitError, length};
+use crate::{Bytes, Index, Malformed, Outcome, SessionId, StateMachine, Wire};
+use parking_lot::Mutex;
+use quorate_observer::{Message, Pull, Source};
+use quorate_raft::Command;
+use quorate_transport::{ObserverFuture, ObserverService};
+use std::any::TypeId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tokio_stream::StreamExt;
+
+/// The limits of one answer to a pull.
+const BATCH_ENTRIES: usize = 1024;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The interval at which a member checks whether it has reached a read index.
+const CHECK_EVERY: Duration = Duration::from_millis(1);
+
+/// What [observers](crate::Observer) may do at a member.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ObserverAccess {
+    /// Whether observers may submit commands.
+    pub may_write: bool,
+    /// If the members use TLS, an observer's certificate must come from their CA and be valid for one of these names.
+    /// Without TLS this list is ignored, and everybody who can reach the peer port is admitted.
+    pub certificate_names: Vec<String>,
+}
+
+impl ObserverAccess {
+    /// Observers may read the whole state, and cannot change it.
+    pub fn read_only() -> Self {
+        ObserverAccess {
+            may_write: false,
+            certificate_names: Vec::new(),
+        }
+    }
+
+    /// Observers may also submit commands.
+    pub fn read_write() -> Self {
+        ObserverAccess {
+            may_write: true,
+            ..Self::read_only()
+        }
+    }
+}
+
+/// The error of [`Replica::allow_observers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a stored replica cannot be observed: its snapshots do not contain the state, and an observer cannot import an image"
+)]
+#[non_exhaustive]
+pub struct NotObservable;
+
+struct Service<S: StateMachine> {
+    replica: Replica<S>,
+    access: ObserverAccess,
+    /// Wakes the held pulls for entries that the stream of changes omits: retries, and openings of sessions.
+    progress: Notify,
+    /// The session and sequence number of each write in progress.
+    writing: Mutex<BTreeSet<(u64, u64)>>,
+}
+
+impl<S> Replica<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// Lets [observers](crate::Observer) follow this replica through the node's peer port. Call it on every member. A later
+    /// call replaces `access`.
+    ///
+    /// # Errors
+    ///
+    /// If this is the [log](crate::stored::StoredReplica::log) of a stored replica.
+    pub fn allow_observers(&self, access: ObserverAccess) -> Result<(), NotObservable> {
+        if TypeId::of::<S>() == TypeId::of::<Ordered>() {
+            return Err(NotObservable);
+        }
+        let service = Arc::new(Service {
+            replica: self.clone(),
+            access,
+            progress: Notify::new(),
+            writing: Mutex::default(),
+        });
+        let transport = self.node().transport();
+        transport.serve_observers(self.0.relay.group(), service);
+        Ok(())
+    }
+}
+
+impl<S> ObserverService for Service<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    fn certificate_names(&self) -> &[String] {
+        &self.access.certificate_names
+    }
+
+    fn answer(self: Arc<Self>, request: Bytes) -> ObserverFuture {
+        Box::pin(async move {
+            let reply = self.reply(Request::from_bytes(request)?).await?;
+            Ok(reply.into_bytes())
+        })
+    }
+}
+
+impl<S> Service<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// A request that waits for a leader ends when the observer cancels it, or when the replica stops.
+    async fn reply(&self, request: Request) -> Result<Reply, Malformed> {
+        let reply = match request {
+            Request::Pull(pull) => self.pull(pull.into()).await,
+            Request::ReadIndex(_) => self.read_index().await,
+            _ if !self.access.may_write => Ok(Reply::ReadOnly(Empty {})),
+            Request::OpenSession(_) => self.replica.open().await.map(|id| Reply::Done(id.0)),
+            Request::Write(write) if write.command.len() > command_bytes_max() => {
+                return Err(Malformed::new("the command is too long"));
+            }
+            Request::Write(write) => {
+                let command = S::Command::decode(write.command.clone())?;
+                self.write(&write, command).await
+            }
+        };
+        Ok(reply.unwrap_or_else(|error| match error {
+            SubmitError::Busy => Reply::Busy(Empty {}),
+            SubmitError::Unknown => Reply::Unknown(Empty {}),
+            SubmitError::NotLeader { .. } | SubmitError::Stopped => {
+                Reply::Unavailable(error.to_string())
+            }
+        }))
+    }
+
+    /// Answers as soon as there is something new, and at the latest after [`HOLD`].
+    async fn pull(&self, pull: Pull) -> Result<Reply, SubmitError> {
+        // Subscribe first, so that no entry can slip in after the first look.
+        let (mut changes, progress) = (self.replica.subscribe(), self.progress.notified());
+        let mut answer = self.look(pull).await?;
+        if matches!(&answer, Some(Message::Entries { payloads, .. }) if payloads.is_empty()) {
+            tokio::select! {
+                _ = changes.next() => {}
+                () = progress => {}
+                () = sleep(HOLD) => {}
+            }
+            answer = self.look(pull).await?;
+        }
+        let reply = answer.and_then(Reply::from_message);
+        Ok(reply.unwrap_or_else(|| Reply::Unavailable(self.replica.why_no_leader().to_string())))
+    }
+
+    async fn look(&self, pull: Pull) -> Result<Option<Message<S::Command>>, SubmitError> {
+        // The machine's own commit index can count records that are not durable yet. The status follows the outputs,
+        // which are released only after the sync.
+        let status = self.replica.status();
+        let answer = self.replica.0.engine.look(move |machine| {
+            let source = Source {
+                committed: status.applied,
+                snapshot: machine.snapshot,
+                payload: machine.payload,
+                has_leader: status.leader.is_some(),
+                batch_entries: BATCH_ENTRIES,
+                batch_bytes: BATCH_BYTES,
+                size_bytes: length::<_, S>,
+            };
+            source.answer(pull)
+        });
+        answer.await.map_err(|_| SubmitError::Stopped)
+    }
+
+    async fn read_index(&self) -> Result<Reply, SubmitError> {
+        let index = Index(self.replica.open().await?.0);
+        // Wake the observer's pull once it can bring that entry. Otherwise the pull would be held to its end.
+        let reached = async {
+            while self.replica.status().applied < index {
+                sleep(CHECK_EVERY).await;
+            }
+        };
+        let _ = timeout(HOLD, reached).await;
+        self.progress.notify_waiters();
+        Ok(Reply::Done(index.0))
+    }
+
+    async fn write(&self, write: &Write, command: S::Command) -> Result<Reply, SubmitError> {
+        // An earlier attempt can still wait here after its connection has broken. The two would keep taking each
+        // other's place among the pending requests, and submit the command each time.
+        let key = (write.session, write.sequence);
+        if !self.writing.lock().insert(key) {
+            return Err(SubmitError::Unknown);
+        }
+        let _done = OnDrop(|| {
+            self.writing.lock().remove(&key);
+        });
+        let command = Command::Write {
+            session: SessionId(write.session),
+            sequence: write.sequence,
+            command,
+        };
+        let (relay, mut was_taken) = (&self.replica.0.relay, false);
+        let answer = relay.settle(&command, write.command.len(), &mut was_taken);
+        match answer.await? {
+            Answer::Written(Outcome::Expired) if !was_taken => Ok(Reply::Expired(Empty {})),
+            answer => {
+                if !matches!(answer, Answer::Written(Outcome::Applied(_))) {
+                    self.progress.notify_waiters();
+                }
+                let Index(applied) = self.replica.status().applied;
+                Ok(Reply::Done(applied))
+            }
+        }
+    }
+}
