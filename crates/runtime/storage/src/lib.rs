@@ -50,7 +50,8 @@
 //! read back as slices of one buffer.
 //!
 //! The source files, from the API down: `log.rs` is the handle, `writer.rs` the thread, `frame.rs` a batch as bytes,
-//! `retention.rs` what is still needed, `scan.rs` what a crash may have taken, `directory.rs` lock and identity,
+//! `retention.rs` what is still needed, `unused.rs` groups without an owner,
+//! `scan.rs` what a crash may have taken, `directory.rs` lock and identity,
 //! `end.rs` the known end of the log, in a file of `hint.rs`,
 //! `space.rs` what is left on the disk, `pace.rs` how slow it is, `disk/` the files and their fsync, real or failing on
 //! purpose. `anew.rs` repairs journals of other engines after a failed sync.
@@ -69,6 +70,7 @@ mod retention;
 mod scan;
 mod search;
 mod space;
+mod unused;
 mod writer;
 
 pub use anew::write_journal_anew;
@@ -79,3 +81,4 @@ pub use log::RecordLog;
 pub use options::{EXIT_DISK_FAILED, FailureHook, MAX_BATCH_BYTES, Options};
 pub use quorate_machine::GroupId;
 pub use space::Shortage;
+pub use unused::Move;

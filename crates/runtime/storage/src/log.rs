@@ -64,6 +64,8 @@ pub(crate) struct Shared {
     pub(crate) directory: Directory,
     /// Written since the log was opened.
     pub(crate) rounds: AtomicU64,
+    /// Held while the batches of an [unused](crate::unused) group are moved.
+    pub(crate) moving: Mutex<()>,
 }
 
 /// The record log of a node. Clones are handles of the same log.
@@ -87,7 +89,7 @@ impl RecordLog {
     pub fn open(dir: &Path, options: Options, disk: Disk) -> Result<RecordLog, OpenError> {
         let directory = Directory::lock(dir)?;
         let known = directory.id()?;
-        let scan = match known {
+        let mut scan = match known {
             Some(id) => scan::scan(&directory.segments(), id, end::read(&directory, id)?)?,
             None => empty(&directory)?,
         };
@@ -97,7 +99,7 @@ impl RecordLog {
         let acknowledged = scan.acknowledged.clone();
         let files = LogFiles::new(disk, Arc::clone(&space), pace, acknowledged);
         let engine = open_engine(&directory, &options, &files)?;
-        let recovered = check_recovery(&engine, &scan, &directory)?;
+        let recovered = check_recovery(&engine, &mut scan, &directory)?;
         for (path, from) in scan.unsynced() {
             files
                 .write_anew(&path, from)
@@ -123,6 +125,7 @@ impl RecordLog {
             id,
             directory,
             rounds: AtomicU64::new(0),
+            moving: Mutex::new(()),
         });
         let mut writer = Writer::new(Arc::clone(&shared), next_round);
         // What was recovered is not in the last round any more, so no later damage can pass for a tear.
@@ -138,6 +141,10 @@ impl RecordLog {
             shared,
             writer: Mutex::new(Some(writer)),
         })))
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.0.shared
     }
 
     /// Hands every durable record of `group` that is not released to `each`, in order; returns how many
@@ -167,6 +174,7 @@ impl RecordLog {
         group: GroupId,
         each: &mut dyn FnMut(u64, Bytes) -> Result<(), Refusal>,
     ) -> Result<u64, ReadError> {
+        self.claim(group);
         // In this order: what is released between the two is missed with an error, and not in silence.
         let mut batch = self.first_needed(group)?;
         let last = self.0.shared.engine.last_index(group.0);
@@ -195,6 +203,7 @@ impl RecordLog {
     ///
     /// If the batch is not there, or cannot be read.
     pub fn read_batch(&self, group: GroupId, batch: u64) -> Result<Vec<Bytes>, ReadError> {
+        self.claim(group);
         let entry = self.read(group, batch, batch + 1)?.swap_remove(0);
         self.records(group, batch, entry)
     }
@@ -203,7 +212,12 @@ impl RecordLog {
     ///
     /// On a thread of its own, because the engine keeps the block that it read last by thread, and takes
     /// the same place in another log for the same block.
-    fn read(&self, group: GroupId, from: u64, to: u64) -> Result<Vec<BytesValue>, ReadError> {
+    pub(crate) fn read(
+        &self,
+        group: GroupId,
+        from: u64,
+        to: u64,
+    ) -> Result<Vec<BytesValue>, ReadError> {
         let damaged = |problem: String| ReadError::Damaged {
             group,
             batch: from,
@@ -239,7 +253,7 @@ impl RecordLog {
         }
     }
 
-    fn records(
+    pub(crate) fn records(
         &self,
         group: GroupId,
         batch: u64,
@@ -332,6 +346,7 @@ impl RecordLog {
             batch: 0,
             records,
             bytes,
+            replaces: None,
             done,
         })
     }
@@ -492,14 +507,21 @@ fn open_engine(
 }
 
 /// Compares what the engine recovered with what the files hold; returns whether the last round is there.
-fn check_recovery(engine: &Engine, scan: &Scan, directory: &Directory) -> Result<bool, OpenError> {
+fn check_recovery(
+    engine: &Engine,
+    scan: &mut Scan,
+    directory: &Directory,
+) -> Result<bool, OpenError> {
+    let recovered = scan.last_batches.iter().all(|(group, batch)| {
+        let released = scan.marks.get(group).map_or(0, |marked| marked.released);
+        engine.last_index(*group).unwrap_or(released) == *batch
+    });
+    if recovered {
+        scan.marks.extend(scan.last_marks.drain());
+    }
     // The engine has forgotten what was released.
     let released = |group: &u64| scan.marks.get(group).map_or(0, |marked| marked.released);
     let last = |group: &u64| engine.last_index(*group).unwrap_or(released(group));
-    let recovered = scan
-        .last_batches
-        .iter()
-        .all(|(group, batch)| last(group) == *batch);
     let mut expected = scan.batches.clone();
     if recovered {
         expected.extend(&scan.last_batches);

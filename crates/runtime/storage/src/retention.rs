@@ -7,7 +7,8 @@
 //! The engine's own purge is not used, because it moves live batches out of old files to free them. A batch lives as
 //! long as a trace is open, here, and a file dies soon after its youngest batch: copying would write most of the log
 //! twice. The price is that one group that never releases keeps every file since its first batch: so the owner of a
-//! group periodically checks [how much it holds back](Retention::held_back).
+//! group periodically checks [how much it holds back](Retention::held_back), and a group without an owner is
+//! [moved](crate::unused).
 //!
 //! # On the disk
 //!
@@ -24,7 +25,7 @@
 
 use crate::GroupId;
 use bytes::Bytes;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
 const FLOOR_BYTES: usize = 8;
 const MARK_BYTES: usize = 24;
@@ -118,6 +119,8 @@ pub(crate) struct Retention {
     floor: u64,
     /// Released since marks were written.
     changed: BTreeSet<u64>,
+    /// The groups that have an owner, see [`unused`](crate::unused).
+    used: HashSet<u64>,
 }
 
 impl Retention {
@@ -265,6 +268,49 @@ impl Retention {
         let files = self.segments.iter();
         let held = files.skip_while(|file| !needs(file)).skip(1);
         held.map(|file| file.bytes).sum()
+    }
+
+    /// The groups that hold back at least `bytes`, each with its amount.
+    pub(crate) fn holding_back(&self, bytes: u64) -> Vec<(GroupId, u64)> {
+        let mut after: u64 = self.segments.iter().map(|file| file.bytes).sum();
+        let mut found = BTreeMap::new();
+        for file in &self.segments {
+            after -= file.bytes;
+            if after < bytes {
+                break;
+            }
+            for (group, last) in &file.needed {
+                if *last > self.progress(GroupId(*group)).released {
+                    found.entry(GroupId(*group)).or_insert(after);
+                }
+            }
+        }
+        found.into_iter().collect()
+    }
+
+    /// The groups that have durable batches which are not released, in ascending order.
+    pub(crate) fn groups(&self) -> Vec<GroupId> {
+        let needed = self
+            .groups
+            .iter()
+            .filter(|(_, of)| of.written > of.released);
+        let mut groups: Vec<_> = needed.map(|(group, _)| GroupId(*group)).collect();
+        groups.sort_unstable();
+        groups
+    }
+
+    /// Sets whether the group has an owner, and returns whether it had one.
+    pub(crate) fn set_used(&mut self, group: GroupId, is_used: bool) -> bool {
+        match is_used {
+            true => !self.used.insert(group.0),
+            false => self.used.remove(&group.0),
+        }
+    }
+
+    /// The progress of a group that has neither an owner nor a batch in the queue.
+    pub(crate) fn unused(&self, group: GroupId) -> Option<Progress> {
+        let progress = self.progress(group);
+        (!self.used.contains(&group.0) && progress.queued == progress.written).then_some(progress)
     }
 
     /// Bytes of batches that are on the disk.

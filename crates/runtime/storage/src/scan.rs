@@ -59,6 +59,9 @@ pub(crate) struct Scan {
     pub(crate) floor: u64,
     /// Each group's released records, and its progress at that time.
     pub(crate) marks: HashMap<u64, Progress>,
+    /// The marks that share the last round with batches. They count only if that round is recovered, because they may
+    /// release what those batches [replace](crate::unused).
+    pub(crate) last_marks: HashMap<u64, Progress>,
 }
 
 impl Scan {
@@ -162,7 +165,10 @@ impl Scanner {
                 return Err(damaged(path, at as u64, problem));
             };
             self.found.floor = marks.floor;
-            self.found.marks.extend(marks.groups);
+            match self.frames {
+                1 => self.found.marks.extend(marks.groups),
+                _ => self.found.last_marks.extend(marks.groups),
+            }
         }
         Ok(())
     }
@@ -227,6 +233,7 @@ impl Scanner {
         }
         let before = std::mem::take(&mut self.found.last_batches);
         self.found.batches.extend(before);
+        self.found.marks.extend(self.found.last_marks.drain());
     }
 
     /// A new round has begun: what came before was acknowledged.

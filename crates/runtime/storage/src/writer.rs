@@ -9,7 +9,7 @@
 use crate::end::End;
 use crate::frame::{self, Header};
 use crate::log::{Frames, OWN_GROUP, Shared};
-use crate::retention::{Marks, Retention};
+use crate::retention::{Marks, Progress, Retention};
 use crate::space::LOOK_EVERY;
 use crate::{AppendError, GroupId};
 use bytes::Bytes;
@@ -36,6 +36,9 @@ pub(crate) struct Job {
     pub(crate) records: Vec<Bytes>,
     /// Its length as a frame.
     pub(crate) bytes: usize,
+    /// For a copy of an [unused](crate::unused) group's batch: the last of the originals. All copies share one round,
+    /// which releases the originals.
+    pub(crate) replaces: Option<u64>,
     pub(crate) done: Box<dyn FnOnce() + Send>,
 }
 
@@ -75,6 +78,7 @@ impl Queue {
         if waiting.closed {
             return Err(AppendError::Stopped);
         }
+        waiting.retention.set_used(job.group, true);
         let batch = waiting.retention.queue(job.group);
         job.batch = batch;
         let before = waiting.bytes;
@@ -89,6 +93,22 @@ impl Queue {
             self.changed.notify_one();
         }
         Ok(batch)
+    }
+
+    /// Queues the copies of all batches of `group`. Drops them if the group has an owner by now, or is no longer at
+    /// `progress`.
+    pub(crate) fn push_copies(&self, group: GroupId, progress: Progress, copies: Vec<Job>) {
+        let mut waiting = self.waiting.lock();
+        if waiting.closed || waiting.retention.unused(group) != Some(progress) {
+            return;
+        }
+        for mut job in copies {
+            job.batch = waiting.retention.queue(group);
+            waiting.bytes += job.bytes;
+            waiting.jobs.push_back(job);
+        }
+        waiting.urgent = true;
+        self.changed.notify_one();
     }
 
     /// Makes queued jobs urgent, so that they do not wait for a larger batch.
@@ -245,7 +265,14 @@ impl Writer {
     /// Writes one round of the first jobs, and tells them.
     fn write_some(&mut self, jobs: &mut VecDeque<Job>) -> io::Result<()> {
         let (count, bytes) = round_of(jobs);
-        let marks = self.shared.queue.retention(Retention::take_changes);
+        let marks = self.shared.queue.retention(|retention| {
+            for job in jobs.range(..count) {
+                if let Some(originals) = job.replaces {
+                    retention.release(job.group, originals);
+                }
+            }
+            retention.take_changes()
+        });
         let frames = count as u32 + u32::from(marks.is_some());
         for (position, job) in (0..).zip(jobs.range(..count)) {
             self.add(job.group, job.batch, &job.records, (position, frames))?;
@@ -368,7 +395,8 @@ impl Writer {
 fn round_of(jobs: &VecDeque<Job>) -> (usize, usize) {
     let mut bytes = 0;
     for (count, job) in jobs.iter().enumerate() {
-        if count > 0 && bytes + job.bytes > ROUND_BYTES {
+        let continues_move = || job.replaces.is_some() && jobs[count - 1].replaces.is_some();
+        if count > 0 && bytes + job.bytes > ROUND_BYTES && !continues_move() {
             return (count, bytes);
         }
         bytes += job.bytes;

@@ -5,6 +5,7 @@ mod crashes;
 mod damage;
 mod failures;
 mod grouping;
+mod moving;
 mod opening;
 mod releasing;
 mod space;
