@@ -4,6 +4,7 @@ use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Progress};
 use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, Waiting};
 use crate::event_log::Recorder;
 use crate::handle::DriverConfig;
+use crate::rest::Resting;
 use crate::slow_links::Armings;
 use crate::suspension::Suspension;
 use bytes::{Bytes, BytesMut};
@@ -24,6 +25,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// Messages and records are encoded into blocks of this size and are slices of them, so that most
 /// need no allocation of their own.
 const BLOCK_BYTES: usize = 64 << 10;
+
+/// A driver gets such a block after this many turns without a rest. An idle group would only keep it in memory.
+const BLOCK_AFTER_TURNS: u64 = 256;
 
 /// Records are given to the log before the end of the turn once they have this many bytes: a batch
 /// must stay within what a log takes at once.
@@ -72,6 +76,9 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     release: Option<(u64, u64)>,
     compaction: Compaction<M::Record>,
     delays: Delays<Instant>,
+    resting: Resting<M>,
+    /// Turns since the start or the last rest.
+    busy_turns: u64,
     suspension: Suspension,
     filters: Vec<Filter<M>>,
     retransmissions: Retransmissions,
@@ -194,7 +201,7 @@ where
             messages: Vec::new(),
             message_bytes_max: network.message_bytes_max(),
             told: Vec::new(),
-            block: BytesMut::with_capacity(BLOCK_BYTES),
+            block: BytesMut::new(),
         };
         let host = Host::start(network.me(), &machine_config, durable, &mut turn);
         // A large state takes a while to start with: nobody can have been heard meanwhile.
@@ -213,6 +220,8 @@ where
             checkpoint: None,
             release: None,
             compaction: Compaction::new(turn.now),
+            resting: Resting::new(),
+            busy_turns: 0,
             delays: Delays::new(turn.now + taken, config.tick),
             suspension: Suspension::new(),
             filters: Vec::new(),
@@ -249,13 +258,18 @@ where
             // The machine still has to do with itself; let others have the thread before.
             return tokio::task::yield_now().await;
         }
-        let timer = self.turn.timers.earliest();
-        let look = self.compaction.look_at();
+        let is_awake = !self.resting.is_resting();
+        let timer = self.turn.timers.earliest().filter(|_| is_awake);
+        // The node wakes a resting group that holds back the log.
+        let looks = is_awake || self.compaction.progress.is_some();
+        let look = looks.then(|| self.compaction.look_at());
         let notices = self.delays.next_notices(&self.host);
-        let earliest = [timer, notices].into_iter().flatten().fold(look, Ord::min);
+        let earliest = [timer, notices, look].into_iter().flatten().min();
         // A deadline that moved away is left alone: it costs a turn without events once in a while,
         // and saves moving it on every message that arms an election timer anew.
-        if sleep.is_elapsed() || earliest < sleep.deadline() {
+        if let Some(earliest) = earliest
+            && (sleep.is_elapsed() || earliest < sleep.deadline())
+        {
             sleep.as_mut().reset(earliest);
         }
         let room = self.has_room();
@@ -267,7 +281,27 @@ where
                     self.signals.stop(); // nobody is left who could send anything
                 }
             }
-            () = sleep => {}
+            () = sleep, if earliest.is_some() => {}
+        }
+    }
+
+    /// Makes the time of a rest count for nothing.
+    fn resume(&mut self) {
+        if self.resting.is_resting() {
+            let now = self.turn.now;
+            self.resting.begin_turn(now, &mut self.turn.timers);
+            self.delays = Delays::new(now, self.config.tick);
+        }
+    }
+
+    /// Begins or continues a rest if the policy says so, and gives only a busy driver a large block.
+    fn consider_rest(&mut self) {
+        self.resting.end_turn(self.turn.now, &self.host.machine);
+        self.busy_turns += 1;
+        if self.resting.is_resting() {
+            (self.busy_turns, self.turn.block) = (0, BytesMut::new());
+        } else if self.busy_turns == BLOCK_AFTER_TURNS {
+            self.turn.block = BytesMut::with_capacity(BLOCK_BYTES);
         }
     }
 
@@ -284,6 +318,7 @@ where
 
     fn turn(&mut self) {
         self.turn.now = Instant::now();
+        self.resume();
         self.counters.turns.fetch_add(1, Ordering::Relaxed);
         let records = self.syncs.collect();
         let delayed = self.network.delayed(self.delays.valid());
@@ -309,6 +344,7 @@ where
             match waiting {
                 Waiting::Event { event, .. } if !self.admits(&event) => {}
                 Waiting::Event { event, .. } => self.step(event),
+                Waiting::Rest(policy) => self.resting.policy = Some(policy),
                 Waiting::Filter(filter) => self.filters = vec![filter],
                 Waiting::AddFilter(filter) => self.filters.push(filter),
                 Waiting::Look(look) => look(&self.host.machine),
@@ -343,6 +379,7 @@ where
         for peer in self.delays.notices(self.turn.now, &self.host) {
             self.network.notify_delay(peer);
         }
+        self.consider_rest();
     }
 
     /// The new deadline of a timer that is due, if it waits for a slow link.

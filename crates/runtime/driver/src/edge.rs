@@ -1,6 +1,7 @@
 //! The driver's interfaces: the log, the network, and the encodings of the machine's types.
 
 use crate::driver::Counters;
+use crate::rest::Rest;
 use bytes::Bytes;
 use quorate_handoff::Budget;
 use quorate_machine::{Event, GroupId, Machine, NodeId};
@@ -199,6 +200,8 @@ pub(crate) enum Waiting<M: Machine> {
     Filter(Filter<M>),
     /// A filter for the messages that pass the present one.
     AddFilter(Filter<M>),
+    /// The policy by which the machine rests.
+    Rest(Box<dyn Rest<M>>),
 }
 
 /// Decides whether a peer's message is stepped.
@@ -212,7 +215,7 @@ impl<M: Machine> Waiting<M> {
     fn bytes(&self) -> u64 {
         match self {
             Waiting::Event { bytes, .. } => *bytes,
-            Waiting::Look(_) | Waiting::Hasten(_) | Waiting::Filter(_) | Waiting::AddFilter(_) => 0,
+            _ => 0,
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::driver::{Counters, Driver};
 use crate::edge::{DrivenMachine, Edge, Filter, Inbox, Log, LogError, Network, Waiting};
 use crate::event_log::{Fingerprint, Recorder};
+use crate::rest::Rest;
 use quorate_handoff::{Budget, Signals};
 use quorate_machine::{Event, GroupId, Machine, NodeId};
 use quorate_transport::Wire;
@@ -289,6 +290,31 @@ impl<M: Machine> Handle<M> {
         filter: impl FnMut(&M, NodeId, &M::Message) -> bool + Send + 'static,
     ) -> Result<(), TrySubmitError> {
         self.offer(Waiting::AddFilter(Box::new(filter)))
+    }
+
+    /// Lets the machine's timers stand still whenever `policy` says so. Has no effect if the inbox is full.
+    #[doc(hidden)]
+    pub fn allow_rest(&self, policy: impl Rest<M>) {
+        let _ = self.offer(Waiting::Rest(Box::new(policy)));
+    }
+
+    /// Makes the driver take a turn, even if it rests.
+    #[doc(hidden)]
+    pub fn wake(&self) {
+        // A full inbox causes a turn as well.
+        let _ = self.hasten(|_| None);
+    }
+
+    /// Begins a [shutdown](Handle::shutdown) without waiting for it.
+    #[doc(hidden)]
+    pub fn stop(&self) {
+        self.signals.stop();
+    }
+
+    /// Whether the driver has [stopped](Handle::stopped).
+    #[doc(hidden)]
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.has_changed().is_err()
     }
 
     fn offer(&self, waiting: Waiting<M>) -> Result<(), TrySubmitError> {

@@ -67,6 +67,7 @@ mod handle;
 mod names;
 mod recorded;
 mod replay;
+mod rest;
 mod slow_links;
 mod suspension;
 
@@ -81,3 +82,4 @@ pub use handle::{
     spawn_recovered,
 };
 pub use replay::{Divergence, Moment, ReplayReport, Replayer, replay};
+pub use rest::Rest;

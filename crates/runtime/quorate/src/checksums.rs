@@ -16,6 +16,7 @@ mod findings;
 
 pub use findings::Comparison;
 
+use crate::replica::Idle;
 use crate::{Bytes, GroupId, Malformed, NodeId};
 use findings::Findings;
 use parking_lot::Mutex;
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// The bits that distinguish these messages from those of the group whose data is compared.
 const CHECKSUMS: u64 = 0b101 << 61;
@@ -159,6 +160,7 @@ impl Checksums {
             scheme: scheme(version),
             cached: None,
             last_work: Duration::ZERO,
+            idle: Idle::default(),
         };
         (checksums, rounds)
     }
@@ -252,14 +254,31 @@ pub struct Rounds {
     /// The latest position and its checksums, so that an idle member reads nothing.
     cached: Option<(Bytes, Sums)>,
     last_work: Duration,
+    idle: Idle,
 }
 
 impl Rounds {
+    /// Begins no rounds while the group rests, once its final state has been compared.
+    pub(crate) fn pausing(self, idle: Idle) -> Self {
+        Rounds { idle, ..self }
+    }
+
     /// Takes part in the comparisons of `data` until it is dropped.
     pub async fn run(mut self, data: impl Compared) -> Infallible {
-        let mut idle_since = Instant::now();
+        let (mut idle_since, mut may_pause) = (Instant::now(), false);
         loop {
-            let received = timeout(TICK, self.inbox.recv()).await;
+            let tick = async {
+                if may_pause {
+                    self.idle.until_active().await;
+                    may_pause = false;
+                }
+                sleep(TICK).await;
+            };
+            let received = tokio::select! {
+                biased;
+                message = self.inbox.recv() => Ok(message),
+                () = tick => Err(()),
+            };
             self.checksums.0.state.lock().members = data.members();
             match received {
                 Ok(Some((from, Message { round, step }))) => {
@@ -269,12 +288,14 @@ impl Rounds {
                 }
                 // The transport has shut down.
                 Ok(None) => return std::future::pending().await,
-                Err(_) if !data.is_coordinator() => idle_since = Instant::now(),
-                Err(_) if idle_since.elapsed() >= self.checksums.pause() => {
-                    self.coordinate(&data).await;
-                    idle_since = Instant::now();
+                Err(()) if !data.is_coordinator() => {
+                    (idle_since, may_pause) = (Instant::now(), true)
                 }
-                Err(_) => {}
+                Err(()) if idle_since.elapsed() >= self.checksums.pause() => {
+                    self.coordinate(&data).await;
+                    (idle_since, may_pause) = (Instant::now(), true);
+                }
+                Err(()) => {}
             }
         }
     }

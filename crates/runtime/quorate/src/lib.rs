@@ -52,8 +52,8 @@ pub use compat::Standing;
 pub use machine::{Effects, Event, GroupId, Machine, NodeId, majority};
 pub use node::{
     DataLoss, DiskFull, FoundingError, GroupError, Member, MembershipStatus, MemoryFull, MemoryUse,
-    Network, NoRoom, Node, NodeError, NodeOptions, PeerState, RestoreError, Running, serve_clients,
-    serve_clients_by,
+    Network, NoRoom, Node, NodeError, NodeOptions, PeerState, RemoveError, RestoreError, Running,
+    serve_clients, serve_clients_by,
 };
 pub use pending::{Entered, Pending, Rejected};
 // The verification engines. A production build without the feature does not compile them.
@@ -63,11 +63,11 @@ pub use raft::{
     Consensus, Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term,
 };
 pub use replica::{
-    Change, ChangeError, Changes, ConsensusError, HandOverError, Lagged, LeadershipEvent,
-    LeadershipEvents, MembersChange, MembersListener, NotObservable, NotReady, Observer,
-    ObserverAccess, ObserverError, ObserverOptions, ObserverStartError, ObserverStatus, Reads,
-    Replica, RequestError, SalvageError, StartError, Status, SubmitError, Tuning, Unsupported,
-    WriteError,
+    Change, ChangeError, Changes, ConsensusError, GroupSet, GroupSetError, GroupStartError,
+    HandOverError, Lagged, LeadershipEvent, LeadershipEvents, MembersChange, MembersListener,
+    NewGroup, NotObservable, NotReady, Observer, ObserverAccess, ObserverError, ObserverOptions,
+    ObserverStartError, ObserverStatus, Reads, Replica, RequestError, SalvageError, StartError,
+    Status, SubmitError, Tuning, Unsupported, WriteError,
 };
 #[cfg(feature = "check")]
 pub use scenario::{Answer, Answers, Callers, ReplicaScenario};

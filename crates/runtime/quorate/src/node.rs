@@ -15,14 +15,18 @@
 mod data_loss;
 mod detector;
 mod error;
+mod failure;
 mod identity;
 mod members;
 mod memory;
 mod options;
 mod protocols;
+mod removal;
+mod reserved;
 mod restore;
 mod running;
 mod space;
+mod upkeep;
 
 #[allow(deprecated)]
 pub use crate::compat::{Applicant, Standing};
@@ -36,25 +40,30 @@ pub use quorate_transport::tls::{KeyPair, Tls, TlsError};
 pub use quorate_transport::{
     Address, FoundingError, Incarnation, Joiner, MembershipStatus, Missing, PeerTls, ReadmitError,
 };
+pub use removal::RemoveError;
+pub(crate) use removal::{GroupFile, HELPER_BITS};
 pub use restore::RestoreError;
 pub use running::Running;
 pub use space::{DiskFull, NoRoom};
 
+use crate::replica::Replicas;
 use crate::{GroupId, NodeId};
+use failure::Failure;
 use memory::Memory;
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, DriverConfig, Filter, Handle};
-use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog, StorageError};
+use quorate_storage::{Disk, OpenError, RecordLog, StorageError};
 use quorate_transport::{Identity, Membership, PeerConfig, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{OwnedMutexGuard, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tonic::service::Routes;
@@ -67,8 +76,8 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node that takes part in groups. Cheap to clone; the clones are one node.
 ///
-/// It runs until [`Node::shutdown`]; dropping it does not stop it. A disk that fails ends the process: a
-/// node that cannot write must not go on promising.
+/// It runs until [`Node::shutdown`]; dropping it does not stop it. A disk that fails ends the process,
+/// unless the program has set [a hook](Node::on_disk_failure): a node that cannot write must not go on promising.
 ///
 /// ```
 /// use quorate::{GroupId, Index, Node, NodeId, NodeOptions, Replica, StateMachine, Tuning};
@@ -116,6 +125,15 @@ struct Inner {
     /// Taken by [`Node::connect`].
     listener: Mutex<Option<TcpListener>>,
     groups: Mutex<Groups>,
+    lifecycle: Lifecycle,
+    /// See [`Node::remove_group`].
+    removed: Mutex<removal::Tombstones>,
+    /// See [`Node::reserve_groups`].
+    reserved: Mutex<Vec<Range<u64>>>,
+    replicas: Replicas,
+    /// See [`Node::pressure`].
+    pressure: watch::Sender<()>,
+    failure: Arc<Failure>,
     /// State received from the other members, while this one is restored without its data directory.
     returning: Mutex<Option<restore::Returning>>,
     /// See [`Node::has_lost`].
@@ -137,15 +155,33 @@ struct Inner {
 #[derive(Default)]
 struct Groups {
     /// Functions that answer waiting requests, run before groups stop.
-    finishes: Vec<Stop>,
+    finishes: Vec<(GroupId, Stop)>,
     /// How to stop each of the groups.
     stops: BTreeMap<GroupId, Stop>,
     /// How to wait until each of them has stepped what it has received.
     settles: BTreeMap<GroupId, Stop>,
+    drivers: BTreeMap<GroupId, Box<dyn upkeep::AnyDriver>>,
+    /// See [`Node::on_removal`].
+    unlinks: BTreeMap<GroupId, Vec<Box<dyn FnOnce() + Send>>>,
     /// Functions that run once all groups have started.
     on_connect: Vec<Box<dyn FnOnce() + Send>>,
     peers: Option<Peers>,
     stopped: bool,
+}
+
+/// A lock for work on the data directory that a shutdown must wait for. It holds whether the shutdown has begun.
+#[derive(Clone, Default)]
+struct Lifecycle(Arc<tokio::sync::Mutex<bool>>);
+
+impl Lifecycle {
+    /// `None` once the shutdown has begun.
+    async fn lock(&self) -> Option<OwnedMutexGuard<bool>> {
+        Some(self.0.clone().lock_owned().await).filter(|has_ended| !**has_ended)
+    }
+
+    async fn end(&self) {
+        *self.0.lock().await = true;
+    }
 }
 
 /// Begins something that takes its time.
@@ -208,13 +244,25 @@ impl Node {
         options: NodeOptions,
         network: Network,
     ) -> Result<Self, NodeError> {
+        Self::open_on_disk(listener, options, network, Disk::real())
+    }
+
+    fn open_on_disk(
+        listener: TcpListener,
+        options: NodeOptions,
+        network: Network,
+        disk: Disk,
+    ) -> Result<Self, NodeError> {
         options.check()?;
         identity::open(&options)?;
         data_loss::check(&options.data)?;
-        let log = RecordLog::open(&options.data, LogOptions::default(), Disk::real())?;
+        let failure = Arc::<Failure>::default();
+        let log = RecordLog::open(&options.data, failure.log_options(), disk)?;
         let address = members::own_address(&options, network.tls.as_ref());
         let identity = identity::start(&options, address)?;
-        Ok(Self::with(listener, options, network, log, identity)?)
+        Ok(Self::with(
+            listener, options, network, log, failure, identity,
+        )?)
     }
 
     fn with(
@@ -222,15 +270,17 @@ impl Node {
         options: NodeOptions,
         network: Network,
         log: RecordLog,
+        failure: Arc<Failure>,
         identity: Identity,
     ) -> Result<Self, OpenError> {
         restore::release_barrier(&log);
         let lost = restore::lost_groups(&options.data)?;
+        let removed = removal::Tombstones::open(&options.data, &log)?;
         let peers = options.members.iter();
         let peers = peers.map(|(id, member)| (*id, member.peer.clone()));
         let peers = PeerConfig::new(options.cluster.clone(), options.id, peers.collect());
-        let dir = options.data.clone();
-        let keep = Box::new(move |identity: &Identity| keep(&dir, identity));
+        let (dir, failures) = (options.data.clone(), failure.clone());
+        let keep = Box::new(move |identity: &Identity| keep(&dir, identity, &failures));
         let Network { tls, joins, .. } = network;
         let address = members::own_address(&options, tls.as_ref());
         let membership = Membership {
@@ -249,6 +299,12 @@ impl Node {
             joins,
             listener: Mutex::new(Some(listener)),
             groups: Mutex::default(),
+            lifecycle: Lifecycle::default(),
+            removed: Mutex::new(removed),
+            reserved: Mutex::default(),
+            replicas: Replicas::default(),
+            pressure: watch::Sender::new(()),
+            failure,
             returning: Mutex::default(),
             lost: Mutex::new(lost),
             memory: Arc::default(),
@@ -268,8 +324,8 @@ impl Node {
     ///
     /// `outputs` is called with every output, when it is released, on the driver's task: it must not block. It is
     /// dropped when the group stops. Reads the group's records before it returns, so it may block; must be called
-    /// within a tokio runtime. Start all groups before [`Node::connect`]: messages for a group that does not run are
-    /// dropped.
+    /// within a tokio runtime. Messages for a group that does not run are dropped, and a [restore](Node::restore)
+    /// gives up the groups that have not started before [`Node::connect`].
     ///
     /// # Errors
     ///
@@ -307,10 +363,12 @@ impl Node {
         filter: Option<Filter<M>>,
     ) -> Result<Handle<M>, GroupError> {
         let options = &self.0.options;
+        let is_intact = self.handle_failures();
         let mut groups = self.0.groups.lock();
-        if groups.stopped {
+        if groups.stopped || !is_intact {
             return Err(GroupError::Stopped);
         }
+        self.check_not_removed(group)?;
         if groups.stops.contains_key(&group) {
             return Err(GroupError::Runs(group));
         }
@@ -327,6 +385,7 @@ impl Node {
         let stopping = handle.clone();
         let stop: Stop = Box::new(move || Box::pin(stopping.clone().shutdown()));
         groups.stops.insert(group, stop);
+        groups.drivers.insert(group, Box::new(handle.clone()));
         groups.settles.insert(group, restore::settling(&handle));
         Ok(handle)
     }
@@ -356,14 +415,14 @@ impl Node {
     /// Like [`Node::connect`], and serves `services` on the port for peers as well. They must check for themselves who
     /// calls: with TLS, any holder of a certificate of the cluster's CA can.
     pub fn connect_with(&self, services: Routes) {
+        let is_intact = self.handle_failures();
         let mut groups = self.0.groups.lock();
         let Some(listener) = self.0.listener.lock().take() else {
             return;
         };
-        if groups.stopped {
+        if groups.stopped || !is_intact || !self.complete_return() {
             return;
         }
-        self.complete_return();
         groups.on_connect.drain(..).for_each(|run| run());
         let (stop, stopped) = oneshot::channel::<()>();
         let router = quorate_transport::server()
@@ -384,6 +443,10 @@ impl Node {
         });
         groups.peers = Some(Peers { stop, server });
         tokio::spawn(Memory::watch(Arc::downgrade(&self.0.memory)));
+        tokio::spawn(upkeep::run(
+            Arc::downgrade(&self.0),
+            self.0.lifecycle.clone(),
+        ));
         self.0.transport.dial();
     }
 
@@ -514,7 +577,11 @@ impl Node {
     /// The record log that all groups share, for records of an application's own under groups that no machine uses. A
     /// batch is durable only with all that were appended before it, of whichever group: a record appended before a
     /// machine is notified of it is durable before the machine's promise is released, by the same sync.
+    ///
+    /// Replay such a group at each start. The batches of a group that is neither read nor appended to may be moved to the
+    /// end of the log, where they get new numbers.
     pub fn log(&self) -> &RecordLog {
+        self.handle_failures();
         &self.0.log
     }
 
@@ -528,6 +595,15 @@ impl Node {
             let node = inner.upgrade();
             node.map_or(0, |node| node.log.held_back_bytes(group))
         }
+    }
+
+    pub(crate) fn replicas(&self) -> &Replicas {
+        &self.0.replicas
+    }
+
+    /// Keeps a shutdown and the removal of groups waiting. `None` if the shutdown has begun.
+    pub(crate) async fn lock_lifecycle(&self) -> Option<OwnedMutexGuard<bool>> {
+        self.0.lifecycle.lock().await
     }
 
     fn memory_watch(&self) -> &Arc<Memory> {
@@ -548,12 +624,17 @@ impl Node {
         }
     }
 
-    /// Has `finish` run before the groups stop, for a while at most.
+    /// Has a shutdown run `finish` before the groups stop, for a limited time, unless `group` was removed.
     pub(crate) fn finish_first(
         &self,
+        group: GroupId,
         finish: impl Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + 'static,
     ) {
-        self.0.groups.lock().finishes.push(Box::new(finish));
+        self.0
+            .groups
+            .lock()
+            .finishes
+            .push((group, Box::new(finish)));
     }
 
     /// Makes stopping `group` also wait for `then`, which begins once the group's driver has stopped.
@@ -583,15 +664,17 @@ impl Node {
     ///
     /// If the disk has failed.
     pub async fn shutdown(self) -> Result<(), StorageError> {
+        self.0.lifecycle.end().await;
         let (finishes, stops, peers) = {
             let mut groups = self.0.groups.lock();
             groups.stopped = true;
             groups.settles.clear();
+            groups.unlinks.clear();
             let finishes = std::mem::take(&mut groups.finishes);
             let stops = std::mem::take(&mut groups.stops);
             (finishes, stops, groups.peers.take())
         };
-        let finishes: JoinSet<()> = finishes.iter().map(|finish| finish()).collect();
+        let finishes: JoinSet<()> = finishes.iter().map(|(_, finish)| finish()).collect();
         // An error means that a majority is away: nobody knows what becomes of the rest.
         let _ = timeout(FINISH_TIMEOUT, finishes.join_all()).await;
         let stops = stops.into_values().map(|stop| tokio::spawn(stop()));
@@ -611,28 +694,20 @@ impl Node {
             log.close()
         })
         .await;
-        closed.unwrap_or(Ok(()))
+        closed.unwrap_or(Ok(()))?;
+        self.0.failure.error().map_or(Ok(()), Err)
     }
 }
 
-/// Writes the identity; a disk that fails ends the process, as when the log cannot be written. A full disk does not.
-fn keep(dir: &Path, identity: &Identity) -> io::Result<()> {
+/// Writes the identity; an error is a failure of the disk, as when the log cannot be written. A full disk is not.
+fn keep(dir: &Path, identity: &Identity, failure: &Failure) -> io::Result<()> {
     identity::write(dir, identity).map_err(|source| {
         let reason = io::Error::new(source.kind(), source.to_string());
         if reason.kind() != io::ErrorKind::StorageFull {
-            failed(dir, source);
+            failure.report_identity(dir, source);
         }
         reason
     })
-}
-
-/// The identity could not be written.
-fn failed(dir: &Path, source: io::Error) {
-    (LogOptions::default().on_failure)(StorageError {
-        dir: dir.to_owned(),
-        operation: "writing the identity",
-        source: Arc::new(source),
-    });
 }
 
 /// Serves `services` to the clients that connect to `listener`, until `stop` is ready and the requests in flight have

@@ -26,6 +26,8 @@ struct Waiting<R, A> {
     stopped: bool,
     /// See [`Pending::set_congested`].
     is_congested: bool,
+    /// See [`Pending::set_paused`].
+    is_paused: bool,
 }
 
 /// A request that was registered as pending.
@@ -60,6 +62,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 bytes: 0,
                 stopped: false,
                 is_congested: false,
+                is_paused: false,
             }),
             finished: Notify::new(),
         }
@@ -78,6 +81,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         if waiting.stopped {
             return Err(Rejected::Stopped);
         }
+        if waiting.is_paused {
+            return Err(Rejected::Busy);
+        }
         if let Some((earlier, _)) = waiting.requests.get_mut(&request) {
             *earlier = sender;
             return Ok(Entered { answer, new: false });
@@ -95,6 +101,11 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     /// While `is_congested`, rejects new requests that have contents as busy.
     pub(crate) fn set_congested(&self, is_congested: bool) {
         self.waiting.lock().is_congested = is_congested;
+    }
+
+    /// While `is_paused`, rejects all requests as busy.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.waiting.lock().is_paused = is_paused;
     }
 
     /// Answers a request, if it is pending. Its caller may have stopped waiting, which does not undo the request.

@@ -117,6 +117,7 @@
 //! ```
 
 mod anywhere;
+mod balance;
 mod compared;
 mod data_loss;
 mod engine;
@@ -124,16 +125,19 @@ mod error;
 mod first_election;
 mod follow;
 mod follow_replica;
+mod group_set;
 mod hand_over;
 mod leadership;
 mod members;
 mod observer;
 mod options;
+mod origin;
 mod outputs;
 mod position;
 mod promises;
 mod ready;
 mod relay;
+mod rest;
 mod roster;
 mod salvage;
 mod sessions;
@@ -146,6 +150,7 @@ pub use error::{
     WriteError,
 };
 pub use follow::MembersListener;
+pub use group_set::{GroupSet, GroupSetError, GroupStartError, NewGroup};
 pub use leadership::{LeadershipEvent, LeadershipEvents};
 pub use members::{ChangeError, MembersChange};
 pub use observer::{
@@ -155,6 +160,7 @@ pub use observer::{
 pub use options::{Reads, Tuning};
 pub use outputs::{Change, Changes, Status};
 pub use ready::NotReady;
+pub(crate) use rest::Idle;
 pub use salvage::SalvageError;
 
 use crate::checksums::{Checksums, Comparison};
@@ -187,6 +193,14 @@ fn length<C: Wire, S: StateMachine<Command = C>>(command: &C) -> usize {
     let mut encoded = BytesMut::new();
     command.encode(&mut encoded);
     encoded.len()
+}
+
+/// The state that all replicas of a node share.
+#[derive(Default)]
+pub(crate) struct Replicas {
+    plans: origin::Plans,
+    resting: Arc<rest::Resting>,
+    balance: balance::Balance,
 }
 
 /// One member's replica of a state machine. Cheap to clone; the clones are one replica.

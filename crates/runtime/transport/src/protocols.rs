@@ -22,6 +22,10 @@ impl Protocols {
         self.0.get_or_insert_default().insert(group, name.into());
     }
 
+    pub(crate) fn remove(&mut self, group: GroupId) {
+        self.0.get_or_insert_default().remove(&group);
+    }
+
     /// The protocol of `group`; `None` if the member does not run that group.
     pub(crate) fn of(&self, group: GroupId) -> Option<&str> {
         match &self.0 {

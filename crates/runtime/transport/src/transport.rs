@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) members: Option<Arc<Members>>,
     /// The source of the state sent to a member being restored.
     pub(crate) memory: OnceLock<Box<dyn RestoreSource>>,
-    /// Replaced as a whole when a group comes or goes, so that a reader locks once a frame.
+    /// Copied if a group comes or goes while a reader has it, so that a reader locks once a frame.
     groups: RwLock<Arc<Groups>>,
     /// The groups that allow observers.
     pub(crate) observers: parking_lot::Mutex<BTreeMap<GroupId, Arc<dyn ObserverService>>>,
@@ -281,6 +281,14 @@ impl Transport {
     pub fn announce_protocol(&self, group: GroupId, name: &str) {
         if let Some(members) = &self.0.members {
             members.protocols.lock().insert(group, name);
+        }
+    }
+
+    /// Takes back [`Transport::announce_protocol`], for a group that was removed.
+    #[doc(hidden)]
+    pub fn withdraw_protocol(&self, group: GroupId) {
+        if let Some(members) = &self.0.members {
+            members.protocols.lock().remove(group);
         }
     }
 
@@ -575,9 +583,7 @@ impl Shared {
 
     fn change_groups(&self, change: impl FnOnce(&mut Groups)) {
         let mut groups = self.groups.write().unwrap_or_else(PoisonError::into_inner);
-        let mut changed = Groups::clone(&groups);
-        change(&mut changed);
-        *groups = Arc::new(changed);
+        change(Arc::make_mut(&mut groups));
     }
 }
 

@@ -3,7 +3,7 @@
 //! Records do not name their protocol, and one protocol's bytes can decode as another's. The file has one line, such as
 //! `1 zab`, for each group that does not use Raft. So a directory that has only ever run Raft has no such file.
 
-use super::{Node, identity};
+use super::{GroupFile, Node, identity};
 use crate::{ConsensusError, GroupError, GroupId, StartError};
 use quorate_storage::ReadError;
 use std::collections::BTreeMap;
@@ -51,6 +51,14 @@ fn store(dir: &Path, group: GroupId, name: &str) -> io::Result<()> {
     quorate_process::disk::replace(&dir.join(FILE), lines.as_bytes())
 }
 
+/// Deletes the line of a group that was removed.
+pub(super) fn forget(dir: &Path, group: GroupId) -> io::Result<()> {
+    match stored(dir, group)? == RAFT {
+        true => Ok(()),
+        false => store(dir, group, RAFT),
+    }
+}
+
 impl Node {
     /// Binds `group` to the protocol `name`, in the data directory and towards peers. A group without records may still
     /// change its protocol, so that a mistake in a new member's configuration can be corrected.
@@ -90,7 +98,10 @@ impl Node {
     /// Whether this member has taken part in `group` before, with this data directory or with one that it has lost.
     pub(crate) fn has_history(&self, group: GroupId) -> Result<bool, ReadError> {
         let is_restored = self.0.returning.lock().iter().any(|it| it.has(group));
-        Ok(is_restored || self.has_records(group)?)
+        let is_saved = GroupFile::Restore
+            .path(&self.0.options.data, group)
+            .exists();
+        Ok(is_restored || is_saved || self.has_records(group)?)
     }
 
     fn has_records(&self, group: GroupId) -> Result<bool, ReadError> {

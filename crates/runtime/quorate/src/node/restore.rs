@@ -1,6 +1,6 @@
 //! Recovery of a member that has lost its data directory, see [`Node::restore`].
 
-use super::{Groups, Network, Node, NodeError, PeerTls, failed, identity};
+use super::{Failure, GroupFile, Groups, Network, Node, NodeError, PeerTls, identity, reserved};
 use crate::{ConsensusError, GroupError, GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, Handle, StartError};
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog};
@@ -13,7 +13,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Weak, mpsc};
+use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -169,10 +169,11 @@ impl Node {
         let listener = Self::listen(&options, &network).await?;
         clear(&options)?;
         let returning = ask_all(&options, network.tls.as_ref()).await?;
-        let log = RecordLog::open(&options.data, LogOptions::default(), Disk::real());
+        let failure = Arc::<Failure>::default();
+        let log = RecordLog::open(&options.data, failure.log_options(), Disk::real());
         let log = log.map_err(NodeError::from)?;
         let identity = returning.identity.clone();
-        let node = Node::with(listener, options, network, log, identity);
+        let node = Node::with(listener, options, network, log, failure, identity);
         let node = node.map_err(NodeError::from)?;
         *node.0.returning.lock() = Some(returning);
         Ok(node)
@@ -200,9 +201,26 @@ impl Node {
         }
         let mut returning = self.0.returning.lock();
         let memories = returning.as_mut().map(|returning| &mut returning.memories);
-        let Some(memories) = memories.and_then(|memories| memories.remove(&group)) else {
+        if let Some(memories) = memories.and_then(|memories| memories.remove(&group)) {
+            return self.learn_from::<M>(group, config, memories);
+        }
+        let dir = &self.0.options.data;
+        let unread = |error: io::Error| GroupError::Driver(StartError::Replay(error.into()));
+        let Some(memories) = reserved::load(dir, group).map_err(unread)? else {
             return Ok(());
         };
+        // A crash may have interrupted an earlier attempt.
+        self.0.log.discard(group);
+        self.learn_from::<M>(group, config, memories)?;
+        reserved::delete(dir, group).map_err(unread)
+    }
+
+    fn learn_from<M: DrivenMachine>(
+        &self,
+        group: GroupId,
+        config: &M::Config,
+        memories: Vec<Vec<Bytes>>,
+    ) -> Result<(), GroupError> {
         let unread = |error| GroupError::Driver(StartError::Replay(error));
         let mut durable = M::Durable::default();
         let mut batch = Batch::new(&self.0.log, group);
@@ -228,20 +246,23 @@ impl Node {
 
     /// Makes the return final: the data directory belongs to the cluster from now on.
     ///
-    /// A disk that fails ends the process, as when the log cannot be written.
-    pub(super) fn complete_return(&self) {
+    /// Returns false if the disk has failed, which is handled as when the log cannot be written.
+    pub(super) fn complete_return(&self) -> bool {
         let Some(returning) = self.0.returning.lock().take() else {
-            return;
+            return true;
         };
+        let memories = returning.memories.into_iter();
+        let (later, unclaimed): (Vec<_>, Vec<_>) = memories.partition(|it| self.is_reserved(it.0));
         let mut lost = self.0.lost.lock();
         // Records that no group has taken are lost, too.
-        lost.extend(returning.memories.keys());
+        lost.extend(unclaimed.iter().map(|(group, _)| group));
         let dir = &self.0.options.data;
-        let written =
-            write_lost(dir, &lost).and_then(|()| identity::write(dir, &returning.identity));
-        if let Err(source) = written {
-            failed(dir, source);
-        }
+        let written = (later.into_iter())
+            .try_for_each(|(group, memories)| reserved::save(dir, group, memories))
+            .and_then(|()| write_lost(dir, &lost))
+            .and_then(|()| identity::write(dir, &returning.identity));
+        let report = |source| self.0.failure.report_identity(dir, source);
+        written.map_err(report).is_ok()
     }
 }
 
@@ -286,9 +307,12 @@ fn clear(options: &NodeOptions) -> Result<(), RestoreError> {
             member: options.id,
         });
     }
-    // To see that nobody else has it open.
-    let log = RecordLog::open(&options.data, LogOptions::default(), Disk::real());
-    drop(log.map_err(NodeError::from)?);
+    // To see that nobody else has it open. This log is deleted, so a failure to close it does not matter.
+    let ignoring = LogOptions {
+        on_failure: Arc::new(drop),
+        ..LogOptions::default()
+    };
+    drop(RecordLog::open(&options.data, ignoring, Disk::real()).map_err(NodeError::from)?);
     let segments = options.data.join("segments");
     let removed =
         fs::remove_file(options.data.join("log-id")).and_then(|()| fs::remove_dir_all(&segments));
@@ -618,7 +642,16 @@ impl Node {
         let node = self.clone();
         let told = tokio::task::spawn_blocking(move || {
             let log = &node.0.log;
-            let groups: Vec<GroupId> = node.0.groups.lock().stops.keys().copied().collect();
+            let saved = GroupFile::Restore.groups(&node.0.options.data);
+            if !saved.map_err(|error| error.to_string())?.is_empty() {
+                return Err(
+                    "it was restored itself, and has not started all its groups yet".to_owned(),
+                );
+            }
+            // A set may not have started its groups yet.
+            let mut groups = BTreeSet::from_iter(log.groups());
+            groups.retain(|group| node.is_reserved(*group));
+            groups.extend(node.0.groups.lock().stops.keys());
             for group in groups {
                 let read = log.replay(group, &mut |record| Ok(answer.tell(group, record)?));
                 read.map_err(|error| error.to_string())?;

@@ -50,7 +50,7 @@ impl Node {
     ///
     /// If the disk is nearly full.
     pub fn check_space(&self) -> Result<(), DiskFull> {
-        match self.log().shortage() {
+        match self.0.log.shortage() {
             None => Ok(()),
             Some(shortage) => Err(DiskFull {
                 member: self.id(),

@@ -4,6 +4,8 @@
 //! incoming messages, carries a leader's statement to its follower, and keeps the commit index across restarts in the
 //! file `committed-GROUP`.
 
+use super::Idle;
+use crate::node::GroupFile;
 use crate::{Bytes, DataLoss, GroupId, Index, Malformed, Node, NodeId, StateMachine, Term};
 use quorate_driver::{Closed, Handle};
 use quorate_raft::{Acknowledged, Committed, Position, Raft};
@@ -34,6 +36,7 @@ pub(super) fn watch<S: StateMachine>(
     node: &Node,
     group: GroupId,
     raft: &Handle<Raft<S>>,
+    idle: Idle,
 ) -> io::Result<()> {
     let file = CommitFile::of(node, group);
     let earlier = file.read()?;
@@ -60,7 +63,7 @@ pub(super) fn watch<S: StateMachine>(
     node.transport().register(statements, inbound);
 
     let (last_file, last_raft) = (file.clone(), raft.clone());
-    node.finish_first(move || {
+    node.finish_first(group, move || {
         let (file, raft) = (last_file.clone(), last_raft.clone());
         Box::pin(async move {
             // A replica that has stopped has nothing more to record.
@@ -74,7 +77,7 @@ pub(super) fn watch<S: StateMachine>(
             () = raft.stopped() => return,
             Some(loss) = divergence(diverged) => loss,
             Some(loss) = fallback(group, &raft, stated) => loss,
-            Err(Closed) = file.keep_recording(&raft, earlier) => return,
+            Err(Closed) = file.keep_recording(&raft, earlier, idle) => return,
         };
         alarm.raise(loss).await;
         raft.shutdown().await;
@@ -147,7 +150,7 @@ impl CommitFile {
     fn of(node: &Node, group: GroupId) -> Self {
         let identity = node.transport().identity();
         CommitFile {
-            path: node.options().data.join(format!("committed-{}", group.0)),
+            path: GroupFile::Committed.path(&node.options().data, group),
             incarnation: identity.map_or(0, |identity| identity.incarnation.get()),
         }
     }
@@ -165,8 +168,10 @@ impl CommitFile {
         &self,
         raft: &Handle<Raft<S>>,
         mut recorded: Committed,
+        mut idle: Idle,
     ) -> Result<(), Closed> {
         loop {
+            idle.until_active().await;
             sleep(RECORD_EVERY).await;
             recorded = self.record(raft, recorded).await?;
         }

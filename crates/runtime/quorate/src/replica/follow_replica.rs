@@ -7,16 +7,15 @@
 
 use super::members::Known;
 use super::relay::Relay;
-use super::roster::RosterUpdates;
 use super::{MembersChange, Replica, SubmitError};
-use crate::{GroupId, NodeId, StateMachine, Status, Wire};
+use crate::{Bytes, GroupId, NodeId, StateMachine, Status, Wire};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// The time after which a request for a change is repeated: it may have been lost, or there was no leader.
-const REPEAT_AFTER: Duration = Duration::from_millis(100);
+pub(super) const REPEAT_AFTER: Duration = Duration::from_millis(100);
 
 impl<S> Replica<S>
 where
@@ -30,8 +29,9 @@ where
     pub fn follow_members_of<T: StateMachine>(&self, other: &Replica<T>) {
         let own = self.0.shared.members();
         let (progress, watched) = watch::channel(own.borrow().clone());
-        other.0.roster.add_follower(&self.0.roster, own);
-        other.0.following_replicas.lock().push(watched);
+        self.0.roster.mark_as_follower();
+        other.0.roster.add_follower(own.clone());
+        other.0.following_replicas.lock().push(watched.clone());
         let (group, shared) = (self.0.relay.group(), self.0.shared.clone());
         let status = Box::new(move || shared.status());
         other.0.roster.statuses.lock().push((group, status));
@@ -42,7 +42,21 @@ where
             .lock()
             .push(self.consensus());
         let (target, roster) = (other.0.shared.members(), other.0.roster.clone());
-        tokio::spawn(follow(self.0.relay.clone(), target, roster, progress));
+        let (followed, protocol) = (Arc::downgrade(&other.0), self.consensus());
+        let unlinked = roster.clone();
+        self.node().on_removal(group, move || {
+            unlinked.remove_follower(group, &own);
+            unlinked.remove_protocol(protocol);
+            if let Some(followed) = followed.upgrade() {
+                (followed.following_replicas.lock()).retain(|it| !it.same_channel(&watched));
+            }
+        });
+        let context = |target: &Known| target.members.context.clone();
+        let report = move |own: &Known| {
+            roster.refresh();
+            progress.send_replace(own.clone());
+        };
+        tokio::spawn(follow(self.0.relay.clone(), target, context, report));
     }
 
     /// The group and the status of each replica on this node that [follows](Replica::follow_members_of) this one.
@@ -74,22 +88,22 @@ where
     }
 }
 
-/// Runs until one of the two replicas stops.
-async fn follow<S: StateMachine<Command: Wire, Query: Wire>>(
+/// Runs until one of the two replicas stops. `context` returns the context of the entry for a target, and `report` is
+/// called with the follower's members after each change.
+pub(super) async fn follow<S: StateMachine<Command: Wire, Query: Wire>>(
     relay: Relay<S>,
     mut targets: watch::Receiver<Known>,
-    roster: Arc<RosterUpdates>,
-    progress: watch::Sender<Known>,
+    context: fn(&Known) -> Bytes,
+    report: impl Fn(&Known),
 ) {
     let mut members = relay.shared().members();
     loop {
         let own = members.borrow_and_update().clone();
         let target = targets.borrow_and_update().clone();
-        roster.refresh();
-        progress.send_replace(own.clone());
+        report(&own);
         let voters = next_voters(&own, &target);
         if let Some(voters) = voters {
-            relay.ask_for_members(own.index, voters.to_vec(), target.members.context.clone());
+            relay.ask_for_members(own.index, voters.to_vec(), context(&target));
         }
         let changed = tokio::select! {
             changed = members.changed() => changed,
@@ -102,7 +116,7 @@ async fn follow<S: StateMachine<Command: Wire, Query: Wire>>(
     }
 }
 
-fn has_followed(own: &Known, target: &Known) -> bool {
+pub(super) fn has_followed(own: &Known, target: &Known) -> bool {
     // A group that has never changed has nothing to follow, even on a node that has not been added yet.
     let has_voters = own.members.voters == target.members.voters || target.changes() == 0;
     own.is_settled() && own.changes() >= target.changes() && has_voters

@@ -7,6 +7,7 @@ use crate::replica::members::Known;
 use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
+use parking_lot::Mutex;
 use quorate_raft::{Output, Request};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -95,10 +96,17 @@ pub(crate) struct Shared<S: StateMachine> {
     /// Numbers of sessions to open and of reads.
     next: AtomicU64,
     leadership: watch::Receiver<Leadership>,
-    /// Weak, so that streams of changes end when the driver's callback is dropped.
-    changes: broadcast::WeakSender<News<S>>,
+    subscribers: Mutex<Subscribers<S>>,
     applied: AtomicU64,
     members: watch::Receiver<Known>,
+}
+
+/// The channel to the subscribers. Its slots take much memory, so the first subscriber creates it.
+enum Subscribers<S: StateMachine> {
+    None,
+    Some(broadcast::Sender<News<S>>),
+    /// The driver's callback was dropped.
+    Ended,
 }
 
 /// The leader, as far as this member knows.
@@ -149,12 +157,27 @@ impl<S: StateMachine> Shared<S> {
     }
 
     pub(crate) fn subscribe(&self) -> Changes<S> {
-        let receiver = match self.changes.upgrade() {
-            Some(changes) => changes.subscribe(),
-            // The replica has stopped: a stream that has ended.
-            None => broadcast::channel(1).1,
+        let mut subscribers = self.subscribers.lock();
+        let receiver = match &*subscribers {
+            Subscribers::None => {
+                let (sender, receiver) = broadcast::channel(CHANGES_BEHIND);
+                *subscribers = Subscribers::Some(sender);
+                receiver
+            }
+            Subscribers::Some(sender) => sender.subscribe(),
+            Subscribers::Ended => broadcast::channel(1).1,
         };
         Changes(BroadcastStream::new(receiver))
+    }
+
+    /// Sends `news` to the subscribers, if there are any.
+    fn notify(&self, news: impl FnOnce() -> News<S>) {
+        if let Subscribers::Some(sender) = &*self.subscribers.lock()
+            && sender.receiver_count() > 0
+        {
+            // An error means that the last subscriber has just left.
+            let _ = sender.send(news());
+        }
     }
 }
 
@@ -162,7 +185,6 @@ impl<S: StateMachine> Shared<S> {
 pub(crate) struct Outputs<S: StateMachine> {
     shared: Arc<Shared<S>>,
     leadership: watch::Sender<Leadership>,
-    changes: broadcast::Sender<News<S>>,
     growth: Growth<S>,
     members: watch::Sender<Known>,
     /// Takes what the log says of the members.
@@ -182,7 +204,6 @@ impl<S: StateMachine> Outputs<S> {
         update_roster: UpdateRoster,
     ) -> Self {
         let (members, watched_members) = watch::channel(founders);
-        let (changes, _) = broadcast::channel(CHANGES_BEHIND);
         let (leadership, watched) = watch::channel(Leadership {
             term: Term(0),
             role: RoleName::Follower,
@@ -195,14 +216,13 @@ impl<S: StateMachine> Outputs<S> {
             // beginning keeps this node's numbers apart from those.
             next: AtomicU64::new(rand::random()),
             leadership: watched,
-            changes: changes.downgrade(),
+            subscribers: Mutex::new(Subscribers::None),
             applied: AtomicU64::new(0),
             members: watched_members,
         };
         Outputs {
             shared: Arc::new(shared),
             leadership,
-            changes,
             growth,
             members,
             update_roster,
@@ -264,8 +284,7 @@ impl<S: StateMachine> Outputs<S> {
                 self.growth.tell(Told::Installed);
                 let before = shared.applied.swap(applied.0, Ordering::Relaxed);
                 let skipped = applied.0.saturating_sub(before);
-                // An error means that there are no subscribers.
-                let _ = self.changes.send(News::Skipped(skipped));
+                shared.notify(|| News::Skipped(skipped));
             }
             Output::Refused { request, refusal } => {
                 shared.waiting.answer(&request, Err(refusal.into()));
@@ -301,22 +320,21 @@ impl<S: StateMachine> Outputs<S> {
     }
 
     fn publish(&self, index: Index, command: S::Command, outcome: &Outcome<S::Response>) {
-        if self.changes.receiver_count() > 0
-            && let Outcome::Applied(response) = outcome
-        {
-            let response = response.clone();
-            // An error means that the last subscriber has just left.
-            let _ = self.changes.send(News::Change(Arc::new(Change {
-                index,
-                command,
-                response,
-            })));
+        if let Outcome::Applied(response) = outcome {
+            self.shared.notify(|| {
+                News::Change(Arc::new(Change {
+                    index,
+                    command,
+                    response: response.clone(),
+                }))
+            });
         }
     }
 }
 
 impl<S: StateMachine> Drop for Outputs<S> {
     fn drop(&mut self) {
+        *self.shared.subscribers.lock() = Subscribers::Ended;
         self.shared.waiting.stop();
     }
 }

@@ -4,6 +4,7 @@
 //! is the goal of a member that catches up. An end *before* the member's position proves a loss: with every protocol, a
 //! leader has all entries that were committed in its term or an earlier one.
 
+use super::Idle;
 use super::engine::EngineHandle;
 use super::outputs::Shared;
 use crate::checksums::VERSION;
@@ -77,6 +78,7 @@ pub(super) fn watch<S: StateMachine>(
     group: GroupId,
     engine: EngineHandle<S>,
     shared: Arc<Shared<S>>,
+    idle: Idle,
 ) -> Arc<AtomicBool> {
     let (sender, inbox) = mpsc::channel(WAITING_MAX);
     let transport = node.transport().clone();
@@ -94,7 +96,7 @@ pub(super) fn watch<S: StateMachine>(
     };
     let alarm = node.data_loss_alarm();
     tokio::spawn(async move {
-        if let Ok(loss) = watch.run(inbox).await {
+        if let Ok(loss) = watch.run(inbox, idle).await {
             alarm.raise(loss).await;
             engine.shutdown().await;
         }
@@ -106,6 +108,7 @@ impl<S: StateMachine> Watch<S> {
     async fn run(
         mut self,
         mut inbox: mpsc::Receiver<(NodeId, Position)>,
+        mut idle: Idle,
     ) -> Result<DataLoss, Closed> {
         let (mut leadership, mut asked_at) = (self.shared.leadership(), Instant::now());
         loop {
@@ -115,9 +118,16 @@ impl<S: StateMachine> Watch<S> {
                 true => ASK_SOON,
                 false => ASK_EVERY,
             };
+            let is_due = async {
+                // A member rests only while it is exactly at the end of its leader's log.
+                if pause == ASK_EVERY {
+                    idle.until_active().await;
+                }
+                sleep_until(asked_at + pause).await;
+            };
             tokio::select! {
                 changed = leadership.changed() => changed.map_err(|_| Closed)?,
-                () = sleep_until(asked_at + pause) => {}
+                () = is_due => {}
                 Some((from, position)) = inbox.recv() => {
                     match self.receive(from, position).await? {
                         Some(loss) => return Ok(loss),

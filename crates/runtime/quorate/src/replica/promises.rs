@@ -5,13 +5,14 @@
 
 use super::options::{PROMISE, Reads};
 use crate::GroupId;
+use crate::node::GroupFile;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
 /// Notes whether the member of `group` with this data directory makes promises; waits until those have ended that it forgets.
 pub(super) fn remember(data: &Path, group: GroupId, reads: Reads) -> io::Result<()> {
-    let note = data.join(format!("promises-{}", group.0));
+    let note = GroupFile::Promises.path(data, group);
     match reads {
         Reads::Leased => {
             File::create(&note)?.sync_all()?;

@@ -71,9 +71,27 @@ impl RosterUpdates {
         self.transport.decide(known.roster_entries(may_leave));
     }
 
-    pub(super) fn add_follower(&self, follower: &RosterUpdates, members: watch::Receiver<Known>) {
-        follower.state.lock().is_of_follower = true;
+    pub(super) fn add_follower(&self, members: watch::Receiver<Known>) {
         self.state.lock().followers.push(members);
+    }
+
+    /// Forgets the following replica of `group`, which has `members` and was removed.
+    pub(super) fn remove_follower(&self, group: GroupId, members: &watch::Receiver<Known>) {
+        self.statuses.lock().retain(|(of, _)| *of != group);
+        (self.state.lock().followers).retain(|it| !it.same_channel(members));
+        self.refresh();
+    }
+
+    /// Forgets the protocol of one following replica.
+    pub(super) fn remove_protocol(&self, protocol: &str) {
+        let mut protocols = self.follower_protocols.lock();
+        if let Some(slot) = protocols.iter().position(|it| *it == protocol) {
+            protocols.swap_remove(slot);
+        }
+    }
+
+    pub(super) fn mark_as_follower(&self) {
+        self.state.lock().is_of_follower = true;
     }
 
     pub(super) fn is_of_follower(&self) -> bool {

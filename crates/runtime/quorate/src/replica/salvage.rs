@@ -6,6 +6,7 @@ use crate::{GroupId, Index, Machine, StateMachine, Wire};
 use quorate_raft::Raft;
 use quorate_storage::{Disk, OpenError, Options, ReadError, RecordLog};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Why no state can be recovered from a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +62,12 @@ where
             source,
         })?;
         Unsupported::check(&protocol, Unsupported::SALVAGE)?;
-        let log = RecordLog::open(data, Options::default(), Disk::real())?;
+        // Only closing the log can fail this way, after the state has been read. That must not end the process.
+        let options = Options {
+            on_failure: Arc::new(|error| tracing::warn!(%error, "cannot close the salvaged log")),
+            ..Options::default()
+        };
+        let log = RecordLog::open(data, options, Disk::real())?;
         let mut durable = <Raft<S> as Machine>::Durable::default();
         let records = log.replay(group, &mut |bytes| {
             let record = <Raft<S> as Machine>::Record::decode(bytes)?;

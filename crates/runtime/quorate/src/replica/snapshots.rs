@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
-use tokio::time::{Interval, interval, sleep};
+use tokio::time::sleep;
 
 /// Bytes in one record and in one message to a follower.
 const PART_BYTES: usize = 1 << 20;
@@ -36,10 +36,7 @@ const ENTRY_BYTES: u64 = 64;
 /// that it takes to apply one entry again.
 const REPLAYED_ENTRY_BYTES: u64 = 1024;
 
-/// How often to look how much of the node's log is there because of this group.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-
-/// A snapshot is taken for so many bytes, too: twice what makes the driver write a short log anew.
+/// A snapshot is also taken if the group holds back so many bytes of the node's log: twice what makes the driver write a short log anew.
 const HELD_BACK_BYTES_MIN: u64 = 128 << 20;
 
 /// And for so many times the bytes of the latest one.
@@ -159,30 +156,33 @@ fn uncommitted<S: StateMachine>(machine: MachineView<'_, S>) -> u64 {
 
 impl<S: StateMachine> Snapshots<S> {
     /// Takes snapshots until the driver has stopped. `held_back` tells how much of the node's log is there because of this
-    /// group, `is_short` whether the process has little memory left.
+    /// group, `is_short` whether the process has little memory left. Both are asked when `pressure` changes.
     pub(crate) async fn run(
         mut self,
         engine: EngineHandle<S>,
         status: watch::Receiver<MembershipStatus>,
+        pressure: watch::Receiver<()>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
     ) {
         // An error means that the driver has stopped.
-        let _ = self.take(&engine, status, held_back, is_short).await;
+        let _ = self
+            .take(&engine, status, pressure, held_back, is_short)
+            .await;
     }
 
     /// The next event; `None` once the driver has stopped.
     async fn next(
         &mut self,
         engine: &EngineHandle<S>,
-        looks: &mut Interval,
+        pressure: &mut watch::Receiver<()>,
         held_back: &impl Fn() -> u64,
         is_short: &impl Fn() -> bool,
     ) -> Option<Told<S>> {
         loop {
             tokio::select! {
                 told = self.told.recv() => return told,
-                _ = looks.tick() => {}
+                Ok(()) = pressure.changed() => {}
             }
             if is_short() && self.is_due_early() {
                 return Some(Told::Due);
@@ -213,6 +213,7 @@ impl<S: StateMachine> Snapshots<S> {
         &mut self,
         engine: &EngineHandle<S>,
         mut status: watch::Receiver<MembershipStatus>,
+        mut pressure: watch::Receiver<()>,
         held_back: impl Fn() -> u64,
         is_short: impl Fn() -> bool,
     ) -> Result<(), Closed> {
@@ -223,8 +224,10 @@ impl<S: StateMachine> Snapshots<S> {
         // An error means that there are no snapshots, or that one is due already.
         let _ = self.due_bytes.fetch_update(order, order, later);
         let mut saving = (Snapshot::default(), 0);
-        let mut looks = interval(LOOK_EVERY);
-        while let Some(told) = self.next(engine, &mut looks, &held_back, &is_short).await {
+        while let Some(told) = self
+            .next(engine, &mut pressure, &held_back, &is_short)
+            .await
+        {
             match told {
                 Told::Due => {
                     // Members of release 0.1 need the whole log: they cannot read a snapshot.

@@ -2,15 +2,15 @@
 
 use super::compared::ComparedState;
 use super::engine::EngineHandle;
-use super::members::Known;
+use super::origin::{self, Origin};
 use super::outputs::{Outputs, Shared};
 use super::relay::Relay;
 use super::roster::RosterUpdates;
 use super::sessions::Sessions;
 use super::snapshots::{Growth, Snapshots};
 use super::{
-    ConsensusError, Inner, Reads, Replica, StartError, Tuning, Unsupported, anywhere, data_loss,
-    first_election, length, position, promises,
+    ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, anywhere,
+    balance, data_loss, first_election, length, position, promises, rest,
 };
 use crate::checksums::Checksums;
 use crate::node::RAFT;
@@ -41,7 +41,10 @@ where
     ///
     /// `genesis` is the state before the first command, the same on every member. Reads the group's whole
     /// log, so it may block for a while; must be called within a tokio runtime, and before
-    /// [`Node::connect`].
+    /// [`Node::connect`]. A [`GroupSet`](crate::GroupSet) creates and removes groups while the node runs.
+    ///
+    /// A group that is new after the cluster's members have changed refuses requests as busy until it has the present
+    /// voters. For that, all of them must run it, and so must a majority of the founders.
     ///
     /// # Errors
     ///
@@ -108,11 +111,9 @@ where
         if reads == Reads::Leased {
             Unsupported::check(M::NAME, Unsupported::LEASES)?;
         }
-        let mut config = if node.has_joined() {
-            Unsupported::check(M::NAME, Unsupported::MEMBERSHIP_CHANGES)?;
-            tuning.joining(node.id(), genesis)
-        } else {
-            tuning.config(node.id(), node.founders(), genesis)
+        let mut config = match origin::first_voters(node, group, M::NAME)? {
+            Some(voters) => tuning.config(node.id(), voters, genesis),
+            None => tuning.joining(node.id(), genesis),
         };
         reads.configure(node.options().tick, &mut config);
         config.validate().map_err(StartError::from)?;
@@ -134,13 +135,15 @@ where
         if observe.is_some() {
             growth.disable();
         }
-        let founders = Known::founders(config.members.clone());
+        let (origin, has_leases) = (Origin::of(node, group), config.promise_ticks > 0);
+        let founders = origin.first_members(config.members.clone());
         let roster = RosterUpdates::new(node);
         let updates = roster.clone();
         let update_roster = Box::new(move |known| updates.update(known));
         let mut outputs = Outputs::new(node.id(), tuning, growth, founders, update_roster);
         outputs.measure(length::<_, S>);
         let shared = outputs.shared();
+        origin.restrain(&shared);
         let take = move |output| {
             let output = match &mut observe {
                 Some(observe) => observe(output),
@@ -150,25 +153,27 @@ where
         };
         let handle = node.spawn_filtered::<M, _>(group, config, |_| take, filter);
         let handle = handle.map_err(StartError::from)?;
-        if M::NAME == RAFT
-            && let Some(raft) = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>()
-        {
-            data_loss::watch(node, group, raft).map_err(StartError::unreadable)?;
+        let raft = (&handle as &dyn Any).downcast_ref::<Handle<Raft<S>>>();
+        let raft = raft.filter(|_| M::NAME == RAFT).cloned();
+        let may_rest = raft.as_ref().filter(|_| !has_leases);
+        let idle =
+            may_rest.map_or_else(Idle::default, |raft| rest::allow(node, group, tuning, raft));
+        if let Some(raft) = &raft {
+            data_loss::watch(node, group, raft, idle.clone()).map_err(StartError::unreadable)?;
         }
         let timeout = node.options().tick * *tuning.election_ticks.start();
-        tokio::spawn(first_election::hasten(
-            handle.clone(),
-            node.id(),
-            shared.members(),
-            timeout,
-        ));
+        first_election::hasten(node, group, handle.clone(), shared.members(), timeout);
         let engine = Arc::new(handle);
-        Ok(Self::around(
-            node, group, tuning, engine, shared, snapshots, roster,
-        ))
+        let replica = Self::around(node, group, tuning, engine, shared, snapshots, roster, idle);
+        if let Some(raft) = raft {
+            balance::register(node, replica.0.relay.clone(), raft);
+        }
+        origin.follow(&replica);
+        Ok(replica)
     }
 
     /// Starts the tasks that are the same for every protocol.
+    #[expect(clippy::too_many_arguments, reason = "the parts of a replica")]
     fn around(
         node: &Node,
         group: GroupId,
@@ -177,10 +182,12 @@ where
         shared: Arc<Shared<S>>,
         snapshots: Snapshots<S>,
         roster: Arc<RosterUpdates>,
+        idle: Idle,
     ) -> Self {
         tokio::spawn(snapshots.run(
             engine.clone(),
             node.membership_status(),
+            node.pressure(),
             node.held_back_bytes(group),
             node.is_short_of_memory(),
         ));
@@ -199,7 +206,7 @@ where
             waiting,
         ));
         let finishing = (shared.clone(), relay.clone());
-        node.finish_first(move || {
+        node.finish_first(group, move || {
             let (shared, relay) = finishing.clone();
             Box::pin(async move {
                 // An error means that this member does not lead, or that nobody can take over.
@@ -210,8 +217,14 @@ where
         // Members open sessions without regard to each other, and none of them may expire another's.
         let sessions = tuning.max_sessions as usize / node.members().len().max(GROWN);
         Replica(Arc::new(Inner {
-            has_reached_leader: position::watch(node, group, engine.clone(), shared.clone()),
-            checksums: compare(node, group, engine.clone(), shared.clone()),
+            has_reached_leader: position::watch(
+                node,
+                group,
+                engine.clone(),
+                shared.clone(),
+                idle.clone(),
+            ),
+            checksums: compare(node, group, engine.clone(), shared.clone(), idle),
             shared,
             engine,
             relay,
@@ -235,6 +248,7 @@ fn compare<S: StateMachine>(
     group: GroupId,
     engine: EngineHandle<S>,
     shared: Arc<Shared<S>>,
+    idle: Idle,
 ) -> Checksums {
     let version = S::checksum_version().unwrap_or_default();
     let (checksums, rounds) = Checksums::new(node.transport(), group, version);
@@ -245,7 +259,7 @@ fn compare<S: StateMachine>(
     tokio::spawn(async move {
         tokio::select! {
             () = engine.stopped() => {}
-            never = rounds.run(state) => match never {},
+            never = rounds.pausing(idle).run(state) => match never {},
         }
     });
     checksums

@@ -7,12 +7,14 @@ mod checksums;
 mod failure_detection;
 mod following;
 mod founding;
+mod groups;
 mod long_commands;
 #[cfg(feature = "check")]
 mod primary_backup;
 mod protocols;
 mod readme;
 mod replicated;
+mod resting;
 #[cfg(feature = "check")]
 mod scenario;
 

@@ -156,7 +156,7 @@ impl<S: Store> StoredReplica<S> {
         });
 
         let replica = self.clone();
-        node.finish_first(move || {
+        node.finish_first(group, move || {
             let replica = replica.clone();
             Box::pin(async move {
                 // Answers the callers whose commands are committed. An error means that the store has failed.
