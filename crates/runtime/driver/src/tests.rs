@@ -4,6 +4,7 @@ mod compacting;
 mod formats;
 mod network;
 mod replaying;
+mod resting;
 mod storing;
 mod toy;
 mod turns;

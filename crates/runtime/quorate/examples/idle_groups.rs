@@ -88,6 +88,7 @@ async fn main() -> Result<()> {
     })
     .await?;
     for replica in &cluster[NodeId(1)] {
+        replica.ready(Duration::from_secs(60)).await?;
         replica.apply(1).await?;
     }
     sleep(SETTLE).await;
@@ -108,15 +109,16 @@ async fn main() -> Result<()> {
         "each member: {cpu:.2} % of a core, {memory:.0} MB, {messages:.0} messages/s, {wake_ups:.0} wake-ups/s"
     );
 
-    let began = Instant::now();
+    let (began, lost) = (Instant::now(), leaders(&cluster)[0]);
     cluster.isolate(NodeId(1));
-    let are_led = async || leaders(&cluster)[1..].iter().sum::<usize>() as u64 >= groups;
-    cluster
-        .wait_until("all groups have leaders", are_led)
-        .await?;
-    println!(
-        "all leaders of a member that is cut off are replaced after {:.1?}",
-        began.elapsed()
-    );
+    for (share, missing) in [("half", lost / 2), ("all", 0)] {
+        let are_led =
+            async || leaders(&cluster)[1..].iter().sum::<usize>() + missing >= groups as usize;
+        cluster.wait_until("leaders are elected", are_led).await?;
+        let taken = began.elapsed();
+        println!(
+            "{share} of the leaders on a member that is cut off are replaced after {taken:.1?}"
+        );
+    }
     Ok(())
 }

@@ -7,6 +7,7 @@ mod checking;
 mod images;
 mod list;
 mod requests;
+mod sets;
 mod starting;
 
 use list::{Controls, List};
