@@ -93,19 +93,28 @@ impl Members {
     }
 
     fn kill(&mut self, id: usize) {
-        let log = fs::read_to_string(self.dir.path().join(format!("{id}.log"))).unwrap();
-        assert!(self.processes[&id].runs(), "member {id} has ended:\n{log}");
+        assert!(self.processes[&id].runs(), "member {id} has ended");
         self.peak_kib = self
             .peak_kib
             .max(self.counter(id, "status", "VmHWM:").unwrap_or(0));
         self.processes.remove(&id);
     }
 
-    /// Waits until the member is ready, and returns its status.
+    /// Waits until the member is ready, and returns its status. A transfer may take long, but must make progress.
     async fn ready(&self, id: usize) -> String {
-        let ready = || call(&self.http[id - 1], Method::GET, "/ready", Bytes::new());
-        let status = self.processes[&id].eventually("the member is ready", ready);
-        String::from_utf8_lossy(&status.await).into_owned()
+        let (mut why, mut since) = (Bytes::new(), Instant::now());
+        while self.processes[&id].runs() && since.elapsed() < DEADLINE {
+            let request = Request::get(format!("http://{}/ready", self.http[id - 1]));
+            let request = request.body(Bytes::new()).unwrap();
+            match HttpClient::new(DEADLINE).send(request).await {
+                Ok(it) if it.status.is_success() => {
+                    return String::from_utf8_lossy(&it.body).into();
+                }
+                Ok(it) if it.body != why => (why, since) = (it.body, Instant::now()),
+                _ => sleep(Duration::from_millis(10)).await,
+            }
+        }
+        panic!("member {id} is not ready: {why:?}");
     }
 
     /// Restarts a follower of an idle cluster, and returns the bytes that it writes until it is ready.
@@ -136,6 +145,17 @@ impl Members {
             "restart at {mib} MiB: ready after {took:?}, {read} bytes read, {written} bytes written"
         );
         written
+    }
+}
+
+impl Drop for Members {
+    fn drop(&mut self) {
+        for id in self.processes.keys().filter(|_| std::thread::panicking()) {
+            let log = fs::read_to_string(self.dir.path().join(format!("{id}.log")));
+            let log = log.unwrap_or_default();
+            let end: Vec<&str> = log.lines().rev().take(30).collect();
+            end.iter().rev().for_each(|line| eprintln!("{id}: {line}"));
+        }
     }
 }
 

@@ -30,6 +30,9 @@ const CHUNK_BYTES_MIN: u64 = 32 << 10;
 /// Heartbeats wait behind a chunk on the same connection. So chunks shrink while they add more than this to a round trip.
 const CHUNK_DELAY: Duration = Duration::from_millis(100);
 
+/// The consecutive round trips beyond [`CHUNK_DELAY`] after which chunks shrink.
+const SLOW_TRIPS: u32 = 4;
+
 /// The election timeouts for which a member ignores its group after a failed attempt. The leader then takes it for absent
 /// and cuts its log, so a member that cannot get an image does not make all commands wait.
 const SILENT_TIMEOUTS: u32 = 3;
@@ -248,6 +251,8 @@ impl<S: Store> Receiver<'_, S> {
 struct Chunks {
     bytes: u64,
     shortest_trip: Duration,
+    /// The consecutive round trips that were too long.
+    slow_trips: u32,
 }
 
 impl Default for Chunks {
@@ -255,6 +260,7 @@ impl Default for Chunks {
         Chunks {
             bytes: CHUNK_BYTES_MIN,
             shortest_trip: Duration::MAX,
+            slow_trips: 0,
         }
     }
 }
@@ -263,10 +269,39 @@ impl Chunks {
     fn adjust(&mut self, trip: Duration) {
         self.shortest_trip = self.shortest_trip.min(trip);
         let delay = trip - self.shortest_trip;
-        if delay > CHUNK_DELAY {
-            self.bytes = CHUNK_BYTES_MIN.max(self.bytes / 2);
+        self.slow_trips = if delay > CHUNK_DELAY {
+            self.slow_trips + 1
+        } else {
+            0
+        };
+        // A slow link delays every chunk. A busy machine delays only some, and shorter chunks would not help it.
+        if self.slow_trips == SLOW_TRIPS {
+            (self.bytes, self.slow_trips) = (CHUNK_BYTES_MIN.max(self.bytes / 2), 0);
         } else if delay < CHUNK_DELAY / 2 {
             self.bytes = CHUNK_BYTES_MAX.min(self.bytes * 2);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The length of a chunk after many round trips, which take `millis` for their number and length.
+    fn settled(millis: impl Fn(u64, u64) -> u64) -> u64 {
+        let mut chunks = Chunks::default();
+        for trip in 0..200 {
+            chunks.adjust(Duration::from_millis(millis(trip, chunks.bytes)));
+        }
+        chunks.bytes
+    }
+
+    #[test]
+    fn chunks_are_short_only_on_a_link_with_little_bandwidth() {
+        assert_eq!(settled(|_, bytes| bytes / 1000), 128 << 10);
+        let far_away = |_, bytes| 300 + bytes / 100_000;
+        assert_eq!(settled(far_away), CHUNK_BYTES_MAX);
+        let busy_machine = |trip, _| if trip % 3 == 0 { 5 } else { 400 };
+        assert_eq!(settled(busy_machine), CHUNK_BYTES_MAX);
     }
 }

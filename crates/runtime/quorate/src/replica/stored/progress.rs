@@ -40,6 +40,13 @@ pub(super) struct State {
     report_congestion: Box<dyn Fn(bool) + Send>,
 }
 
+impl State {
+    /// Whether the protocol may receive any message.
+    pub(super) fn takes_part(&self) -> bool {
+        !self.is_silent && !self.is_stopping
+    }
+}
+
 pub(super) struct Progress {
     state: Mutex<State>,
     has_task: Condvar,

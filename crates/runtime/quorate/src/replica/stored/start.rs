@@ -116,8 +116,11 @@ impl<S: Store> StoredReplica<S> {
         let thread = thread.spawn(move || worker.run());
         let thread = thread.map_err(|error| StoreStartError::Store(error.into()))?;
         let log = Replica::start_machine::<M>(node, group, tuning, config, Some(hooks));
-        // After an error the hooks are dropped, which stops the thread. The caller may want to open the store again.
-        let log = log.inspect_err(|_| drop(thread.join()))?;
+        let log = log.inspect_err(|_| {
+            // The caller may want to open the store again. A panic in its destructor was reported where it happened.
+            progress.stop(None);
+            let _ = thread.join();
+        })?;
 
         let shared = log.0.shared.clone();
         progress.on_congestion(move |is_congested| shared.waiting.set_congested(is_congested));
@@ -228,7 +231,7 @@ fn hooks<M: Consensus<Ordered>>(progress: &Arc<Progress>) -> StoreHooks<Ordered,
             }
         }),
         filter: Box::new(move |machine, _, message| {
-            filtered.change(|state| !state.is_silent && state.applier.admits(machine, message))
+            filtered.change(|state| state.takes_part() && state.applier.admits(machine, message))
         }),
     }
 }
