@@ -42,7 +42,7 @@
 //! Time is real and threads are scheduled by the system, so two runs of a test can differ. Do not pause tokio's clock.
 
 mod error;
-mod files;
+pub(crate) mod files;
 mod group;
 mod process;
 

@@ -62,7 +62,7 @@ type Image = BTreeMap<PathBuf, Option<Vec<u8>>>;
 ///
 /// Threads cannot be frozen, so the log's writer or a store may still be writing. If two consecutive readings of all
 /// files are equal, the files had these contents at the moment between the two.
-pub(super) fn copy_consistently(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn copy_consistently(from: &Path, to: &Path) -> io::Result<()> {
     let began = Instant::now();
     let mut previous = None;
     loop {

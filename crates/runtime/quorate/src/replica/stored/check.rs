@@ -2,6 +2,7 @@
 
 use super::store::transact;
 use super::{Encoded, NoteChange, Store, StoreError, image};
+use crate::testing::files::copy_consistently;
 use crate::{Bytes, Index};
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -13,13 +14,15 @@ const COMMANDS_MIN: usize = 4;
 
 /// The first violation of the contract of [`Store`] that [`check_store`] has found.
 #[derive(thiserror::Error)]
-#[error("{step}: {problem}")]
+#[error("{step}: {problem}. Hint: {hint}")]
 #[non_exhaustive]
 pub struct CheckStoreError {
     /// What the test was doing.
     pub step: String,
     /// The store's error, or the difference from the expected result.
     pub problem: String,
+    /// The requirement that the store most likely violates.
+    pub hint: &'static str,
 }
 
 /// Prints the message, because tests unwrap this error.
@@ -40,20 +43,43 @@ enum Interruption {
     ConcurrentExport,
 }
 
-const INTERRUPTIONS: [(Interruption, &str); 6] = [
-    (Interruption::Nothing, "in another store"),
-    (Interruption::Reopen, "with a sync and a reopening"),
+/// Each interruption with its description, and the requirement that a failure most likely violates.
+const INTERRUPTIONS: [(Interruption, &str, &str); 6] = [
+    (
+        Interruption::Nothing,
+        "in another store",
+        "`apply` must be deterministic, and must not depend on where a batch ends",
+    ),
+    (
+        Interruption::Reopen,
+        "with a sync and a crash",
+        "`sync` must make all batches durable",
+    ),
     (
         Interruption::ReopenWithoutSync,
-        "with a reopening but no sync",
+        "with a crash but no sync",
+        "`apply` must write the commands and the notes in one transaction",
     ),
     (
         Interruption::FailedBatch,
         "after a first attempt that fails",
+        "`apply` must undo the whole batch if `Batch::run` fails",
     ),
-    (Interruption::Transfer, "with an import into an older store"),
-    (Interruption::ConcurrentExport, "during an export"),
+    (
+        Interruption::Transfer,
+        "with an import into an older store",
+        "`export` must include the notes, and `import` must durably replace all data and notes, also in the open store",
+    ),
+    (
+        Interruption::ConcurrentExport,
+        "during an export",
+        "`export` must copy the data and the notes from one read transaction",
+    ),
 ];
+
+/// The requirement that a failure of the first run most likely violates.
+const FIRST_HINT: &str = "`apply` must return a refusal as a response, write each note and delete those without a value; \
+                          `reader` must see the latest batch";
 
 /// Tests that a store keeps the contract of [`Store`] for `commands`, of which there must be at least four.
 ///
@@ -61,7 +87,7 @@ const INTERRUPTIONS: [(Interruption, &str); 6] = [
 /// without the notes, in a form that can be compared.
 ///
 /// The commands are first applied one by one. Then other stores apply them in batches of several sizes, and must have the
-/// same responses, contents and notes. Between the batches, these stores are reopened with and without a sync, fail in the
+/// same responses, contents and notes. Between the batches, these stores crash with and without a sync, fail in the
 /// middle of a batch, and are exported and imported, also while a batch is applied.
 ///
 /// The test cannot cut the power, so it does not notice a [`Store::sync`] that leaves data in the operating system's cache,
@@ -75,9 +101,10 @@ pub fn check_store<S: Store, T: PartialEq + Debug>(
     commands: impl IntoIterator<Item = S::Command>,
     contents: impl Fn(&S::Reader) -> Result<T, StoreError>,
 ) -> Result<(), CheckStoreError> {
-    let failed = |step: String| {
-        |problem: StoreError| CheckStoreError {
+    let failed = |step: String, hint: &'static str| {
+        move |problem: StoreError| CheckStoreError {
             step,
+            hint,
             problem: problem.to_string(),
         }
     };
@@ -89,11 +116,11 @@ pub fn check_store<S: Store, T: PartialEq + Debug>(
         states: Vec::new(),
     };
     let step = "applying the commands one by one".to_owned();
-    test.record().map_err(failed(step))?;
-    for (interruption, description) in INTERRUPTIONS {
+    test.record().map_err(failed(step, FIRST_HINT))?;
+    for (interruption, description, hint) in INTERRUPTIONS {
         for size in [1, 3, test.commands.len()] {
             let step = format!("applying batches of {size} {description}");
-            test.run(interruption, size).map_err(failed(step))?;
+            test.run(interruption, size).map_err(failed(step, hint))?;
         }
     }
     Ok(())
@@ -149,7 +176,7 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
             self.expect(&mut store, applied + 1)?;
         }
         match self.states.iter().all(|state| *state == self.states[0]) {
-            true => Err("no command changes the contents, so the test would prove nothing".into()),
+            true => Err("no command changes the contents that a new reader sees".into()),
             false => Ok(()),
         }
     }
@@ -165,7 +192,8 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         transact(store, |apply| {
             let (mut notes, mut responses) = (Vec::new(), Vec::new());
             for (index, command) in (from as u64 + 1..).zip(&self.commands[from..to]) {
-                responses.push(apply(Index(index), command)?);
+                let response = apply(Index(index), command);
+                responses.push(response.map_err(|error| format!("command {index}: {error}"))?);
                 notes.extend(note_changes(index));
             }
             match fails {
@@ -193,8 +221,10 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
     fn examine(&self, store: &mut S) -> Result<usize, StoreError> {
         let notes: BTreeMap<_, _> = store.notes()?.into_iter().collect();
         let applied = (0..self.states.len()).find(|applied| notes == notes_after(*applied));
-        let applied =
-            applied.ok_or_else(|| format!("the notes are not those after any batch: {notes:?}"))?;
+        let applied = applied.ok_or_else(|| {
+            let keys: Vec<_> = notes.keys().collect();
+            format!("the notes, with the keys {keys:?}, are not as any batch has left them")
+        })?;
         let (found, expected) = ((self.contents)(&store.reader()?)?, &self.states[applied]);
         if found != *expected {
             let why = format!(
@@ -209,10 +239,21 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         match self.examine(store)? {
             applied if applied == expected => Ok(()),
             applied => Err(format!(
-                "the notes are those after {applied} commands instead of {expected}"
+                "the store should have {expected} commands, but its notes are those after {applied}"
             )
             .into()),
         }
+    }
+
+    /// Opens the files in `dir` as a killed process would leave them, without what `store` flushes when it is dropped.
+    fn crash(&self, store: S, dir: &Path) -> Result<S, StoreError> {
+        let copy = dir.with_extension("copy");
+        fs::create_dir(&copy)?;
+        copy_consistently(dir, &copy)?;
+        drop(store);
+        fs::remove_dir_all(dir)?;
+        fs::rename(copy, dir)?;
+        self.open(dir)
     }
 
     /// Imports the `image` into the store in `dir`, and opens that store again without a sync.
@@ -223,8 +264,7 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         store.import(image)?;
         fs::remove_dir_all(image)?;
         let imported = self.examine(&mut store)?;
-        drop(store);
-        let mut store = self.open(dir)?;
+        let mut store = self.crash(store, dir)?;
         self.expect(&mut store, imported)?;
         Ok((store, imported))
     }
@@ -246,8 +286,7 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
                         Interruption::Reopen => store.sync().map(|()| to)?,
                         _ => from,
                     };
-                    drop(store);
-                    store = self.open(&dir)?;
+                    store = self.crash(store, &dir)?;
                     let applied = self.examine(&mut store)?;
                     if applied < synced {
                         return Err(format!(
