@@ -16,6 +16,7 @@ pub static PROTOCOLS: &[&Entry] = &[
     &quorate_verify_zab::ENTRY,
     &quorate_verify_paxos::ENTRY,
     &quorate_verify_multi_paxos::ENTRY,
+    &quorate_verify_stored::ENTRY,
     &quorate_verify_assembly::ENTRY,
     &quorate_verify_broadcast::ENTRY,
     &quorate_verify_commit::ENTRY,

@@ -23,6 +23,7 @@
 
 mod applier;
 mod cut;
+pub mod invariants;
 mod notes;
 mod ordered;
 

@@ -82,6 +82,11 @@ fn sources(protocol: &str) -> Vec<Source> {
             ("record", model("saga"), "Record"),
             ("timer", model("saga"), "Again"),
         ],
+        // The kinds of the consensus protocols are listed for their own simulations.
+        "stored" => vec![
+            ("message", model("stored"), "Message"),
+            ("timer", model("stored"), "Timer"),
+        ],
         "swim" => vec![
             ("message", library("swim"), "Kind"),
             ("record", library("swim"), "Generation"),
