@@ -7,15 +7,14 @@
 
 use quorate::testing::Cluster;
 use quorate::{GroupId, Index, NodeId, Replica, RoleName, StateMachine, Tuning};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const MEMBERS: u32 = 3;
-
-/// Longer than a group takes to rest and to compare its checksums once more.
-const SETTLE: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Sum(u64);
@@ -37,29 +36,40 @@ type Groups = Cluster<Vec<Replica<Sum>>>;
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The first number in the file at `path` after `key`.
-fn number(path: impl AsRef<std::path::Path>, key: &str) -> Option<f64> {
+fn number(path: impl AsRef<Path>, key: &str) -> Option<f64> {
     let text = fs::read_to_string(path).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(key))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-fn sum_over_threads(file: &str, key: &str) -> Result<f64> {
+/// For each thread, its CPU time in hundredths of a second and its wake-ups so far.
+fn threads() -> Result<BTreeMap<PathBuf, [f64; 2]>> {
+    let counters = |thread: PathBuf| {
+        let cpu = number(thread.join("schedstat"), "")? / 1e7;
+        let wake_ups = number(thread.join("status"), "voluntary_ctxt_switches:")?;
+        Some((thread, [cpu, wake_ups]))
+    };
     let threads = fs::read_dir("/proc/self/task")?.flatten();
-    Ok(threads
-        .filter_map(|it| number(it.path().join(file), key))
-        .sum())
+    Ok(threads.filter_map(|it| counters(it.path())).collect())
 }
 
-/// The CPU time in hundredths of a second, the wake-ups of threads, and the messages so far.
-fn counters(cluster: &Groups) -> Result<[f64; 3]> {
+fn sent(cluster: &Groups) -> u64 {
     let links = cluster
         .running()
         .flat_map(|(id, _)| cluster.node(id).transport().stats());
-    Ok([
-        sum_over_threads("schedstat", "")? / 1e7,
-        sum_over_threads("status", "voluntary_ctxt_switches:")?,
-        links.map(|(_, link)| link.sent as f64).sum(),
-    ])
+    links.map(|(_, link)| link.sent).sum()
+}
+
+/// Waits until the groups rest and have compared their checksums, but not for more than three minutes.
+async fn settle(cluster: &Groups) {
+    for _ in 0..18 {
+        let before = sent(cluster);
+        sleep(Duration::from_secs(10)).await;
+        // The nodes send ten heartbeats a second on each of six links.
+        if sent(cluster) - before <= 610 {
+            return;
+        }
+    }
 }
 
 fn resident_mb() -> Result<f64> {
@@ -91,15 +101,23 @@ async fn main() -> Result<()> {
         replica.ready(Duration::from_secs(60)).await?;
         replica.apply(1).await?;
     }
-    sleep(SETTLE).await;
+    settle(&cluster).await;
 
-    let (before, began) = (counters(&cluster)?, Instant::now());
+    let (before, sent_before, began) = (threads()?, sent(&cluster), Instant::now());
     sleep(Duration::from_secs(seconds)).await;
     let (after, divisor) = (
-        counters(&cluster)?,
+        threads()?,
         began.elapsed().as_secs_f64() * f64::from(MEMBERS),
     );
-    let [cpu, wake_ups, messages] = [0, 1, 2].map(|at| (after[at] - before[at]) / divisor);
+    let [cpu, wake_ups] = [0, 1].map(|at| {
+        let earlier = |thread: &PathBuf| before.get(thread).map_or(0.0, |it| it[at]);
+        after
+            .iter()
+            .map(|(thread, it)| it[at] - earlier(thread))
+            .sum::<f64>()
+            / divisor
+    });
+    let messages = (sent(&cluster) - sent_before) as f64 / divisor;
     let memory = resident_mb()? / f64::from(MEMBERS);
     println!(
         "{groups} groups, led by the members as {:?}",

@@ -19,7 +19,9 @@ where
     /// [`SubmitError::NotLeader`] if this member does not lead, and [`SubmitError::Busy`] if it still does: no other member
     /// could take over in time, some still run release 0.1, or the protocol is not Raft.
     pub async fn hand_over(&self, to: Option<NodeId>) -> Result<(), SubmitError> {
-        self.0.relay.hand_over(to).await?;
+        let (resting, relay) = (&self.node().replicas().resting, &self.0.relay);
+        let to = to.or_else(|| resting.successor(relay.group(), &self.voters()));
+        relay.hand_over(to).await?;
         match self.status().role {
             // Only a replica that has stopped says nothing and leads on.
             RoleName::Leader => Err(SubmitError::Stopped),

@@ -14,6 +14,7 @@
 
 mod table;
 
+use super::balance::preferred;
 use crate::checksums::VERSION;
 use crate::{Bytes, GroupId, Malformed, Node, NodeId, StateMachine, Tuning};
 use parking_lot::Mutex;
@@ -40,6 +41,17 @@ const HEARTBEATS_MISSED: u32 = 5;
 /// The resting groups of a node.
 #[derive(Default)]
 pub(super) struct Resting(Mutex<Table>);
+
+impl Resting {
+    /// A successor for the leader of `group`, if it rests. Such a leader does not know which of its `voters` have
+    /// failed meanwhile.
+    pub(super) fn successor(&self, group: GroupId, voters: &[NodeId]) -> Option<NodeId> {
+        let table = self.0.lock();
+        let is_fit = |id: &NodeId| table.is_alive(*id) && table.is_connected(*id);
+        let alive: Vec<NodeId> = voters.iter().copied().filter(is_fit).collect();
+        preferred(group, &alive).filter(|_| table.lists(group))
+    }
+}
 
 impl Inbound for Resting {
     fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
@@ -97,7 +109,7 @@ pub(super) fn allow<S: StateMachine>(
         idle_after: tick * shortest,
         two_quorum_checks: 2 * tick * longest,
         activity: Default::default(),
-        silences: 0,
+        arrivals: 0,
         awake_until: Instant::now(),
         leader: None,
         rests,
@@ -140,8 +152,8 @@ struct Policy {
     two_quorum_checks: Duration,
     /// The end of the log and the read round at the leader's last turn. Every request changes one of them.
     activity: (Mark, u64),
-    /// [`Table::silences`] at the leader's last turn.
-    silences: u64,
+    /// [`Table::arrivals`] at the leader's last turn.
+    arrivals: u64,
     awake_until: Instant,
     /// The leader under which this follower rests.
     leader: Option<NodeId>,
@@ -162,8 +174,8 @@ impl Policy {
         if std::mem::replace(&mut self.activity, activity) != activity || is_asked {
             self.awake_until = self.awake_until.max(now + self.idle_after);
         }
-        // The leader must notice by itself that a follower is gone, or it might choose that one as its successor.
-        if std::mem::replace(&mut self.silences, table.silences()) != table.silences() {
+        // A node that returns may not run the group. The leader must find that out before it hands over to that node.
+        if std::mem::replace(&mut self.arrivals, table.arrivals()) != table.arrivals() {
             self.awake_until = now + self.two_quorum_checks;
         }
         let is_alive = |member| member == self.me || table.is_alive(member);

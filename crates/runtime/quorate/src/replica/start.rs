@@ -205,12 +205,16 @@ where
             engine.clone(),
             waiting,
         ));
-        let finishing = (shared.clone(), relay.clone());
+        let (finishing, resting) = (
+            (shared.clone(), relay.clone()),
+            node.replicas().resting.clone(),
+        );
         node.finish_first(group, move || {
             let (shared, relay) = finishing.clone();
+            let to = resting.successor(group, &shared.members().borrow().members.voters);
             Box::pin(async move {
                 // An error means that this member does not lead, or that nobody can take over.
-                let _ = relay.hand_over(None).await;
+                let _ = relay.hand_over(to).await;
                 shared.waiting.finish().await;
             })
         });

@@ -69,7 +69,10 @@ fn leads(cluster: &Groups, member: NodeId) -> Vec<usize> {
 
 /// The member that leads the first group, and the two others.
 fn sides(cluster: &Groups) -> [NodeId; 3] {
-    let mut ids = IDS;
+    sides_of(cluster, IDS)
+}
+
+fn sides_of<const N: usize>(cluster: &Groups, mut ids: [NodeId; N]) -> [NodeId; N] {
     ids.sort_by_key(|id| !leads(cluster, *id).contains(&0));
     ids
 }
@@ -179,6 +182,18 @@ async fn a_leader_that_stops_on_a_running_node_is_replaced() {
         .wait_until("another member leads", is_replaced)
         .await
         .unwrap();
+}
+
+#[tokio::test]
+async fn a_resting_leader_hands_over_to_a_member_that_is_alive() {
+    let mut cluster = resting_cluster().await;
+    // Without better knowledge, Raft would choose the lower id.
+    let [leader, lower, higher] = sides(&cluster);
+    cluster.crash(lower).await.unwrap();
+    all_are_led_by(&cluster, &[leader, higher]).await;
+    rest(&cluster).await;
+    let [leader, ..] = sides_of(&cluster, [leader, higher]);
+    assert_eq!(cluster[leader][0].hand_over(None).await, Ok(()));
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ pub(super) struct Table {
     version: u64,
     peers: BTreeMap<NodeId, Peer>,
     connected: BTreeSet<NodeId>,
-    silences: u64,
+    arrivals: u64,
 }
 
 impl Table {
@@ -125,9 +125,14 @@ impl Table {
         self.connected.contains(&peer)
     }
 
-    /// How often a peer has fallen silent.
-    pub(super) fn silences(&self) -> u64 {
-        self.silences
+    /// How often a peer has begun to send heartbeats.
+    pub(super) fn arrivals(&self) -> u64 {
+        self.arrivals
+    }
+
+    /// Whether this node leads `group`, and the group rests.
+    pub(super) fn lists(&self, group: GroupId) -> bool {
+        self.list.contains_key(&group)
     }
 
     /// Lists `group` with `mark`, or takes it off this node's list.
@@ -197,6 +202,7 @@ impl Table {
             return;
         }
         let mut peer = self.peers.remove(&from).unwrap_or_else(|| {
+            self.arrivals += 1;
             self.wake_leaders();
             Peer {
                 heard: now,
@@ -242,7 +248,6 @@ impl Table {
                 self.peers.insert(id, peer);
                 continue;
             }
-            self.silences += 1;
             self.replace_list(&mut peer, BTreeMap::new());
             self.wake_leaders();
         }
