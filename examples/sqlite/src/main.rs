@@ -44,7 +44,9 @@ type Answer<T> = Result<(StatusCode, Json<T>), (StatusCode, String)>;
 
 #[tokio::main]
 async fn main() {
-    tracing_subscriber::fmt().init();
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .init();
     if let Err(error) = serve(Args::parse()).await {
         eprintln!("{error}");
         std::process::exit(1);

@@ -36,7 +36,7 @@ pub enum NotReady {
         leader: NodeId,
     },
     /// The [store](crate::stored::Store) of this member has not applied the committed commands yet.
-    #[error("the store of member {} has not reached entry {needed}: {why}", member.0)]
+    #[error("the store of member {} is not up to date: {why}", member.0)]
     StoreBehind {
         /// This member.
         member: NodeId,

@@ -8,6 +8,7 @@
 //! | `worker` | the store's thread |
 //! | `cut` | submits the commands that cut the log |
 //! | `serve`, `fetch` | the two ends of an image's transfer |
+//! | `origin` | compares the data of the first members |
 //! | `requests` | commands and reads |
 
 mod check;
@@ -17,6 +18,7 @@ mod image;
 mod messages;
 mod notes;
 mod options;
+mod origin;
 mod progress;
 mod readers;
 mod requests;

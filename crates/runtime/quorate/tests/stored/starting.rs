@@ -7,6 +7,7 @@ use quorate::testing::{Cluster, ClusterError};
 use quorate::{NodeId, NotReady};
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 const FIRST: NodeId = NodeId(1);
 
@@ -50,6 +51,61 @@ async fn a_backup_seeds_a_new_cluster_only_on_request_and_reaches_its_new_member
     // The log is complete, but lacks the numbers of the backup.
     let second = new.add_member().await.unwrap();
     assert_eq!(numbers(&new, second).await, Vec::from_iter(0..6));
+}
+
+#[tokio::test]
+async fn first_members_never_begin_with_different_data() {
+    let (old, _) = cluster(RAFT, StoreOptions::default()).await;
+    let dir = tempfile::tempdir().unwrap();
+    for (name, number) in [("a", 0), ("b", 1)] {
+        append(&old, FIRST, number..number + 1).await;
+        old[FIRST].backup(dir.path().join(name)).await.unwrap();
+    }
+    // Each member has a backup, or an empty store with (+) or without (-) `from_backup`.
+    for (stores, starts) in [("a++", true), ("aaa", true), ("abb", false), ("a--", false)] {
+        let backups = dir.path().to_owned();
+        let new = Cluster::start(3, move |node, dir| {
+            let mut store = List::open(dir, node.id(), Default::default())?;
+            let name = &stores[node.id().0 as usize - 1..][..1];
+            if "ab".contains(name) {
+                store.import(&backups.join(name))?;
+            }
+            let mut options = StoreOptions::default();
+            options.from_backup = name != "-";
+            Ok(RAFT(node, GROUP, options, store)?)
+        });
+        let new = new.await.unwrap();
+        if starts {
+            for id in new.ids() {
+                assert_eq!(numbers(&new, id).await, [0], "{stores}");
+            }
+            continue;
+        }
+        let says_why = async || {
+            let ready = new[FIRST].ready(Duration::ZERO).await;
+            ready.is_err_and(|why| why.to_string().contains("begins with other data"))
+        };
+        new.wait_until("the member says why", says_why)
+            .await
+            .unwrap();
+        let files =
+            [new.dir(FIRST), dir.path().join("a")].map(|dir| fs::read(dir.join("list")).unwrap());
+        assert_eq!(files[0], files[1], "the backup is untouched");
+    }
+}
+
+#[tokio::test]
+async fn the_store_of_another_cluster_is_refused_even_without_any_command() {
+    let (other, _) = cluster(RAFT, StoreOptions::default()).await;
+    let (mut cluster, _) = cluster(RAFT, StoreOptions::default()).await;
+    cluster.stop(FIRST).await.unwrap();
+    fs::copy(
+        other.dir(FIRST).join("list"),
+        cluster.dir(FIRST).join("list"),
+    )
+    .unwrap();
+    let refused = cluster.restart(FIRST).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("Foreign"), "{refused:?}");
 }
 
 #[tokio::test]

@@ -2,7 +2,8 @@
 
 use super::image::{self, Image, Manifest};
 use super::messages::{CHUNK_BYTES_MAX, Channel, Question, Range, Received, Reply};
-use super::progress::Import;
+use super::origin::{self, Origin};
+use super::progress::{Import, Task};
 use super::serve::KEEP_UNUSED;
 use super::{Store, StoredReplica};
 use crate::{Index, NodeId};
@@ -63,9 +64,23 @@ pub(super) struct Receiver<'a, S: Store> {
 }
 
 impl<S: Store> Receiver<'_, S> {
-    /// Fetches an image whenever the applier needs one. Returns only if there is no member to ask.
-    pub(super) async fn run(mut self) {
+    /// Fetches an image whenever the applier needs one. Returns only if there is no member to ask, or the store has failed.
+    pub(super) async fn run(mut self, first_voters: &[NodeId]) {
         let progress = self.replica.0.progress.clone();
+        if let Origin::Proposed(own) = progress.origin() {
+            origin::agree(
+                own,
+                first_voters,
+                &progress,
+                self.channel,
+                &mut self.replies,
+            )
+            .await;
+            progress.change(|state| state.request = Some(Task::Begin(own)));
+            if progress.reach(Index(0)).await.is_err() {
+                return;
+            }
+        }
         loop {
             let Some(needed) = progress.needed_image() else {
                 let needed = progress.needs_image.notified();
@@ -160,8 +175,8 @@ impl<S: Store> Receiver<'_, S> {
         let (done, imported) = oneshot::channel();
         let dir = image.files();
         let _no_reads = self.replica.0.readers.exclude().await;
-        let import = Some(Import { dir, index, done });
-        self.replica.0.progress.change(|it| it.import = import);
+        let import = Some(Task::Import(Import { dir, index, done }));
+        self.replica.0.progress.change(|it| it.request = import);
         // The sender is only ever dropped.
         let _ = imported.await;
         self.channel.ask(source, 0, Question::Done(id));

@@ -1,9 +1,10 @@
-//! The messages of an image's transfer.
+//! The messages of an image's transfer, and of the comparison of origins.
 //!
 //! They use the members' own connections, which already have TLS and refuse a replaced data directory. The receiver asks
 //! for one chunk at a time and repeats a question that gets no answer, so the source keeps no state for a transfer.
 
 use super::image::Manifest;
+use super::origin::Origin;
 use crate::{Bytes, GroupId, Malformed, NodeId};
 use prost::{Message, Oneof};
 use quorate_transport::{Inbound, Transport};
@@ -24,9 +25,9 @@ struct Envelope {
     /// Chosen by the receiver, and repeated in the reply.
     #[prost(fixed64, tag = "1")]
     number: u64,
-    #[prost(oneof = "Question", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "Question", tags = "2, 3, 4, 5, 10")]
     question: Option<Question>,
-    #[prost(oneof = "Reply", tags = "6, 7, 8, 9")]
+    #[prost(oneof = "Reply", tags = "6, 7, 8, 9, 11, 12, 13")]
     reply: Option<Reply>,
 }
 
@@ -44,6 +45,9 @@ pub(super) enum Question {
     /// The image with this id does not match its checksums. There is no reply.
     #[prost(fixed64, tag = "5")]
     Damaged(u64),
+    /// Asks for the member's [`Origin`].
+    #[prost(message, tag = "10")]
+    Origin(()),
 }
 
 /// A chunk of an image's file.
@@ -72,6 +76,33 @@ pub(super) enum Reply {
     Manifest(Manifest),
     #[prost(bytes = "bytes", tag = "9")]
     Chunk(Bytes),
+    #[prost(uint64, tag = "11")]
+    ProposedOrigin(u64),
+    #[prost(uint64, tag = "12")]
+    AgreedOrigin(u64),
+    #[prost(message, tag = "13")]
+    MissingOrigin(()),
+}
+
+impl Reply {
+    pub(super) fn origin(&self) -> Option<Origin> {
+        match *self {
+            Reply::ProposedOrigin(origin) => Some(Origin::Proposed(origin)),
+            Reply::AgreedOrigin(origin) => Some(Origin::Agreed(origin)),
+            Reply::MissingOrigin(()) => Some(Origin::Missing),
+            _ => None,
+        }
+    }
+}
+
+impl From<Origin> for Reply {
+    fn from(origin: Origin) -> Self {
+        match origin {
+            Origin::Proposed(origin) => Reply::ProposedOrigin(origin),
+            Origin::Agreed(origin) => Reply::AgreedOrigin(origin),
+            Origin::Missing => Reply::MissingOrigin(()),
+        }
+    }
 }
 
 /// A message with its sender and its number.

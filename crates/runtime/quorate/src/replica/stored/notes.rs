@@ -2,9 +2,10 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | 0 | the format (1), the cluster's id, the group, the applied index |
+//! | 0 | the format (1), the cluster's id, the group, its [origin](super::origin), the applied index |
 //! | a session's id | the index of its last command, and the response |
 
+use super::store::transact;
 use super::{NoteChange, Store, StoreError};
 use crate::{Bytes, GroupId, Index, SessionId};
 use quorate_stored::{Answer, Notes, Update};
@@ -16,9 +17,11 @@ const FORMAT: u64 = 1;
 /// The log whose indices a store's notes refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
-    /// `None` in the first notes of a cluster that is not founded yet.
+    /// `None` while the cluster is not founded.
     pub(super) cluster: Option<u64>,
     pub(super) group: GroupId,
+    /// Identifies the backup that the group has begun with; 0 without one.
+    pub(super) origin: u64,
 }
 
 impl Owner {
@@ -26,13 +29,23 @@ impl Owner {
     pub(super) fn fits(self, other: Owner) -> bool {
         self.group == other.group && self.cluster.is_none_or(|id| Some(id) == other.cluster)
     }
+
+    /// The origin of a group that begins with this owner's store at index `applied`.
+    pub(super) fn as_origin(self, applied: Index) -> u64 {
+        let numbers = [self.cluster.unwrap_or(0), self.group.0, applied.0];
+        1 << 32 | u64::from(crc32fast::hash(&numbers.map(u64::to_le_bytes).concat()))
+    }
 }
 
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.cluster {
             Some(id) => write!(f, "group {} of cluster {id:016x}", self.group.0),
-            None => write!(f, "group {} of a new cluster", self.group.0),
+            None => write!(
+                f,
+                "group {} of a cluster that this node has not met yet",
+                self.group.0
+            ),
         }
     }
 }
@@ -47,10 +60,10 @@ fn decode(stored: Vec<(u64, Vec<u8>)>) -> Result<Option<(Owner, Notes<Bytes>)>, 
     let (mut header, mut answers) = (None, Vec::new());
     for (key, value) in stored {
         if key == HEADER_KEY {
-            let (&[format, cluster, group, applied], []) = value.as_chunks() else {
+            let (&[format, cluster, group, origin, applied], []) = value.as_chunks() else {
                 return Err(damaged(key).into());
             };
-            header = Some([format, cluster, group, applied].map(u64::from_le_bytes));
+            header = Some([format, cluster, group, origin, applied].map(u64::from_le_bytes));
         } else {
             let index = value.first_chunk().ok_or_else(|| damaged(key))?;
             let index = Index(u64::from_le_bytes(*index));
@@ -60,10 +73,11 @@ fn decode(stored: Vec<(u64, Vec<u8>)>) -> Result<Option<(Owner, Notes<Bytes>)>, 
     }
     match header {
         None if answers.is_empty() => Ok(None),
-        Some([FORMAT, cluster, group, applied]) => {
+        Some([FORMAT, cluster, group, origin, applied]) => {
             let owner = Owner {
                 cluster: (cluster != 0).then_some(cluster),
                 group: GroupId(group),
+                origin,
             };
             Ok(Some((owner, Notes::new(Index(applied), answers))))
         }
@@ -72,7 +86,13 @@ fn decode(stored: Vec<(u64, Vec<u8>)>) -> Result<Option<(Owner, Notes<Bytes>)>, 
 }
 
 fn header(owner: Owner, applied: Index) -> NoteChange {
-    let numbers = [FORMAT, owner.cluster.unwrap_or(0), owner.group.0, applied.0];
+    let numbers = [
+        FORMAT,
+        owner.cluster.unwrap_or(0),
+        owner.group.0,
+        owner.origin,
+        applied.0,
+    ];
     (HEADER_KEY, Some(numbers.map(u64::to_le_bytes).concat()))
 }
 
@@ -87,11 +107,13 @@ pub(super) fn changes(owner: Owner, update: &Update<Bytes>) -> Vec<NoteChange> {
     changes
 }
 
-/// The changes that turn `earlier` notes into those of a store before the first command.
-pub(super) fn reset(owner: Owner, earlier: Option<&Notes<Bytes>>) -> Vec<NoteChange> {
-    let answers = earlier.into_iter().flat_map(Notes::answers);
-    let deleted = answers.map(|answer| (answer.session.0, None));
-    deleted.chain([header(owner, Index(0))]).collect()
+/// Durably replaces the notes of `store` by those of `owner` before its first command, and returns them.
+pub(super) fn begin(store: &mut impl Store, owner: Owner) -> Result<Notes<Bytes>, StoreError> {
+    let deleted = store.notes()?.into_iter().map(|(key, _)| (key, None));
+    let changes: Vec<_> = deleted.chain([header(owner, Index(0))]).collect();
+    transact(store, |_| Ok((changes.clone(), ())))?;
+    store.sync()?;
+    Ok(Notes::new(Index(0), []))
 }
 
 #[cfg(test)]
@@ -110,6 +132,7 @@ mod tests {
         let owner = Owner {
             cluster: Some(9),
             group: GroupId(3),
+            origin: 4,
         };
         let mut notes = Notes::new(Index(0), []);
         let answer = Answer::new(SessionId(2), Index(5), Bytes::from("yes"));
@@ -120,7 +143,7 @@ mod tests {
         assert_eq!(decode(Vec::new()).unwrap(), None);
 
         assert!(decode(written[1..].to_vec()).is_err(), "no header");
-        for (note, length) in [(0, 31), (0, 33), (1, 7)] {
+        for (note, length) in [(0, 39), (0, 41), (1, 7)] {
             let mut damaged = written.clone();
             damaged[note].1.resize(length, 0);
             assert!(decode(damaged).is_err(), "note {note} of {length} bytes");
@@ -136,7 +159,7 @@ mod tests {
         let (mut rng, mut decoded) = (StdRng::seed_from_u64(1), 0);
         for _ in 0..10_000 {
             let note = |_| {
-                let words = (0..rng.random_range(3..5)).map(|_| rng.random_range(0..3u64));
+                let words = (0..rng.random_range(4..6)).map(|_| rng.random_range(0..3u64));
                 let mut value: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
                 value.truncate(rng.random_range(0..80));
                 (rng.random_range(0..4), value)

@@ -26,7 +26,8 @@ pub struct StoreOptions {
     /// The longest time for which a request waits for a busy store. Default: one minute.
     pub max_wait: Duration,
     /// Lets a new group begin with a store that was [imported](super::Store::import) from a
-    /// [backup](super::StoredReplica::backup) of another group or cluster. All first members must have the same backup.
+    /// [backup](super::StoredReplica::backup) of another group or cluster. Set it on all first members. Those with an
+    /// empty store fetch the data, and the group does not start while two have different backups.
     /// Has no effect once the group has run. Default: false, so that a store is not used with another log by mistake.
     pub from_backup: bool,
 }

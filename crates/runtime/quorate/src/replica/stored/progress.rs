@@ -1,5 +1,6 @@
 //! The applier of one replica, shared by the driver, the store's thread and the tasks.
 
+use super::origin::{Origin, WAITING};
 use super::{Encoded, StoreStatus};
 use crate::{Bytes, Index, NotReady};
 use parking_lot::{Condvar, Mutex};
@@ -22,15 +23,19 @@ pub(super) struct Import {
 pub(super) enum Task {
     Work(Work<Encoded>),
     Import(Import),
+    /// Write the first notes, with this origin.
+    Begin(u64),
     Stop,
 }
 
 pub(super) struct State {
     pub(super) applier: Applier,
-    pub(super) import: Option<Import>,
+    pub(super) origin: Origin,
+    /// A task from outside the applier.
+    pub(super) request: Option<Task>,
     /// Whether all messages of the protocol are dropped, after a failed attempt to fetch an image.
     pub(super) is_silent: bool,
-    /// What this member is doing to get an image, for error messages.
+    /// What this member is doing to get its data, for error messages.
     pub(super) transfer: String,
     pub(super) fetched_bytes: u64,
     pub(super) imported_images: u64,
@@ -43,7 +48,7 @@ pub(super) struct State {
 impl State {
     /// Whether the protocol may receive any message.
     pub(super) fn takes_part(&self) -> bool {
-        !self.is_silent && !self.is_stopping
+        !self.is_silent && !self.is_stopping && !matches!(self.origin, Origin::Proposed(_))
     }
 }
 
@@ -59,13 +64,17 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(applier: Applier) -> (Self, watch::Sender<Option<Index>>) {
+    pub(super) fn new(applier: Applier, origin: Origin) -> (Self, watch::Sender<Option<Index>>) {
         let (sender, applied) = watch::channel(applier.notes().map(Notes::applied));
         let state = State {
             applier,
-            import: None,
+            origin,
+            request: None,
             is_silent: false,
-            transfer: String::new(),
+            transfer: match origin {
+                Origin::Proposed(_) => WAITING.to_owned(),
+                _ => String::new(),
+            },
             fetched_bytes: 0,
             imported_images: 0,
             is_stopping: false,
@@ -101,7 +110,7 @@ impl Progress {
         if state.applier.needed_image().is_some() {
             self.needs_image.notify_one();
         }
-        let has_task = state.is_stopping || state.import.is_some() || state.applier.has_work();
+        let has_task = state.is_stopping || state.request.is_some() || state.applier.has_work();
         drop(state);
         if has_task {
             self.has_task.notify_one();
@@ -123,8 +132,8 @@ impl Progress {
             if state.is_stopping {
                 return Task::Stop;
             }
-            if let Some(import) = state.import.take() {
-                return Task::Import(import);
+            if let Some(task) = state.request.take() {
+                return task;
             }
             if let Some(work) = state.applier.work() {
                 return Task::Work(work);
@@ -168,6 +177,10 @@ impl Progress {
         reached.map(drop).map_err(|_| self.why_stopped())
     }
 
+    pub(super) fn origin(&self) -> Origin {
+        self.state.lock().origin
+    }
+
     pub(super) fn needed_image(&self) -> Option<Index> {
         self.look(Applier::needed_image)
     }
@@ -176,6 +189,7 @@ impl Progress {
     pub(super) fn activity(&self) -> String {
         let state = self.state.lock();
         match state.applier.needed_image() {
+            Some(_) if matches!(state.origin, Origin::Proposed(_)) => state.transfer.clone(),
             Some(_) if state.transfer.is_empty() => "it needs an image".to_owned(),
             Some(_) => format!("it needs an image, and {}", state.transfer),
             None => {

@@ -74,7 +74,8 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// A session has one command at a time, whose `sequence` is greater than those before it. A retry has the same
     /// `sequence`, may be sent to any member, and gets the first response as [`Outcome::Repeated`], also after all members
-    /// have restarted.
+    /// have restarted. It ends as [`Outcome::Expired`] if the session has expired, and also if the command was applied but
+    /// its response is [no longer kept](super::StoreOptions::answer_bytes).
     ///
     /// # Errors
     ///

@@ -70,6 +70,7 @@ impl<S: Store> Source<S> {
         let id = self.image.as_ref().map(|image| image.manifest.id);
         let reply = match question {
             Question::Describe(index) => self.describe(Index(index)).await,
+            Question::Origin(()) => return Some(self.replica.0.progress.origin().into()),
             Question::Read(range) => self.read(range).await,
             Question::Done(done) | Question::Damaged(done) => {
                 self.receivers.remove(&from);
@@ -107,7 +108,7 @@ impl<S: Store> Source<S> {
         // After a restart without a leader, the store may be far ahead of the commit index.
         let known = commit.max(progress.applied().unwrap_or_default());
         if known < needed || progress.needed_image().is_some() {
-            return Err("it is behind too".to_owned());
+            return Err("its store lacks the data too".to_owned());
         }
         progress.change(|state| state.applier.advance(last, commit));
         self.image = None;

@@ -3,14 +3,14 @@
 use super::fetch::Receiver;
 use super::messages::Channel;
 use super::notes::{self, Owner};
+use super::origin::Origin;
 use super::progress::{Applier, Progress};
 use super::readers::Readers;
 use super::serve::Source;
-use super::store::transact;
 use super::worker::Worker;
 use super::{Inner, Ordered, Store, StoreError, StoreOptions, StoredReplica, cut};
 use crate::replica::start::StoreHooks;
-use crate::{Bytes, Consensus, ConsensusError, GroupId, Index, Node, Replica, StartError};
+use crate::{Bytes, Consensus, ConsensusError, GroupId, Node, NodeId, Replica, StartError};
 use quorate_driver::DrivenMachine;
 use quorate_raft::{Output, Raft, Request};
 use quorate_stored::Notes;
@@ -35,8 +35,9 @@ pub enum StoreStartError {
     Store(#[source] StoreError),
     /// The store has applied the commands of another group or cluster.
     #[error(
-        "the store belongs to {stored}, but this is {expected}. A new member needs an empty store; to begin a new group \
-         with this data, set `from_backup`"
+        "the store belongs to {stored}, but this is {expected}. Check the store's path. If this member has lost its data \
+         directory, restore the member. A member that joins needs an empty store. Only the first members of a new group \
+         may begin with other data, with `from_backup`"
     )]
     Foreign {
         /// The group and the cluster in the store's notes.
@@ -59,7 +60,8 @@ impl<S: Store> StoredReplica<S> {
     /// Takes part in `group` on `node` by Raft, with `store` as this member's state.
     ///
     /// When the group starts for the first time, the stores of its members must have equal contents, which need not be
-    /// empty. Afterwards, a member with an empty store fetches an image from another one.
+    /// empty. They compare their [backups](StoreOptions::from_backup), but cannot compare data that has no notes. Afterwards,
+    /// a member with an empty store fetches an image from another one.
     ///
     /// Reads the store's notes and the end of the log, so it blocks; must be called within a tokio runtime.
     ///
@@ -95,18 +97,27 @@ impl<S: Store> StoredReplica<S> {
         let config = Replica::configure::<M>(node, group, tuning, options.reads, genesis, name)?;
         let has_history = node.has_history(group).map_err(StartError::unreadable);
         let is_first_start = !has_history.map_err(ConsensusError::from)? && !config.joins;
-        let cluster = node.cluster_id();
-        let owner = Owner { cluster, group };
-        let notes = prepare(&mut store, owner, is_first_start, options.from_backup)?;
+        let mut owner = Owner {
+            cluster: node.cluster_id(),
+            group,
+            origin: 0,
+        };
+        let first_voters = config.members.clone();
+        let first_start = is_first_start.then_some(first_voters.len());
+        let (origin, notes) = prepare(&mut store, owner, first_start, options.from_backup)?;
+        if let Origin::Agreed(origin) = origin {
+            owner.origin = origin;
+        }
 
         let readers = Arc::new(Readers::new(options.max_reads));
         readers.publish(Some(store.reader().map_err(StoreStartError::Store)?));
-        let (progress, applied) = Progress::new(Applier::new(options.limits(), notes));
+        let (progress, applied) = Progress::new(Applier::new(options.limits(), notes), origin);
         let progress = Arc::new(progress);
         let hooks = hooks::<M>(&progress);
         let worker = Worker {
             store,
             owner,
+            applying: None,
             transport: node.transport().clone(),
             progress: progress.clone(),
             readers: readers.clone(),
@@ -131,11 +142,11 @@ impl<S: Store> StoredReplica<S> {
             max_wait: options.max_wait,
             caught_up: AtomicBool::new(false),
         }));
-        replica.spawn_tasks(group);
+        replica.spawn_tasks(group, first_voters);
         Ok(replica)
     }
 
-    fn spawn_tasks(&self, group: GroupId) {
+    fn spawn_tasks(&self, group: GroupId, first_voters: Vec<NodeId>) {
         let (node, replica) = (self.node(), self.clone());
         let dir = node.options().data.join(format!("images-{}", group.0));
         let (channel, questions, replies) = Channel::open(node.transport().clone(), group);
@@ -153,7 +164,7 @@ impl<S: Store> StoredReplica<S> {
                 () = progress.closed() => {}
                 _ = cut::run(progress, engine, held_back) => {}
                 () = source.run(&channel, questions) => {}
-                () = receiver.run() => {}
+                () = receiver.run(&first_voters) => {}
             }
             engine.shutdown().await;
         });
@@ -185,33 +196,40 @@ fn bound_name(protocol: &str) -> &'static str {
     }
 }
 
-/// Returns the durable notes of `store`. At a group's first start they are written here, so that a store without notes
-/// is later known to lack the initial state.
+/// Returns the origin of `store`, and its durable notes if it belongs to the group. `first_start` has the number of voters
+/// if this member is one of the first, and has not taken part yet.
 fn prepare(
     store: &mut impl Store,
     owner: Owner,
-    is_first_start: bool,
+    first_start: Option<usize>,
     from_backup: bool,
-) -> Result<Option<Notes<Bytes>>, StoreStartError> {
-    let notes = match notes::read(store).map_err(StoreStartError::Store)? {
-        Some((stored, notes)) if stored.fits(owner) => Some(notes),
-        Some((stored, _)) if !(is_first_start && from_backup) => {
-            return Err(StoreStartError::Foreign {
-                stored: stored.to_string(),
-                expected: owner.to_string(),
-            });
+) -> Result<(Origin, Option<Notes<Bytes>>), StoreStartError> {
+    let origin = match (
+        notes::read(store).map_err(StoreStartError::Store)?,
+        first_start,
+    ) {
+        (Some((stored, notes)), _) if stored.fits(owner) => {
+            // After a crash of the process, the notes may be only in the operating system's cache.
+            store.sync().map_err(StoreStartError::Store)?;
+            return Ok((Origin::Agreed(stored.origin), Some(notes)));
         }
-        None if !is_first_start => None,
-        earlier => {
-            let changes = notes::reset(owner, earlier.as_ref().map(|(_, notes)| notes));
-            let reset = transact(store, |_| Ok((changes.clone(), ())));
-            reset.map_err(StoreStartError::Store)?;
-            Some(Notes::new(Index(0), []))
+        (Some((stored, notes)), Some(_)) if from_backup => stored.as_origin(notes.applied()),
+        (Some((stored, _)), _) => {
+            let (stored, expected) = (stored.to_string(), owner.to_string());
+            return Err(StoreStartError::Foreign { stored, expected });
         }
+        (None, Some(voters)) if voters == 1 || !from_backup => 0,
+        (None, _) => return Ok((Origin::Missing, None)),
     };
-    // After a crash of the process, the notes may be only in the operating system's cache.
-    store.sync().map_err(StoreStartError::Store)?;
-    Ok(notes)
+    if first_start != Some(1) {
+        return Ok((Origin::Proposed(origin), None));
+    }
+    // A sole voter elects itself without any message, so its store must be ready first.
+    let notes = notes::begin(store, Owner { origin, ..owner });
+    Ok((
+        Origin::Agreed(origin),
+        Some(notes.map_err(StoreStartError::Store)?),
+    ))
 }
 
 fn hooks<M: Consensus<Ordered>>(progress: &Arc<Progress>) -> StoreHooks<Ordered, M> {

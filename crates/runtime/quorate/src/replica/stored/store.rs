@@ -102,7 +102,7 @@ impl<S: Store> Batch<'_, S> {
     ) -> Result<Vec<NoteChange>, StoreError> {
         (self.run)(&mut |index, command| {
             let command = command.command().map_err(|error| {
-                format!("the command at index {index} {error}; a newer version may have sent it")
+                format!("the command {error}; a newer version may have sent it")
             })?;
             let mut response = BytesMut::new();
             apply(index, command)?.encode(&mut response);

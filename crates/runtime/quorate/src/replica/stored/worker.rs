@@ -1,11 +1,12 @@
 //! The store's thread: it applies batches, syncs and imports, one thing at a time.
 
 use super::notes::{self, Owner};
+use super::origin::Origin;
 use super::progress::{Import, Progress, Task};
 use super::readers::Readers;
 use super::store::transact;
 use super::{Encoded, Store, StoreError};
-use crate::Index;
+use crate::{Bytes, Index};
 use quorate_stored::{Batch, Notes, Work};
 use quorate_transport::Transport;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,6 +20,8 @@ const BATCH_TIME: Duration = Duration::from_millis(50);
 pub(super) struct Worker<S: Store> {
     pub(super) store: S,
     pub(super) owner: Owner,
+    /// The command that the store is applying, for the text of a fault.
+    pub(super) applying: Option<Index>,
     pub(super) transport: Transport,
     pub(super) progress: Arc<Progress>,
     pub(super) readers: Arc<Readers<S>>,
@@ -38,6 +41,10 @@ impl<S: Store> Worker<S> {
                 Some(format!("the store panicked: {}", text.unwrap_or("no text")))
             }
         };
+        let at = self
+            .applying
+            .map(|Index(at)| format!(" (command at index {at})"));
+        let fault = fault.map(|fault| fault + at.as_deref().unwrap_or_default());
         if let Some(fault) = &fault {
             tracing::error!(node = %self.transport.me(), group = %self.owner.group, fault, "the replica stops");
         }
@@ -52,6 +59,7 @@ impl<S: Store> Worker<S> {
                 Task::Work(Work::Apply(batch)) => self.apply(&batch).map_err(during("apply")),
                 Task::Work(_) => self.sync().map_err(during("sync")),
                 Task::Import(import) => self.import(import).map_err(during("import an image")),
+                Task::Begin(origin) => self.begin(origin).map_err(during("write its first notes")),
                 Task::Stop => return Ok(self.sync().map_err(during("sync"))?),
             }?;
         }
@@ -68,7 +76,9 @@ impl<S: Store> Worker<S> {
         let update = transact(&mut self.store, |apply| {
             let mut responses = Vec::with_capacity(batch.commands.len());
             for committed in &batch.commands {
+                self.applying = Some(committed.index);
                 responses.push(apply(committed.index, &committed.command)?);
+                self.applying = None;
                 if began.elapsed() >= BATCH_TIME {
                     break;
                 }
@@ -78,6 +88,23 @@ impl<S: Store> Worker<S> {
             Ok((notes::changes(owner, &update), update))
         })?;
         self.progress.change(|state| state.applier.applied(update));
+        self.publish()
+    }
+
+    fn begin(&mut self, origin: u64) -> Result<(), StoreError> {
+        self.owner.origin = origin;
+        let owner = self.owner();
+        let notes = notes::begin(&mut self.store, owner)?;
+        self.adopt(notes)
+    }
+
+    /// Continues with the durable `notes` that the store now has.
+    fn adopt(&mut self, notes: Notes<Bytes>) -> Result<(), StoreError> {
+        self.progress.change(|state| {
+            state.applier.imported(notes);
+            state.origin = Origin::Agreed(self.owner.origin);
+            state.transfer.clear();
+        });
         self.publish()
     }
 
@@ -97,13 +124,11 @@ impl<S: Store> Worker<S> {
         let own = self.owner();
         let notes = notes::read(&mut self.store)?;
         let notes = notes.filter(|(owner, notes)| owner.fits(own) && notes.applied() >= index);
-        let (_, notes) = notes.ok_or("it does not have the notes of the exporting member")?;
+        let (owner, notes) = notes.ok_or("it does not have the notes of the exporting member")?;
+        self.owner.origin = owner.origin;
         tracing::info!(node = %self.transport.me(), group = %own.group, index = %notes.applied(), "image imported");
-        self.progress.change(|state| {
-            state.applier.imported(notes);
-            state.imported_images += 1;
-        });
-        self.publish()?;
+        self.progress.change(|state| state.imported_images += 1);
+        self.adopt(notes)?;
         drop(done);
         Ok(())
     }
