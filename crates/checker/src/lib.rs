@@ -4,9 +4,18 @@
 mod new;
 
 pub use new::NewArgs;
-pub use quorate_commands::{Failure, Outcome};
+pub use quorate_commands::{Failure, Outcome, ProveArgs};
 
 use clap::Subcommand;
+
+/// Runs the command `prove`. It is not a variant of [`Command`], which is exhaustive in earlier releases.
+///
+/// # Errors
+///
+/// If the command fails without a result.
+pub fn prove(arguments: ProveArgs, verbose: bool) -> Result<Outcome, Failure> {
+    arguments.verbose(verbose).try_run(quorate_suite::checks)
+}
 
 /// The commands of the checker.
 #[derive(Debug, Subcommand)]

@@ -1,7 +1,7 @@
 //! The program `quorate-checker`.
 
-use clap::Parser;
-use quorate_checker::{Command, Outcome};
+use clap::{Parser, Subcommand};
+use quorate_checker::{Outcome, ProveArgs};
 use std::process::ExitCode;
 
 // States are small allocations that threads share: with glibc's allocator a search takes longer.
@@ -20,9 +20,21 @@ struct Cli {
     command: Command,
 }
 
+#[derive(Debug, Subcommand)]
+enum Command {
+    #[command(flatten)]
+    Checker(quorate_checker::Command),
+    /// Prove the rules of protocols for any number of nodes, with z3.
+    Prove(ProveArgs),
+}
+
 fn main() -> ExitCode {
     let Cli { verbose, command } = Cli::parse();
-    let outcome = command.verbose(verbose).run().unwrap_or_else(|failure| {
+    let result = match command {
+        Command::Checker(command) => command.verbose(verbose).run(),
+        Command::Prove(arguments) => quorate_checker::prove(arguments, verbose),
+    };
+    let outcome = result.unwrap_or_else(|failure| {
         let outcome = failure.outcome();
         if outcome != Outcome::Unread {
             eprintln!("quorate-checker: {failure}");

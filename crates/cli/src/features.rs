@@ -13,7 +13,9 @@ const FEATURES: [Feature; 3] = [
     Feature {
         name: "checker",
         is_enabled: cfg!(feature = "checker"),
-        commands: &["check", "explore", "simulate", "new", "conform", "history"],
+        commands: &[
+            "check", "explore", "simulate", "prove", "new", "conform", "history",
+        ],
     },
     Feature {
         name: "collector",

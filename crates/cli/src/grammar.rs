@@ -48,7 +48,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Check protocols",
         &[
-            "check", "explore", "simulate", "new", "replay", "conform", "history",
+            "check", "explore", "simulate", "prove", "new", "replay", "conform", "history",
         ],
     ),
     (

@@ -5,11 +5,12 @@ use crate::pace::Pace;
 use crate::plan::{Assignments, Plan};
 use crate::safety::SafetyTask;
 use crate::simulation::SimulationTask;
-use crate::{CheckError, Engine, Run, Shard};
+use crate::{CheckError, Engine, LinkedSimulation, Run, Shard};
 use quorate_model::{
     Bound, Configuration, Counterexample, Declared, Explorable, LivenessCheck, Protocol, Replay,
     ReplayMismatch, Search, default_memory_limit,
 };
+use quorate_proof::Rules;
 use quorate_simulator::{Random, Runner, Subject};
 use std::convert::Infallible;
 use std::num::NonZeroUsize;
@@ -83,6 +84,12 @@ pub trait Task {
     /// The simulation, if this is one: any seed of it can be run alone.
     fn simulation(&self) -> Option<Simulation<'_>> {
         None
+    }
+
+    /// Whether this is a simulation that checks only the proved rules, and none of the protocol's properties.
+    #[doc(hidden)]
+    fn is_linked(&self) -> bool {
+        false
     }
 }
 
@@ -176,6 +183,7 @@ pub struct Checks {
     is_optional: bool,
     tasks: Vec<Box<dyn Task>>,
     assignments: Assignments,
+    rules: Option<fn() -> Rules>,
 }
 
 impl Checks {
@@ -190,6 +198,7 @@ impl Checks {
             is_optional: false,
             tasks: Vec::new(),
             assignments: Assignments::default(),
+            rules: None,
         }
     }
 
@@ -264,6 +273,31 @@ impl Checks {
         };
         let pace = Pace::default();
         checks.simulation(part, move |random| pace.run(&make, random))
+    }
+
+    /// Sets the rules that the command `prove` proves. No check reads them, so `check` never needs a solver.
+    #[must_use]
+    pub fn rules(mut self, make: fn() -> Rules) -> Self {
+        self.rules = Some(make);
+        self
+    }
+
+    /// Adds a simulation whose steps are compared with rules.
+    #[doc(hidden)]
+    pub fn linked(self, simulation: LinkedSimulation) -> Self {
+        self.task(SimulationTask::linked(simulation))
+    }
+
+    /// Whether the protocol has [rules](Checks::rules).
+    #[doc(hidden)]
+    pub fn has_rules(&self) -> bool {
+        self.rules.is_some()
+    }
+
+    /// See [`Checks::rules`].
+    #[doc(hidden)]
+    pub fn make_rules(&self) -> Option<Rules> {
+        self.rules.map(|make| make())
     }
 
     /// Adds a task of any kind.

@@ -60,6 +60,7 @@ mod entry;
 mod html;
 mod in_test;
 mod junit;
+mod link;
 mod liveness;
 mod markdown;
 mod matrix;
@@ -87,6 +88,8 @@ pub use conclusion::{Summary, conclusion};
 pub use entry::Entry;
 pub use in_test::{check_in_test, check_in_test_within, check_model_in_test};
 pub use junit::junit;
+#[doc(hidden)]
+pub use link::LinkedSimulation;
 pub use markdown::Markdown;
 pub use quorate_model::CheckError;
 pub use replay::replay;

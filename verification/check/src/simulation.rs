@@ -1,7 +1,8 @@
 //! Seeded runs in virtual time, by `quorate-simulator`.
 
 use crate::{
-    CheckError, Count, Engine, Evidence, Finding, Progress, Run, Settings, Shard, Simulation, Task,
+    CheckError, Count, Engine, Evidence, Finding, LinkedSimulation, Progress, Run, Settings, Shard,
+    Simulation, Task,
 };
 use quorate_model::{
     Abandoned, Bound, Category, Counterexample, Coverage, Effect, Replay, ReplayMismatch, Stop,
@@ -45,6 +46,7 @@ pub(crate) struct SimulationTask {
     is_mutant: bool,
     runner: Runner,
     shard: Shard,
+    link: Option<LinkedSimulation>,
 }
 
 impl SimulationTask {
@@ -57,6 +59,7 @@ impl SimulationTask {
             part: part.into(),
             is_mutant: false,
             runner: Arc::new(move |plan| run(plan, &make)),
+            link: None,
             shard: Shard::default(),
         }
     }
@@ -67,6 +70,18 @@ impl SimulationTask {
             part: protocol.about.to_owned(),
             is_mutant: protocol.is_mutant,
             runner: Arc::new(protocol.run),
+            link: None,
+            shard: Shard::default(),
+        }
+    }
+
+    pub(crate) fn linked(link: LinkedSimulation) -> Self {
+        SimulationTask {
+            name: Some(link.name),
+            part: link.about.to_owned(),
+            is_mutant: false,
+            runner: Arc::new(link.run),
+            link: Some(link),
             shard: Shard::default(),
         }
     }
@@ -81,7 +96,10 @@ impl SimulationTask {
                 let name = failure.map(|failure| failure.violation.property.as_str());
                 (name.unwrap_or_default(), Verdict::Violated)
             }
-            (None, false) => (HOLDS, Verdict::Holds),
+            (None, false) => (
+                self.link.map_or(HOLDS, |link| link.property),
+                Verdict::Holds,
+            ),
         };
         Finding {
             property: property.to_owned(),
@@ -229,12 +247,18 @@ impl Task for SimulationTask {
         }]
     }
 
-    /// A mutant is not split, because a shard with few seeds might not find it.
+    /// A mutant is not split, because a shard with few seeds might not find it. Nor might they take every action of
+    /// the rules.
     fn split(&mut self, shard: Shard) -> bool {
-        if !self.is_mutant {
+        let can_split = !self.is_mutant && self.link.is_none();
+        if can_split {
             self.shard = shard;
         }
-        !self.is_mutant
+        can_split
+    }
+
+    fn is_linked(&self) -> bool {
+        self.link.is_some()
     }
 
     fn simulation(&self) -> Option<Simulation<'_>> {
@@ -276,7 +300,10 @@ impl Task for SimulationTask {
         if settings.threads == 0 {
             return Err(CheckError::NoThreads);
         }
-        let (seed, runs) = self.shard.seeds(settings.seed, settings.runs);
+        let (seed, runs) = match self.link {
+            Some(_) => (settings.seed, LinkedSimulation::runs(settings.runs)),
+            None => self.shard.seeds(settings.seed, settings.runs),
+        };
         let begun = Instant::now();
         let (campaign, stuck) = match self.campaign(seed, runs, settings) {
             Ok(campaign) => (campaign, None),
@@ -306,6 +333,8 @@ impl Task for SimulationTask {
                 limit: failed.seed,
             });
         }
+        let mut findings = vec![finding];
+        findings.extend(self.link.map(|link| link.coverage(&campaign)));
         let counts = &campaign.counts;
         let run = Run {
             protocol: String::new(),
@@ -324,7 +353,7 @@ impl Task for SimulationTask {
             peak_rss_bytes: None,
             initial_rss_bytes: None,
             stopped,
-            findings: vec![finding],
+            findings,
         };
         Ok(run.with_coverage(&coverage(&campaign)))
     }

@@ -467,7 +467,7 @@ fn list(all: &[Checks]) -> Result<(), Failure> {
 }
 
 /// Writes a file that the user has named; `-` is standard output.
-fn write_file(path: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn write_file(path: &Path, text: &str) -> io::Result<()> {
     match path == Path::new("-") {
         true => writeln!(io::stdout(), "{text}"),
         false => fs::write(path, text),

@@ -1,4 +1,4 @@
-//! The commands `check`, `explore` and `simulate`, for any protocols.
+//! The commands `check`, `explore`, `simulate` and `prove`, for any protocols.
 //!
 //! [`command_line`] is a whole program. A program with further commands includes [`Command`] with clap's `flatten`:
 //!
@@ -72,12 +72,14 @@ mod explore;
 mod interrupt;
 mod invocation;
 mod protocols;
+mod prove;
 mod simulate;
 
 pub use check::CheckArgs;
 pub use explore::ExploreArgs;
 #[doc(hidden)]
 pub use invocation::quoted;
+pub use prove::ProveArgs;
 #[doc(inline)]
 pub use quorate_process::outcome::{Failure, Outcome};
 pub use simulate::SimulateArgs;
@@ -89,12 +91,27 @@ use std::process::ExitCode;
 
 /// A complete command-line program that checks the protocols that `protocols` returns for a scope.
 ///
-/// Its commands are `check`, which is the default, `explore` and `simulate`; `--help` lists their options. `protocols`
+/// Its commands are `check`, which is the default, `explore`, `simulate` and `prove`; `--help` lists their options. `protocols`
 /// returns the [`Checks`] of one protocol or of several, and may be called more than once.
 pub fn command_line<T: Into<Vec<Checks>>>(protocols: impl Fn(Scope) -> T) -> ExitCode {
     let Line { verbose, command } = Line::parse();
-    let command = command.unwrap_or_else(Command::check);
-    command.verbose(verbose).run(protocols)
+    match command {
+        None => Command::check().verbose(verbose).run(protocols),
+        Some(AnyCommand::Checker(command)) => command.verbose(verbose).run(protocols),
+        Some(AnyCommand::Prove(prove)) => exit_code(prove.verbose(verbose).try_run(protocols)),
+    }
+}
+
+/// Prints a failure, and returns the exit status.
+fn exit_code(result: Result<Outcome, Failure>) -> ExitCode {
+    let outcome = result.unwrap_or_else(|failure| {
+        let outcome = failure.outcome();
+        if outcome != Outcome::Unread {
+            eprintln!("{}: {failure}", invocation::program());
+        }
+        outcome
+    });
+    outcome.into()
 }
 
 /// Checks protocols: every state, every fair behaviour, and runs under faults.
@@ -106,7 +123,16 @@ struct Line {
     verbose: bool,
 
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<AnyCommand>,
+}
+
+// `Command` is exhaustive in earlier releases, so it cannot get another variant.
+#[derive(Debug, Subcommand)]
+enum AnyCommand {
+    #[command(flatten)]
+    Checker(Command),
+    /// Prove the rules of protocols for any number of nodes, with z3.
+    Prove(ProveArgs),
 }
 
 /// The commands that check protocols.
@@ -123,8 +149,10 @@ pub enum Command {
 impl Command {
     /// A check of everything, with all options at their defaults.
     fn check() -> Self {
-        let line = Line::parse_from(["", "check"]);
-        line.command.expect("the arguments contain a subcommand")
+        match Line::parse_from(["", "check"]).command {
+            Some(AnyCommand::Checker(command)) => command,
+            _ => unreachable!("the arguments name `check`"),
+        }
     }
 
     /// Makes `check` print its tables if `verbose` is true; other commands are unchanged.
@@ -138,14 +166,7 @@ impl Command {
 
     /// Runs the command to its end, and prints why it failed if it did.
     pub fn run<T: Into<Vec<Checks>>>(self, protocols: impl Fn(Scope) -> T) -> ExitCode {
-        let outcome = self.try_run(protocols).unwrap_or_else(|failure| {
-            let outcome = failure.outcome();
-            if outcome != Outcome::Unread {
-                eprintln!("{}: {failure}", invocation::program());
-            }
-            outcome
-        });
-        outcome.into()
+        exit_code(self.try_run(protocols))
     }
 
     /// Runs the command to its end.

@@ -9,9 +9,11 @@ use crate::member::{Member, Step};
 use crate::order::{Key, Order};
 use crate::raft::{Beforehand, RaftLike, Specified, TraceNames, specified};
 use crate::report::{Finding, Part, Report, Specification};
+use crate::rules::{self, Rules};
 use crate::run::{Cluster, MemberLogs, Options, finding};
 use crate::validation::Validation;
 use crate::windows::{Base, Parameters};
+use quorate_link::{Departure, MEMBERS_MAX};
 use quorate_machine::NodeId;
 use quorate_raft::{Config, StateMachine};
 use quorate_refinement::Value;
@@ -26,6 +28,8 @@ pub(crate) struct CausalReplay<'a, M: RaftLike> {
     names: Vec<TraceNames>,
     beforehand: Vec<Option<Beforehand>>,
     history: History<<M::State as StateMachine>::Command>,
+    /// Absent unless the disks of all members are known in a causal order.
+    rules: Option<Rules<M>>,
     base: Base,
     /// Messages on their way, with how often each is still received.
     awaited: HashMap<Key, u64>,
@@ -52,6 +56,7 @@ impl<'a, M: RaftLike> CausalReplay<'a, M> {
         let count = members.len();
         // Where something is missing from a log, so may be what was written.
         let all_disks = order.disorders.is_empty() && cluster.lives.iter().all(Option::is_some);
+        let founders = &cluster.config().members;
         let tools = match cluster.config().lease_ticks {
             0 => options.tools.as_ref().map_err(Clone::clone),
             _ => Err("trace validation (TraceRaft.tla) does not cover leases".to_owned()),
@@ -66,7 +71,8 @@ impl<'a, M: RaftLike> CausalReplay<'a, M> {
             members,
             names: vec![TraceNames::default(); count],
             beforehand: vec![None; count],
-            history: History::new(&cluster.config().members, count, all_disks),
+            history: History::new(founders, count, all_disks),
+            rules: (all_disks && founders.len() <= MEMBERS_MAX).then(|| Rules::<M>::new(founders)),
             base,
             awaited: order.receipts.clone(),
             on_their_way: HashMap::new(),
@@ -83,7 +89,7 @@ impl<'a, M: RaftLike> CausalReplay<'a, M> {
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<(), ConformError> {
         let all = self.order.sequence.len();
-        let mut broken = false;
+        let (mut broken, mut refused) = (false, None);
         self.cut(report)?;
         for number in 0..all {
             let slot = self.order.sequence[number];
@@ -106,6 +112,7 @@ impl<'a, M: RaftLike> CausalReplay<'a, M> {
                     report.findings.push(finding);
                 }
             }
+            refused = refused.or(self.follow_rules(number, slot, &step, report));
             self.base.decided(&self.history);
             self.validate(number, slot, &step);
             let due = self
@@ -118,7 +125,38 @@ impl<'a, M: RaftLike> CausalReplay<'a, M> {
             }
         }
         report.committed = self.history.past.commit().0;
-        self.conclude(report)
+        self.conclude(report)?;
+        // The findings are listed in the order of the checks.
+        let is_later = |finding: &Finding| finding.part == Part::Specification;
+        let place = report.findings.iter().position(is_later);
+        let place = place.unwrap_or(report.findings.len());
+        report.findings.splice(place..place, refused);
+        Ok(())
+    }
+
+    /// The finding, if this is the first step that the proved rules refuse.
+    fn follow_rules(
+        &mut self,
+        number: usize,
+        slot: usize,
+        step: &Step<M>,
+        report: &mut Report,
+    ) -> Option<Finding> {
+        let member = &self.members[slot];
+        match rules::follow(self.rules.as_mut()?, member, step).err()? {
+            Departure::Unproved(event) => {
+                let remarks = &mut report.members[slot].remarks;
+                let separator = if remarks.is_empty() { "" } else { "; " };
+                *remarks += &format!("{separator}the run leaves the proved rules at {event}");
+                None
+            }
+            departure => {
+                let what = format!("the proved rules: {departure}");
+                let mut finding = finding(Part::Invariants, member, Some(step), what);
+                finding.clock.clone_from(&self.order.clocks[number]);
+                Some(finding)
+            }
+        }
     }
 
     /// Notes the step for the specification.

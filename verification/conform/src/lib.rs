@@ -9,7 +9,7 @@
 //! 2. **Order.** Was everything that was received sent before, and is there one order of all steps that agrees with
 //!    that? Vector clocks decide, not the hosts' clocks. (`order.rs`)
 //! 3. **Invariants.** Do the properties of the protocol hold of the whole history, in that order?
-//!    (`history.rs`)
+//!    (`history.rs`) And do the proved rules of Raft allow each step? (`rules.rs`)
 //! 4. **Specification.** Is each step, in that order, a step of `specs/raft/Raft.tla`? The states of the machines are
 //!    mapped by the abstraction of `quorate-refinement`, and TLC decides. Messages may be lost without a log entry; the
 //!    specification has no other freedom. (`windows.rs`, `specs/raft/TraceRaft.tla`, `tlc.rs`)
@@ -32,6 +32,7 @@ mod member;
 mod order;
 mod raft;
 mod report;
+mod rules;
 mod run;
 mod tlc;
 mod validation;

@@ -65,6 +65,8 @@ pub(crate) struct Step<M: DrivenMachine> {
     pub(crate) said: Vec<M::Output>,
     /// Whether the step persisted a batch.
     pub(crate) wrote: bool,
+    /// The batch that became durable, if any.
+    pub(crate) synced: Vec<M::Record>,
 }
 
 /// The effects of a step on the member's environment.
@@ -259,12 +261,13 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
         if !own.is_empty() && !self.ending {
             return Ok(None);
         }
-        self.land(queue);
+        let synced = self.land(queue);
         let mut step = Step {
             action: Action::Sync(own.clone()),
             sent: done.sent,
             said: Vec::new(),
             wrote: false,
+            synced,
         };
         for message in own {
             let mut fx = Effects::new();
@@ -293,25 +296,28 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
                 "the member receives {message:?} from itself, which is not due"
             )));
         }
-        self.land(queue);
+        let synced = self.land(queue);
         self.own.extend(own.split_off(1));
         let mut step = Step {
             action: Action::Sync(own),
             sent: done.sent,
             said: Vec::new(),
             wrote: false,
+            synced,
         };
         self.take(fx, &mut step);
         Ok(step)
     }
 
-    /// The oldest batch is on the disk.
-    fn land(&mut self, queue: EffectQueue<M>) {
-        for record in self.unsynced.pop_front().into_iter().flatten() {
-            M::apply(&mut self.disk, &record);
+    /// Puts the oldest batch on the disk, and returns it.
+    fn land(&mut self, queue: EffectQueue<M>) -> Vec<M::Record> {
+        let batch = self.unsynced.pop_front().unwrap_or_default();
+        for record in &batch {
+            M::apply(&mut self.disk, record);
             self.on_disk += 1;
         }
         self.queue = queue;
+        batch
     }
 
     fn absorb(&mut self, action: Action<M>, fx: Effects<M>) -> Step<M> {
@@ -320,6 +326,7 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
             sent: Vec::new(),
             said: Vec::new(),
             wrote: false,
+            synced: Vec::new(),
         };
         self.take(fx, &mut step);
         step
@@ -351,6 +358,7 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
             sent: Vec::new(),
             said: Vec::new(),
             wrote: false,
+            synced: Vec::new(),
         }
     }
 

@@ -30,5 +30,6 @@ pub use quorate_model::{
     Property, Protocol, Report, Request, Scenario, Scope, Search, Seen, State, Symmetry, Verdict,
     check, explore,
 };
+pub use quorate_proof as proof;
 pub use quorate_simulator as simulator;
 pub use quorate_wire::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};

@@ -200,9 +200,9 @@ impl<M: Machine> Disk<M> {
         self.unsynced.iter().flatten()
     }
 
-    /// The records of the oldest `steps`.
-    pub(crate) fn oldest(&self, steps: usize) -> impl Iterator<Item = &M::Record> {
-        self.unsynced.iter().take(steps).flatten()
+    /// The records of each of the oldest `steps`.
+    pub(crate) fn oldest(&self, steps: usize) -> impl Iterator<Item = &Vec<M::Record>> {
+        self.unsynced.iter().take(steps)
     }
 
     /// The oldest `steps` become durable; how many records that is.

@@ -62,6 +62,11 @@ pub trait Subject {
         what: Happened,
     ) -> Result<(), Violation>;
 
+    /// Called when the records of one step of `node` become durable, in a sync or in a crash.
+    fn synced(&mut self, node: usize, records: &[<Self::Machine as Machine>::Record]) {
+        let _ = (node, records);
+    }
+
     /// Called when `node` releases a message, which enters the network at the end of the node's turn.
     fn sent(&mut self, node: usize, to: NodeId, message: &<Self::Machine as Machine>::Message) {
         let _ = (node, to, message);

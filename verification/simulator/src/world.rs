@@ -206,7 +206,11 @@ impl<S: Subject> World<S> {
             return Ok(());
         }
         let waiting = state.disk.waiting() as u64;
-        let lost = state.disk.crash((waiting * kept / 100) as usize);
+        let kept = (waiting * kept / 100) as usize;
+        for records in state.disk.oldest(kept) {
+            self.subject.synced(node, records);
+        }
+        let lost = state.disk.crash(kept);
         let id = state.id;
         if let Some(age) = self.subject.rollback(node) {
             state.disk.roll_back(self.now - age);
@@ -579,9 +583,12 @@ impl<S: Subject> World<S> {
         let id = state.id;
         let steps = std::mem::take(&mut state.disk.syncing);
         self.journal.event(self.now, id, || Cause::Sync);
-        for record in state.disk.oldest(steps) {
-            self.journal
-                .effect(id, || Consequence::Durable(format!("{record:?}")));
+        for records in state.disk.oldest(steps) {
+            self.subject.synced(node, records);
+            for record in records {
+                self.journal
+                    .effect(id, || Consequence::Durable(format!("{record:?}")));
+            }
         }
         let records = state.disk.sync(steps);
         if let Some(age) = self.subject.rollback(node) {

@@ -4,6 +4,7 @@
 //! its crate to `Cargo.toml`.
 
 mod earlier_names;
+mod links;
 mod mutants;
 
 use self::mutants::Mutants;
@@ -31,7 +32,8 @@ pub static PROTOCOLS: &[&Entry] = &[
     &quorate_known_bad_designs::ENTRY,
 ];
 
-/// Everything that is checked in a scope, for the commands of `quorate-commands`: the table, and each protocol's mutants.
+/// Everything that is checked in a scope, for the commands of `quorate-commands`: the table, and each protocol's rules
+/// and mutants.
 pub fn checks(scope: Scope) -> Vec<Checks> {
     let each = PROTOCOLS.iter().map(|protocol| {
         let checks = protocol.checks(scope, |_| true);
@@ -44,6 +46,7 @@ pub fn checks(scope: Scope) -> Vec<Checks> {
         let checks = renamed.fold(checks, |checks, (_, earlier, present)| {
             checks.renamed(*earlier, *present)
         });
+        let checks = links::add(checks, scope);
         match Mutants::of(protocol.name, scope) {
             Some(mutants) => checks.task(mutants),
             None => checks,

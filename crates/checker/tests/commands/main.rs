@@ -7,4 +7,5 @@ mod actors;
 mod check;
 mod explore;
 mod new;
+mod prove;
 mod simulate;

@@ -76,7 +76,8 @@ impl Reached {
 
     fn by_simulations(checks: &Checks) -> Self {
         let mut reached = Reached::default();
-        let simulations = checks.tasks().iter().filter_map(|task| task.simulation());
+        let tasks = checks.tasks().iter().filter(|task| !task.is_linked());
+        let simulations = tasks.filter_map(|task| task.simulation());
         for simulation in simulations.filter(|one| !one.is_mutant) {
             for seed in 0..SEEDS {
                 let plan = Plan {

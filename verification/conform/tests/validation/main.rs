@@ -75,7 +75,7 @@ fn a_voter_that_votes_twice_is_found() {
             assert_eq!(finding.part, Part::Invariants);
             found.0 |= finding.what.starts_with("election safety");
             let options = options();
-            if options.tools.is_err() {
+            if options.tools.is_err() || found.1 {
                 found.1 = true;
             } else if let Some(finding) = validate(&run, &options)
                 .findings
@@ -91,6 +91,18 @@ fn a_voter_that_votes_twice_is_found() {
         }
     }
     panic!("found by invariants and by the specification: {found:?}");
+}
+
+#[test]
+fn the_proved_rules_refuse_a_leader_whose_votes_are_on_no_disk() {
+    let refused = (0..60).find_map(|seed| {
+        let run = run::<VotesTwice>(seed, 1_500, |config| config.pre_vote = false);
+        let mut findings = validate(&run, &without_tools()).findings.into_iter();
+        findings.find(|finding| finding.what.starts_with("the proved rules: "))
+    });
+    let refused = refused.expect("a step is refused");
+    assert!(refused.what.ends_with("`a quorum has voted`"), "{refused}");
+    assert!(refused.line > 0 && !refused.clock.is_empty(), "{refused}");
 }
 
 #[test]

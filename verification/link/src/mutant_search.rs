@@ -1,0 +1,49 @@
+//! The program that `cargo xtask mutants --link` runs: `hunt-link PROTOCOL RUNS`.
+//!
+//! It prints the first step that the rules refuse, or nothing. Any other failure of a run, such as a panic, does not
+//! count, because it is not the rules that have found it.
+
+#![allow(clippy::print_stdout, reason = "a command-line tool")]
+
+use quorate_link::{Ending, LINKED, Linked, PROPERTY};
+use quorate_simulator::Plan;
+use std::process::ExitCode;
+
+/// The duration of faults in a run, as in `check`.
+const VIRTUAL_SECONDS: u64 = 20;
+
+fn main() -> ExitCode {
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let wanted = match &arguments[..] {
+        [name, runs] => LINKED
+            .iter()
+            .find(|one| one.protocol == name)
+            .zip(runs.parse().ok()),
+        _ => None,
+    };
+    let Some((linked, runs)) = wanted else {
+        eprintln!("usage: hunt-link PROTOCOL RUNS");
+        return ExitCode::from(2);
+    };
+    if let Some(found) = simulate(linked, runs).or_else(|| search(linked)) {
+        println!("{found}");
+    }
+    ExitCode::SUCCESS
+}
+
+fn simulate(linked: &Linked, runs: u64) -> Option<String> {
+    (0..runs).find_map(|seed| {
+        let failure = (linked.simulate)(&Plan::new(seed, VIRTUAL_SECONDS)).failure?;
+        let (property, reason) = (failure.violation.property, failure.violation.reason);
+        (property == PROPERTY).then(|| format!("seed {seed}: {reason}"))
+    })
+}
+
+fn search(linked: &Linked) -> Option<String> {
+    let (search, bounds) = (linked.search, linked.bounds[0]);
+    let searched = std::panic::catch_unwind(|| search(&bounds, &|| false));
+    match searched.ok()?.ending {
+        Ending::Departure { reason, .. } => Some(format!("search: {reason}")),
+        _ => None,
+    }
+}

@@ -1,0 +1,31 @@
+//! The rules of the built-in protocols, which `quorate prove` proves safe for any number of nodes.
+//!
+//! The rules describe what is on the disks, so a crash is not a step. They omit everything that safety does not depend
+//! on, such as timers, batches and flow control. `quorate-link` checks that the production machines follow them.
+//!
+//! The members are fixed, and no disk is lost.
+
+#![warn(missing_docs)]
+
+mod commit;
+mod logs;
+mod multi_paxos;
+mod paxos;
+mod raft;
+mod zab;
+
+pub use commit::commit;
+pub use multi_paxos::multi_paxos;
+pub use paxos::paxos;
+pub use raft::raft;
+pub use zab::zab;
+
+use quorate_proof::{Expr, Formula, implies};
+
+/// A relation that is passed between functions.
+type Relation<const N: usize> = Box<dyn Fn([Expr; N]) -> Formula>;
+
+/// Both formulas are true, or both are false.
+fn same(one: Formula, other: Formula) -> Formula {
+    implies(one.clone(), other.clone()) & implies(other, one)
+}

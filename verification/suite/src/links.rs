@@ -1,0 +1,136 @@
+//! The checks that compare a protocol's machine with its proved rules.
+
+use quorate_check::{
+    CheckError, Checks, Count, Engine, Evidence, Finding, LinkedSimulation, Run, Settings, Task,
+};
+use quorate_link::{Bounds, Ending, LINKED, Linked, PROPERTY};
+use quorate_model::{Bound, Scope, Stop, Verdict};
+use std::time::Instant;
+
+/// Adds the protocol's rules and the checks against them, if it has rules.
+pub(super) fn add(checks: Checks, scope: Scope) -> Checks {
+    let Some(linked) = LINKED.iter().find(|one| one.protocol == checks.name()) else {
+        return checks;
+    };
+    let mut checks = checks.rules(linked.rules).linked(LinkedSimulation {
+        name: linked.simulation,
+        about: "the proved rules, with 2 to 7 nodes",
+        property: PROPERTY,
+        rules: linked.rules,
+        run: linked.simulate,
+    });
+    let larger = (scope != Scope::Quick).then_some(("the proved rules, with 3 nodes", 1));
+    for (title, size) in [("the proved rules, with 2 nodes", 0)]
+        .into_iter()
+        .chain(larger)
+    {
+        let bounds = linked.bounds[size];
+        checks = checks.task(Search {
+            linked,
+            title,
+            bounds,
+        });
+    }
+    checks
+}
+
+struct Search {
+    linked: &'static Linked,
+    title: &'static str,
+    bounds: Bounds,
+}
+
+fn named(bounds: &mut Bounds) -> [(&'static str, &mut u8); 5] {
+    [
+        ("nodes", &mut bounds.nodes),
+        ("requests", &mut bounds.requests),
+        ("timeouts", &mut bounds.timeouts),
+        ("crashes", &mut bounds.crashes),
+        ("steps", &mut bounds.steps),
+    ]
+}
+
+impl Task for Search {
+    fn engine(&self) -> Engine {
+        Engine::Safety
+    }
+
+    fn part(&self) -> &str {
+        self.title
+    }
+
+    fn within(&self) -> Vec<Bound> {
+        let bound = |(name, limit): (&str, &mut u8)| Bound {
+            name: name.to_owned(),
+            limit: (*limit).into(),
+        };
+        named(&mut self.bounds.clone()).map(bound).into()
+    }
+
+    fn set_bound(&mut self, name: &str, limit: u64) -> bool {
+        let is_possible = name != "nodes" || (2..=7).contains(&limit);
+        let mut bounds = named(&mut self.bounds).into_iter();
+        is_possible && bounds.any(|(own, field)| own == name && Bound::assign(field, limit))
+    }
+
+    fn run(self: Box<Self>, settings: &Settings) -> Result<Run, CheckError> {
+        let begun = Instant::now();
+        let is_late = || {
+            settings
+                .timeout
+                .is_some_and(|limit| begun.elapsed() >= limit)
+        };
+        let searched =
+            (self.linked.search)(&self.bounds, &|| settings.is_interrupted() || is_late());
+        let mut finding = Finding {
+            property: PROPERTY.to_owned(),
+            verdict: Verdict::Undecided,
+            length: None,
+            evidence: None,
+        };
+        let stopped = match searched.ending {
+            Ending::Complete if searched.steps == 0 => {
+                let reason = "the bounds allow no step of the rules".to_owned();
+                finding.evidence = Some(Evidence::Text(reason));
+                None
+            }
+            Ending::Complete => {
+                finding.verdict = Verdict::Holds;
+                None
+            }
+            Ending::Stopped if settings.is_interrupted() => Some(Stop::Interrupted),
+            Ending::Stopped => Some(Stop::Time),
+            Ending::Full => Some(Stop::States),
+            Ending::Departure { reason, events } => {
+                let lines = events.iter().zip(1..);
+                let lines = lines.map(|(event, number)| format!("{number:>4}  {event}\n"));
+                let text = format!("  {reason}\n{}", String::from_iter(lines));
+                finding.verdict = Verdict::Violated;
+                finding.length = Some(events.len());
+                finding.evidence = Some(Evidence::Text(text));
+                Some(Stop::Violation)
+            }
+        };
+        let counts = [
+            ("states", searched.transitions),
+            ("unique", searched.states),
+        ];
+        let counts = counts.map(|(name, value)| Count {
+            name: name.to_owned(),
+            value,
+        });
+        Ok(Run {
+            protocol: String::new(),
+            engine: Engine::Safety,
+            part: self.title.to_owned(),
+            within: self.within(),
+            assumed: Vec::new(),
+            counts: counts.into(),
+            seconds: begun.elapsed().as_secs_f64(),
+            peak_rss_bytes: None,
+            initial_rss_bytes: None,
+            stopped,
+            findings: vec![finding],
+        })
+    }
+}
