@@ -2,6 +2,7 @@
 //!
 //! - `tidy` checks the rules that the compiler cannot check, including those in `crate_lists`.
 //! - `mutants` inserts known bugs and checks that each is detected.
+//! - `link_mutants` (`mutants --link`) counts the bugs that the proved rules detect alone.
 //! - `mutant_pages` (`mutants --pages`) generates the manual's lists of these bugs.
 //! - `table` copies the results of the checks into the manual.
 //! - `dist` builds the archive and the Debian package.
@@ -10,6 +11,7 @@
 
 mod crate_lists;
 mod dist;
+mod link_mutants;
 mod mutant_pages;
 mod mutants;
 mod table;
@@ -22,6 +24,7 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask tidy
        cargo xtask mutants [PROTOCOL] [--quick | --sample] [--actors] [--only PART-OF-A-NAME] [--tsv]
+       cargo xtask mutants --link [PROTOCOL] [--quick] [--only PART-OF-A-NAME]
        cargo xtask mutants --pages
        cargo xtask table TABLE.md
        cargo xtask dist [--binary FILE] [--out DIR]";

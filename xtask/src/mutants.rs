@@ -100,6 +100,8 @@ pub(crate) struct Selection {
     sample: bool,
     /// Whether the actor model must find each mutant too.
     actors: bool,
+    /// Whether to look only with the proved rules.
+    link: bool,
     tsv: bool,
 }
 
@@ -113,6 +115,7 @@ impl Selection {
                 "--quick" => selection.quick = true,
                 "--sample" => selection.sample = true,
                 "--actors" => selection.actors = true,
+                "--link" => selection.link = true,
                 "--tsv" => selection.tsv = true,
                 "--only" => selection.only = Some(arguments.next()?.clone()),
                 flag if flag.starts_with('-') => return None,
@@ -122,7 +125,8 @@ impl Selection {
                 _ => return None,
             }
         }
-        Some(selection)
+        let has_conflict = selection.link && (selection.actors || selection.tsv);
+        (!has_conflict).then_some(selection)
     }
 
     fn has(&self, mutant: &Mutant) -> bool {
@@ -287,6 +291,9 @@ pub(crate) fn run(root: &Path, selection: &Selection) -> Result<bool, String> {
         return Err("no mutant has this name".to_owned());
     }
     let scratch = Scratch::new(root, selection.actors)?;
+    if selection.link {
+        return crate::link_mutants::run(&scratch, mutants);
+    }
     if !selection.tsv {
         println!("| bug | found by | configuration | steps | seconds |");
         println!("|---|---|---|---|---|");
@@ -359,10 +366,10 @@ impl Mutant {
 }
 
 /// A copy of the source tree, with its target directory.
-struct Scratch {
-    tree: PathBuf,
+pub(crate) struct Scratch {
+    pub(crate) tree: PathBuf,
     /// Separate from the workspace's, because Cargo gives a package the same file names in both trees.
-    build: PathBuf,
+    pub(crate) build: PathBuf,
     /// Whether the actor model must find each mutant too.
     actors: bool,
 }
@@ -415,6 +422,16 @@ impl Scratch {
         }
         touch()?;
         Ok(outcomes)
+    }
+
+    /// Calls `act` while the mutant's patch is applied.
+    pub(crate) fn with<T>(&self, mutant: &Mutant, act: impl FnOnce() -> T) -> Result<T, String> {
+        git_apply(&self.tree, &mutant.patch, &[])?;
+        self.touch(mutant)?;
+        let result = act();
+        git_apply(&self.tree, &mutant.patch, &["-R"])?;
+        self.touch(mutant)?;
+        Ok(result)
     }
 
     fn find(&self, mutants: &[Mutant]) -> Vec<Result<String, String>> {
