@@ -3,7 +3,7 @@
 //! A protocol's [`Rules`] are a transition system in many-sorted first-order logic: relations, actions with guards and
 //! updates, and invariants. The same formulas have two uses:
 //!
-//! - [`prove`] asks the SMT solver z3 whether the invariants hold at the start and after every action. Sorts have no
+//! - [`prove()`] asks the SMT solver z3 whether the invariants hold at the start and after every action. Sorts have no
 //!   size, so the result holds for any number of nodes, terms or entries.
 //! - An [`Execution`] evaluates the guards and updates on concrete values, to check that real code follows the rules.
 //!
