@@ -1,7 +1,10 @@
 //! The effects of a step: records, messages, outputs and timer changes, collected by the caller.
 
-use crate::{Machine, NodeId, Ticks};
+use crate::allowance::Attached;
+use crate::{Allowance, Machine, NodeId, Ticks, Work};
 use std::collections::VecDeque;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// A message or output. It leaves the node once the records before it are durable, or at once if it is immediate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -27,13 +30,26 @@ pub enum TimerEffect<T> {
 }
 
 /// The effects of one step. Owned and reused by the caller, so that a step allocates nothing for it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Effects<M: Machine> {
     pub(crate) records: Vec<M::Record>,
     /// Each promise with the number of this step's records that precede it.
     pub(crate) promises: VecDeque<(usize, Promise<M>)>,
     pub(crate) immediate: Vec<Promise<M>>,
     pub(crate) timers: Vec<TimerEffect<M::Timer>>,
+    allowance: Attached,
+}
+
+/// Event logs of format 1 contain this text, so it omits the allowance.
+impl<M: Machine> fmt::Debug for Effects<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Effects")
+            .field("records", &self.records)
+            .field("promises", &self.promises)
+            .field("immediate", &self.immediate)
+            .field("timers", &self.timers)
+            .finish()
+    }
 }
 
 impl<M: Machine> Default for Effects<M> {
@@ -50,6 +66,7 @@ impl<M: Machine> Effects<M> {
             promises: VecDeque::new(),
             immediate: Vec::new(),
             timers: Vec::new(),
+            allowance: Attached::default(),
         }
     }
 
@@ -93,6 +110,76 @@ impl<M: Machine> Effects<M> {
     /// Disarms `timer`.
     pub fn disarm(&mut self, timer: M::Timer) {
         self.timers.push(TimerEffect::Disarm(timer));
+    }
+
+    /// Whether this step may call the application once more. If not, the machine postpones the call and arms a timer of
+    /// zero ticks, so that its heartbeats and answers leave first. A driver grants at least one call of each kind in
+    /// each turn, and a checker grants all.
+    #[inline]
+    pub fn has_time_for(&mut self, work: Work) -> bool {
+        let allowance = self.allowance.0.as_mut();
+        allowance.is_none_or(|allowance| allowance.grants(work))
+    }
+
+    /// Calls a function of the application that changes nothing, such as a query. Under a driver the result is `None`
+    /// if the function panics. Under a checker the panic continues, and is reported.
+    pub fn catch_panic<T>(&self, call: impl FnOnce() -> T) -> Option<T> {
+        match self.allowance.0 {
+            Some(_) => catch_unwind(AssertUnwindSafe(call)).ok(),
+            None => Some(call()),
+        }
+    }
+
+    /// No effects, for steps under a driver or in a replay.
+    #[doc(hidden)]
+    pub fn with_allowance(allowance: Allowance) -> Self {
+        Effects {
+            allowance: Attached(Some(Box::new(allowance))),
+            ..Self::new()
+        }
+    }
+
+    /// Renews the time of the allowance.
+    #[doc(hidden)]
+    pub fn begin_turn(&mut self) {
+        if let Some(allowance) = &mut self.allowance.0 {
+            allowance.begin_turn();
+        }
+    }
+
+    pub(crate) fn end_step(&mut self) {
+        if let Some(allowance) = &mut self.allowance.0 {
+            allowance.end_step();
+        }
+    }
+
+    /// Whether the time for some work has run out in this turn.
+    #[doc(hidden)]
+    pub fn is_out_of_time(&self) -> bool {
+        let allowance = self.allowance.0.as_deref();
+        allowance.is_some_and(Allowance::is_used_up)
+    }
+
+    /// The calls of [`Effects::has_time_for`] that returned false in this step, numbered from 0.
+    #[doc(hidden)]
+    pub fn denied(&self) -> &[u32] {
+        self.allowance.0.as_deref().map_or(&[], Allowance::denied)
+    }
+
+    /// Passes each record to `split` in order. If that returns two, they replace the record and are passed next.
+    #[doc(hidden)]
+    pub fn split_records(&mut self, mut split: impl FnMut(&M::Record) -> Option<[M::Record; 2]>) {
+        let mut at = 0;
+        while let Some(record) = self.records.get(at) {
+            let Some(halves) = split(record) else {
+                at += 1;
+                continue;
+            };
+            self.records.splice(at..=at, halves);
+            for (records_before, _) in &mut self.promises {
+                *records_before += usize::from(*records_before > at);
+            }
+        }
     }
 
     /// The records of this step, in order.

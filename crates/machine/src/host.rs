@@ -7,6 +7,12 @@ use std::collections::VecDeque;
 
 /// The environment of a [`Host`]: clocks, disk, network and application. Every driver of a machine implements it.
 pub trait Environment<M: Machine> {
+    /// Sees each record of a step first, in order. Returns the [halves](Machine::split_record) of one that is too long
+    /// for the disk; they replace it, and are seen next.
+    fn prepare(&mut self, _record: &M::Record) -> Option<[M::Record; 2]> {
+        None
+    }
+
     /// Observes the effects of a step before any is carried out. Event logs are written here.
     fn effects(&mut self, _effects: &Effects<M>) {}
 
@@ -56,7 +62,9 @@ impl<M: Machine> EffectQueue<M> {
 
     /// Carries out the effects of one step; `fx` is empty afterwards.
     pub fn carry_out(&mut self, fx: &mut Effects<M>, env: &mut impl Environment<M>) {
+        fx.split_records(|record| env.prepare(record));
         env.effects(fx);
+        fx.end_step();
         if fx.is_empty() {
             return;
         }

@@ -49,6 +49,9 @@
 //! A node whose disk is slow looks like one that has stopped. The driver knows better, and
 //! [asks the machine](Machine::waits_for) which timers wait for it.
 //!
+//! A machine that calls the application many times in one step [asks](Effects::has_time_for) whether there is time for
+//! the next call, and postpones the rest otherwise.
+//!
 //! # Rules
 //!
 //! - `step` must not panic, whatever a peer or a client sends: check, and ignore or answer.
@@ -100,6 +103,7 @@
 
 #![warn(missing_docs)]
 
+mod allowance;
 mod compat;
 mod delays;
 mod effects;
@@ -113,6 +117,7 @@ mod quorum;
 mod retransmissions;
 mod timers;
 
+pub use allowance::{Allowance, Work};
 #[allow(deprecated)]
 pub use compat::{Exit, ManualOutside, Outside};
 pub use delays::Delays;
@@ -224,6 +229,12 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Splits `message` into two that, in this order, are equivalent to it. The driver calls this for a message that is
     /// too long for the network. `None` by default.
     fn split(_message: &Self::Message) -> Option<[Self::Message; 2]> {
+        None
+    }
+
+    /// Splits `record` into two that, in this order, [apply](Machine::apply) like it. The driver calls this for a record
+    /// that is too long for the log, and writes both together. `None` by default.
+    fn split_record(_record: &Self::Record) -> Option<[Self::Record; 2]> {
         None
     }
 

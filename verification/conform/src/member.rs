@@ -130,6 +130,8 @@ pub(crate) struct Member<'a, M: DrivenMachine> {
     starting: bool,
     /// Whether it has written its log anew.
     pub(crate) compacted: bool,
+    /// Whether a step has postponed calls of a slow state machine.
+    pub(crate) postponed: bool,
     queue: EffectQueue<M>,
     disk: M::Durable,
     /// Records on the disk, in all the member's life.
@@ -155,6 +157,7 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
             up: true,
             starting: false,
             compacted: false,
+            postponed: false,
             queue: EffectQueue::new(id),
             disk,
             on_disk: 0,
@@ -210,6 +213,9 @@ impl<'a, M: DrivenMachine> Member<'a, M> {
             let Some(moment) = self.replayer.advance()? else {
                 return Ok(None);
             };
+            if let Moment::Stepped { effects, .. } = &moment {
+                self.postponed |= !effects.denied().is_empty();
+            }
             match moment {
                 Moment::Durable { records } => self.known = records,
                 Moment::Started { before, found } => {

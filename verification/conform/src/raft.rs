@@ -4,7 +4,8 @@ use crate::member::{Action, Step};
 use quorate_driver::DrivenMachine;
 use quorate_machine::{Event, NodeId};
 use quorate_raft::{
-    Command, Config, Durable, Flow, Message, Output, Raft, Record, Role, StateMachine, Timer,
+    Command, Config, Durable, Flow, Message, Output, Raft, Record, Request, Role, StateMachine,
+    Timer,
 };
 use quorate_refinement::Value;
 use quorate_verify_raft::abstraction::{Names, nil};
@@ -131,6 +132,8 @@ pub(crate) fn specified<'a, M: RaftLike>(
             }
             match command {
                 Command::Read { id, .. } => Specified::Read(*id),
+                // A request for a read index is a read too.
+                _ if let Request::Read { id } = command.request() => Specified::Read(id),
                 Command::HandOver { .. } => {
                     let successor = match after.map(Raft::role) {
                         Some(Role::Leader(leader)) => leader.successor(),

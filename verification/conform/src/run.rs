@@ -89,10 +89,10 @@ pub(crate) fn validate<M: RaftLike>(
         let finding = cluster.describe(disorder, &order)?;
         report.findings.push(finding);
     }
-    let unspecified = replayed.is_cut.then(|| Options {
-        tools: Err(
-            "trace validation (TraceRaft.tla) does not cover a compacted or rewritten log".into(),
-        ),
+    let unspecified = replayed.uncovered.map(|what| Options {
+        tools: Err(format!(
+            "trace validation (TraceRaft.tla) does not cover {what}"
+        )),
         ..options.clone()
     });
     let options = unspecified.as_ref().unwrap_or(options);
@@ -110,8 +110,8 @@ pub(crate) struct Cluster<'a, M: RaftLike> {
 struct Replayed {
     seen: Vec<Vec<Seen>>,
     base: Base,
-    /// Whether a member has begun a snapshot or written its log anew.
-    is_cut: bool,
+    /// A part of the run that the specification does not describe.
+    uncovered: Option<&'static str>,
 }
 
 impl<'a, M: RaftLike> Cluster<'a, M> {
@@ -170,7 +170,7 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
     fn replay(&self, report: &mut Report) -> Result<Replayed, ConformError> {
         let mut seen = Vec::new();
         let mut longest = Vec::new();
-        let mut is_cut = false;
+        let mut uncovered = None;
         for (id, life) in self.ids.iter().zip(&self.lives) {
             let Some(life) = life else {
                 seen.push(Vec::new());
@@ -192,7 +192,11 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
             if let Some(fault) = ended {
                 report.findings.push(finding_of(&member, fault)?);
             }
-            is_cut |= member.compacted || member.disk().saved != Saved::default();
+            if member.compacted || member.disk().saved != Saved::default() {
+                uncovered = Some("a compacted or rewritten log");
+            } else if member.postponed {
+                uncovered = Some("steps that postponed calls of a slow state machine");
+            }
             let log = &member.disk().log;
             if log.last().index.0 as usize > longest.len() {
                 let names = Abstraction::new(TraceNames::default());
@@ -201,7 +205,11 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
             seen.push(of_member);
         }
         let base = Base::new(longest);
-        Ok(Replayed { seen, base, is_cut })
+        Ok(Replayed {
+            seen,
+            base,
+            uncovered,
+        })
     }
 
     /// What the step of a member has to do with others.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 impl<S: StateMachine> Consensus<S> for MultiPaxos<S> {
     const NAME: &'static str = "multi-paxos";
     const HAS_CONTENTS: bool = true;
+    const HAS_READ_INDEX: bool = true;
 
     fn replicated(&self) -> &Replicated<S> {
         &self.replicated

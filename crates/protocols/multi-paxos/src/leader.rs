@@ -236,7 +236,7 @@ impl<S: StateMachine> Leader<S> {
             } => Some(Request::Write { session, sequence }),
             Payload::Noop | Payload::Members(_) => None,
         });
-        queued.chain(self.reads.iter().map(|read| Request::Read { id: read.id }))
+        queued.chain(self.reads.all().map(|read| Request::Read { id: read.id }))
     }
 
     /// Counts a heartbeat interval in the race between this member's disk and those of the others.

@@ -1,7 +1,7 @@
 //! The learner: which slots are chosen, and their execution in order.
 
 use crate::{MultiPaxos, Timer};
-use quorate_machine::Effects;
+use quorate_machine::{Effects, Work};
 use quorate_replicated::{Index, StateMachine, batch};
 
 impl<S: StateMachine> MultiPaxos<S> {
@@ -18,6 +18,9 @@ impl<S: StateMachine> MultiPaxos<S> {
         let last = self.chosen.min(self.executed.plus(batch::APPLIED_MAX));
         let due = self.slots.after(self.executed);
         for (slot, vote) in due.take_while(|(slot, _)| *slot <= last) {
+            if !fx.has_time_for(Work::Command) {
+                return fx.arm(Timer::Execute, 0..=0);
+            }
             if let Some(output) = self.replicated.execute(slot, &vote.value) {
                 fx.output(output);
             }

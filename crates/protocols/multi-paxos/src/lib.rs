@@ -241,6 +241,17 @@ impl<S: StateMachine> Machine for MultiPaxos<S> {
         message.split()
     }
 
+    fn split_record(record: &Self::Record) -> Option<[Self::Record; 2]> {
+        let Record::Accepted { run, chosen } = record else {
+            return None;
+        };
+        let halves = quorate_replicated::batch::halve(run.after, &run.values)?;
+        Some(halves.map(|(after, values)| Record::Accepted {
+            run: Run::new(run.ballot, after, values),
+            chosen: *chosen,
+        }))
+    }
+
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
         match message {
             Message::Accept(Accept { run, .. }) => (run.ballot, run.after, run.last()).hash(hasher),

@@ -4,7 +4,7 @@ use crate::leader::Source;
 use crate::{Accepted, Message, MultiPaxos, Record, Role, Run, Timer};
 use quorate_machine::{Effects, NodeId};
 use quorate_replicated::reads::PendingRead;
-use quorate_replicated::{Command, Config, Output, Payload, StateMachine, batch};
+use quorate_replicated::{Command, Config, Output, Payload, Request, StateMachine, batch};
 
 impl<S: StateMachine> MultiPaxos<S> {
     /// Queues a client's command until the end of the driver's turn, so that the commands of a turn share one sync.
@@ -15,12 +15,11 @@ impl<S: StateMachine> MultiPaxos<S> {
         fx: &mut Effects<Self>,
     ) {
         let request = command.request();
-        let refusal = match (command, &mut self.role) {
+        let refusal = match (request, &mut self.role) {
             // No member can serve these, so the client is not sent to the leader.
-            (Command::HandOver { .. } | Command::ChangeMembers { .. }, _) => {
-                Some(Output::busy(request))
-            }
-            (Command::Read { id, query }, Role::Leader(leader)) => {
+            (Request::HandOver | Request::ChangeMembers, _) => Some(Output::busy(request)),
+            (Request::Read { id }, Role::Leader(leader)) => {
+                let query = command.into_query();
                 let read = PendingRead {
                     id,
                     query,
@@ -28,9 +27,9 @@ impl<S: StateMachine> MultiPaxos<S> {
                     // An earlier leader may have acknowledged a write in any slot that phase 1 has found.
                     index: self.chosen.max(leader.recovered),
                 };
-                leader.reads.offer(config, read)
+                leader.reads.queue(config, read)
             }
-            (command, Role::Leader(leader)) => {
+            (_, Role::Leader(leader)) => {
                 let payload = command.into_payload(config);
                 let is_queued = payload.is_some_and(|one| leader.queue.offer(config, one));
                 (!is_queued).then(|| Output::busy(request))
@@ -237,10 +236,8 @@ impl<S: StateMachine> MultiPaxos<S> {
             && !leader.reads.is_empty()
         {
             let confirmed = leader.of_majority(|of| of.round);
-            let state = &self.replicated.state;
-            while let Some(answer) = leader.reads.answer_next(confirmed, self.executed, state) {
-                fx.output(answer);
-            }
+            let (reads, state) = (&mut leader.reads, &self.replicated.state);
+            reads.answer(confirmed, self.executed, state, Timer::Execute, fx);
         }
     }
 }

@@ -81,7 +81,10 @@ impl<S: StateMachine> MultiPaxos<S> {
 
     /// Begins a snapshot of this member's own state.
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
-        let is_possible = S::snapshots().is_some() && self.executed > self.slots.base();
+        let later = || self.slots.after(self.executed).map(|(_, vote)| &vote.value);
+        let is_possible = S::snapshots().is_some()
+            && self.executed > self.slots.base()
+            && batch::fit_one_step::<S>(later());
         if !is_possible || self.is_receiving() || self.is_sending() {
             return fx.output(Output::busy(Request::Snapshot));
         }

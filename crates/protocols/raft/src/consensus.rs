@@ -11,6 +11,7 @@ use std::sync::Arc;
 impl<S: StateMachine> Consensus<S> for Raft<S> {
     const NAME: &'static str = "raft";
     const HAS_CONTENTS: bool = true;
+    const HAS_READ_INDEX: bool = true;
 
     fn replicated(&self) -> &Replicated<S> {
         &self.replicated

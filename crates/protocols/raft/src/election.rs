@@ -139,7 +139,7 @@ impl<S: StateMachine> Raft<S> {
             });
         let reads = deposed
             .reads
-            .iter()
+            .all()
             .map(|read| Request::Read { id: read.id });
         for request in proposals.chain(reads) {
             let refusal = Refusal::NotLeader { leader };

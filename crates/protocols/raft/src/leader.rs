@@ -3,9 +3,8 @@
 use crate::{Config, Index, Lease, Members, Payload, Position, StateMachine};
 use quorate_machine::NodeId;
 use quorate_replicated::batch::Proposals;
-pub(crate) use quorate_replicated::reads::PendingRead;
+use quorate_replicated::reads::{PendingRead, Reads};
 use quorate_replicated::slow_disks::DiskRace;
-use std::collections::VecDeque;
 
 /// How a follower is sent entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -71,7 +70,7 @@ pub struct Leader<S: StateMachine> {
     pub(crate) progress: Vec<Progress>,
     /// Proposals to append at the end of the turn.
     pub(crate) proposals: Proposals<S>,
-    pub(crate) reads: VecDeque<PendingRead<S::Query>>,
+    pub(crate) reads: Reads<S>,
     /// The latest read round that was sent.
     pub(crate) round: u64,
     /// The first entry of this leader's term.
@@ -91,7 +90,7 @@ impl<S: StateMachine> Leader<S> {
         Leader {
             progress: progress.collect(),
             proposals: Proposals::noop(),
-            reads: VecDeque::new(),
+            reads: Reads::default(),
             round: 0,
             first: last.next(),
             successor: None,
@@ -120,7 +119,13 @@ impl<S: StateMachine> Leader<S> {
         self.proposals.as_slice()
     }
 
-    /// The reads that wait for their round, oldest first.
+    /// All reads that wait for their round, oldest first, including those that ask only for a read index.
+    #[doc(hidden)]
+    pub fn all_reads(&self) -> impl Iterator<Item = PendingRead<()>> {
+        self.reads.all()
+    }
+
+    /// The queries that wait for their round, oldest first.
     pub fn reads(&self) -> impl Iterator<Item = &PendingRead<S::Query>> {
         self.reads.iter()
     }

@@ -108,7 +108,7 @@ impl<S: StateMachine> Raft<S> {
         };
         if leader.holds_lease(&self.members.latest().1, config.id) {
             // This node has led ever since the reads came.
-            leader.reads.iter_mut().for_each(|read| read.round = 0);
+            leader.reads.confirm_all();
         }
         if std::mem::take(&mut leader.lease.asks) {
             self.ask_for_promises(config, fx);

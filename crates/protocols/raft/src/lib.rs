@@ -104,8 +104,10 @@ pub struct Raft<S: StateMachine> {
     term: Term,
     vote: Option<NodeId>,
     log: Log<S::Command>,
-    /// The last entry known to be committed, and applied: the two never differ between steps.
+    /// The last entry that is committed and applied.
     commit: Index,
+    /// A later committed entry, if a step had no time to apply the log up to it.
+    postponed: Option<Index>,
     role: Role<S>,
     /// The leader that this node has heard in this term, lately.
     leader: Option<NodeId>,
@@ -309,6 +311,7 @@ impl<S: StateMachine> Machine for Raft<S> {
             vote: durable.vote,
             log: durable.log.clone(),
             commit: durable.log.base().index,
+            postponed: None,
             role: Role::Follower,
             leader: None,
             members,
@@ -337,6 +340,7 @@ impl<S: StateMachine> Machine for Raft<S> {
             Event::Timeout(Timer::Heartbeat) => self.on_heartbeat_timeout(config, fx),
             Event::Timeout(Timer::Quorum) => self.on_quorum_timeout(config, fx),
             Event::Timeout(Timer::Replicate) => {
+                self.apply_postponed(fx);
                 self.use_lease(config, fx);
                 self.on_replicate(config, fx);
             }
@@ -375,6 +379,14 @@ impl<S: StateMachine> Machine for Raft<S> {
     /// Entries are as long as the state machine says, which need not be true.
     fn split(message: &Self::Message) -> Option<[Self::Message; 2]> {
         message.split()
+    }
+
+    fn split_record(record: &Self::Record) -> Option<[Self::Record; 2]> {
+        let Record::Append { after, entries } = record else {
+            return None;
+        };
+        let halves = quorate_replicated::batch::halve(*after, entries)?;
+        Some(halves.map(|(after, entries)| Record::Append { after, entries }))
     }
 
     /// Appends are not limited here: a repeated one carries few entries or none.

@@ -295,7 +295,7 @@ pub enum Timer {
     Heartbeat,
     /// A leader checks that a quorum still hears it.
     Quorum,
-    /// A leader appends and sends the queued commands; a timer of zero ticks.
+    /// A leader appends and sends the queued commands, and any node resumes postponed work; a timer of zero ticks.
     Replicate,
     /// A leader that hands over has waited long enough for its successor, and goes on.
     HandOver,

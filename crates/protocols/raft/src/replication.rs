@@ -2,9 +2,9 @@
 
 use crate::{
     Command, Config, Entry, Flow, Index, Leader, Log, Members, Message, Output, Payload, Position,
-    Progress, Raft, Record, Refusal, Role, StateMachine, Term, Timer,
+    Progress, Raft, Record, Refusal, Request, Role, StateMachine, Term, Timer,
 };
-use quorate_machine::{Effects, NodeId};
+use quorate_machine::{Effects, NodeId, Work};
 pub(crate) use quorate_replicated::batch::take as batch;
 use quorate_replicated::batch::{APPLIED_MAX, WINDOW_BATCHES, size_bytes};
 
@@ -37,8 +37,10 @@ impl<S: StateMachine> Raft<S> {
             let refusal = Refusal::NotLeader { leader };
             return fx.output(Output::Refused { request, refusal });
         };
+        if let Request::Read { id } = request {
+            return self.on_read(config, id, command.into_query(), fx);
+        }
         let payload = match command {
-            Command::Read { id, query } => return self.on_read(config, id, query, fx),
             Command::HandOver { to } => return self.on_hand_over(config, to, fx),
             Command::ChangeMembers {
                 after,
@@ -48,7 +50,7 @@ impl<S: StateMachine> Raft<S> {
                 let target = Members::new(voters, context);
                 return self.on_change_members(config, after, target, fx);
             }
-            Command::Snapshot | Command::Save(_) => return, // not only a leader's
+            Command::Read { .. } | Command::Snapshot | Command::Save(_) => return, // handled earlier
             Command::Open { nonce } => Payload::Open {
                 nonce,
                 limit: config.max_sessions,
@@ -391,6 +393,13 @@ impl<S: StateMachine> Raft<S> {
         }
     }
 
+    /// Continues with the committed entries that an earlier step had no time for.
+    pub(crate) fn apply_postponed(&mut self, fx: &mut Effects<Self>) {
+        if let Some(commit) = self.postponed.take() {
+            self.commit_to(commit, fx);
+        }
+    }
+
     /// Applies committed entries in log order, a bounded number per call; later calls apply the rest.
     fn commit_to(&mut self, commit: Index, fx: &mut Effects<Self>) {
         let commit = commit.min(self.commit.plus(APPLIED_MAX));
@@ -399,6 +408,10 @@ impl<S: StateMachine> Raft<S> {
             let Some(entry) = self.log.get(index) else {
                 return; // the log ends here: a later call applies the rest
             };
+            if !fx.has_time_for(Work::Command) {
+                self.postponed = self.postponed.max(Some(commit));
+                return fx.arm(Timer::Replicate, 0..=0);
+            }
             if let Payload::Members(_) = entry.payload {
                 self.members.commit(index);
             }

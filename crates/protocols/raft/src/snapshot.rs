@@ -20,6 +20,7 @@ use crate::{
     StateMachine, Term,
 };
 use quorate_machine::{Effects, NodeId};
+use quorate_replicated::batch::fit_one_step;
 use quorate_replicated::transfer::{Incoming, RESEND_HEARTBEATS};
 use quorate_replicated::{Part, Snapshot, StateCopy};
 use std::sync::Arc;
@@ -44,7 +45,10 @@ impl<S: StateMachine> Raft<S> {
     /// Begins a snapshot of this node's own state, unless there is nothing new or another one is being written.
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let at = self.log.position(self.commit);
-        let possible = S::snapshots().is_some() && at.index > self.log.base().index;
+        let later = || self.log.after(at.index).map(|entry| &entry.payload);
+        let possible = S::snapshots().is_some()
+            && at.index > self.log.base().index
+            && fit_one_step::<S>(later());
         let receives = |incoming: &Incoming| incoming.leader == Some(self.term);
         let receives = self.incoming.as_deref().is_some_and(receives);
         if !possible || receives || self.is_sending_snapshot() {

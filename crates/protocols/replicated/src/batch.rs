@@ -1,6 +1,7 @@
 //! Batching and flow control: how much may wait at a leader, and how much fits into a message, a record or a step.
 
-use crate::{Config, Entry, Payload, Snapshot, StateMachine};
+use crate::{Config, Entry, Index, Payload, Snapshot, StateMachine};
+use std::hash::{Hash, Hasher};
 
 /// The maximum number of entries applied in one step. It covers all entries that can be in flight, so a larger backlog
 /// occurs only after a start. Applying that backlog in one step could delay a leader's heartbeats and cause an
@@ -13,14 +14,40 @@ pub const WINDOW_BATCHES: usize = 16;
 /// The most bytes of a log and its snapshot that are rewritten in one step.
 const REWRITTEN_BYTES_MAX: usize = 16 << 20;
 
+/// The most bytes of entries that any other step writes. The records of a step are one atomic batch of the log, which
+/// holds twice as much.
+const STEP_BYTES_MAX: usize = 32 << 20;
+
 /// The approximate size of a stored entry without its command.
 const ENTRY_BYTES: usize = 64;
 
-/// The size of the command in a payload, by [`StateMachine::size_bytes`].
+/// The size of the command in a payload, by [`StateMachine::size_bytes`]. If that omits memory which the command owns,
+/// as its default does, the size is estimated by the number of bytes that the command feeds to a hasher.
 pub fn payload_bytes<S: StateMachine>(payload: &Payload<S::Command>) -> usize {
     match payload {
-        Payload::Write { command, .. } => S::size_bytes(command),
+        Payload::Write { command, .. } => {
+            let stated = S::size_bytes(command);
+            if !std::mem::needs_drop::<S::Command>() || stated != size_of_val(command) {
+                return stated;
+            }
+            let mut counter = ByteCounter(0);
+            command.hash(&mut counter);
+            stated.max(counter.0)
+        }
         Payload::Noop | Payload::Open { .. } | Payload::Members(_) => 0,
+    }
+}
+
+/// A hasher that only counts its input, so a long string costs no more than a short one.
+struct ByteCounter(usize);
+
+impl Hasher for ByteCounter {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = self.0.saturating_add(bytes.len());
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 as u64
     }
 }
 
@@ -62,17 +89,38 @@ pub fn take_by<S: StateMachine, T>(
     fitting.map(|(_, item)| item)
 }
 
+/// Splits the `items` that follow the index `after` into two halves, each with the index before it. `None` if there are
+/// fewer than two. For [`Machine::split_record`](quorate_machine::Machine::split_record).
+pub fn halve<T: Clone>(after: Index, items: &[T]) -> Option<[(Index, Vec<T>); 2]> {
+    let (first, second) = items.split_at(items.len() / 2);
+    let between = after.plus(first.len());
+    (!first.is_empty()).then(|| [(after, first.to_vec()), (between, second.to_vec())])
+}
+
 /// Whether a log is small enough for [`Machine::compact`](quorate_machine::Machine::compact) to rewrite it in one step.
 pub fn is_small_log<'a, S: StateMachine>(
     snapshot: Option<&Snapshot>,
-    mut payloads: impl Iterator<Item = &'a Payload<S::Command>>,
+    payloads: impl Iterator<Item = &'a Payload<S::Command>>,
 ) -> bool {
     let room = REWRITTEN_BYTES_MAX.checked_sub(snapshot.map_or(0, Snapshot::size_bytes));
+    room.is_some_and(|room| fit::<S>(payloads, room))
+}
+
+/// Whether one step can write `payloads` again, as the beginning of a snapshot does with the entries that follow it.
+pub fn fit_one_step<'a, S: StateMachine>(
+    payloads: impl Iterator<Item = &'a Payload<S::Command>>,
+) -> bool {
+    fit::<S>(payloads, STEP_BYTES_MAX)
+}
+
+fn fit<'a, S: StateMachine>(
+    mut payloads: impl Iterator<Item = &'a Payload<S::Command>>,
+    room: usize,
+) -> bool {
     let subtract = |room: usize, payload| {
         room.checked_sub(ENTRY_BYTES.saturating_add(payload_bytes::<S>(payload)))
     };
-    room.and_then(|room| payloads.try_fold(room, subtract))
-        .is_some()
+    payloads.try_fold(room, subtract).is_some()
 }
 
 /// The proposals that a leader has queued in this turn. Together they become one record.
@@ -105,7 +153,7 @@ impl<S: StateMachine> Proposals<S> {
     pub fn offer(&mut self, config: &Config<S>, payload: Payload<S::Command>) -> bool {
         let bytes = self.bytes.saturating_add(payload_bytes::<S>(&payload));
         let is_full = self.payloads.len() >= config.max_waiting
-            || (bytes > config.max_waiting_bytes && !self.payloads.is_empty());
+            || (bytes > config.max_waiting_bytes.min(STEP_BYTES_MAX) && !self.payloads.is_empty());
         if !is_full {
             self.push(payload);
         }

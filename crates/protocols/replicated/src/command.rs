@@ -56,7 +56,33 @@ pub enum Command<S: StateMachine> {
     },
 }
 
+/// The context of [`Command::read_index`].
+const READ_INDEX: &[u8] = b"read index";
+
 impl<S: StateMachine> Command<S> {
+    /// A read without a query. It ends in [`Output::confirmed`] where a read would end in [`Output::Answered`]. Only for
+    /// protocols that [support it](crate::Consensus::HAS_READ_INDEX).
+    ///
+    /// This enum is exhaustive and cannot gain a variant, so the request is a change to no voters, which is never valid
+    /// otherwise. [`Command::request`] identifies it as a read.
+    #[doc(hidden)]
+    pub fn read_index(id: u64) -> Self {
+        Command::ChangeMembers {
+            after: Index(id),
+            voters: Vec::new(),
+            context: Bytes::from_static(READ_INDEX),
+        }
+    }
+
+    /// The query of a read; `None` for [`Command::read_index`] and all other commands.
+    #[doc(hidden)]
+    pub fn into_query(self) -> Option<S::Query> {
+        match self {
+            Command::Read { query, .. } => Some(query),
+            _ => None,
+        }
+    }
+
     /// The identifier that matches the answer to this command.
     pub fn request(&self) -> Request {
         match *self {
@@ -67,6 +93,11 @@ impl<S: StateMachine> Command<S> {
             Command::Read { id, .. } => Request::Read { id },
             Command::Snapshot | Command::Save(_) => Request::Snapshot,
             Command::HandOver { .. } => Request::HandOver,
+            Command::ChangeMembers {
+                after: Index(id),
+                ref voters,
+                ref context,
+            } if voters.is_empty() && context == READ_INDEX => Request::Read { id },
             Command::ChangeMembers { .. } => Request::ChangeMembers,
         }
     }
@@ -128,7 +159,8 @@ pub enum Refusal {
         /// Where to try next.
         leader: Option<NodeId>,
     },
-    /// Too many requests are waiting, or the snapshot, hand-over or membership change is not possible now.
+    /// Too many requests are waiting, the query has panicked, or the snapshot, hand-over or membership change is not
+    /// possible now.
     Busy,
 }
 
@@ -213,6 +245,26 @@ pub enum Output<S: StateMachine> {
 }
 
 impl<S: StateMachine> Output<S> {
+    /// The answer to [`Command::read_index`]: the outputs before it include every write that was answered before the
+    /// read arrived. Its form is the opening of session 0, which never exists.
+    #[doc(hidden)]
+    pub fn confirmed(id: u64) -> Self {
+        let session = SessionId(0);
+        Output::Opened { nonce: id, session }
+    }
+
+    /// The id of the read, if this is [`Output::confirmed`].
+    #[doc(hidden)]
+    pub fn confirmed_read(&self) -> Option<u64> {
+        match *self {
+            Output::Opened {
+                nonce,
+                session: SessionId(0),
+            } => Some(nonce),
+            _ => None,
+        }
+    }
+
     /// Refuses `request` with [`Refusal::Busy`].
     pub fn busy(request: Request) -> Self {
         let refusal = Refusal::Busy;

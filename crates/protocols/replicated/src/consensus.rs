@@ -32,6 +32,10 @@ pub trait Consensus<S: StateMachine>:
     /// Whether the protocol implements [`Consensus::contents`].
     const HAS_CONTENTS: bool = false;
 
+    /// Whether the protocol takes [`Command::read_index`]. If not, a follower's read sends a query to the leader.
+    #[doc(hidden)]
+    const HAS_READ_INDEX: bool = false;
+
     /// The replicated state as of [`Consensus::commit`].
     fn replicated(&self) -> &Replicated<S>;
 

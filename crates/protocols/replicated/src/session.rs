@@ -26,14 +26,15 @@ pub trait StateMachine: Value {
     type Response: Value;
 
     /// Applies the command at `index` of the log. Equal states and equal commands must give equal
-    /// results: no clock, no randomness, no `HashMap` iteration. It runs on the node's own task, so
-    /// it should take microseconds.
+    /// results: no clock, no randomness, no `HashMap` iteration. It runs on the node's own task, which
+    /// sends heartbeats between slow commands. Their time limits the rate of the whole group.
     fn apply(&mut self, index: Index, command: &Self::Command) -> Self::Response;
 
-    /// Answers a query from the current state.
+    /// Answers a query from the current state, on the member that was asked. A panic fails only that request.
     fn query(&self, query: &Self::Query) -> Self::Response;
 
-    /// Roughly how many bytes the command takes on the wire; messages are limited by it.
+    /// Roughly how many bytes the command takes on the wire; batches and queues are limited by it. By default, a command
+    /// that owns memory is measured by encoding and hashing it, which this function saves.
     fn size_bytes(command: &Self::Command) -> usize {
         std::mem::size_of_val(command)
     }

@@ -10,9 +10,9 @@ use crate::{
     Command, Config, Epoch, Learner, Message, Output, Phase, Role, Stage, StateMachine, Timer, Zab,
     Zxid,
 };
-use quorate_machine::{Effects, NodeId};
+use quorate_machine::{Effects, NodeId, Work};
 use quorate_replicated::reads::PendingRead;
-use quorate_replicated::{Consensus, Entry, Index, Log, batch};
+use quorate_replicated::{Consensus, Entry, Index, Log, Request, batch};
 
 impl<S: StateMachine> Zab<S> {
     /// Queues a client's write, read or opening of a session.
@@ -27,14 +27,15 @@ impl<S: StateMachine> Zab<S> {
             Role::Leading(leader) if leader.phase == Phase::Broadcast => leader,
             _ => return fx.output(Output::not_leader(request, known)),
         };
-        let refusal = if let Command::Read { id, query } = command {
+        let refusal = if let Request::Read { id } = request {
+            let query = command.into_query();
             let read = PendingRead {
                 id,
                 query,
                 round: leader.round.saturating_add(1),
                 index: self.commit.max(leader.initial.index),
             };
-            leader.reads.offer(config, read)
+            leader.reads.queue(config, read)
         } else {
             let payload = command.into_payload(config);
             let is_queued = payload.is_some_and(|payload| leader.proposals.offer(config, payload));
@@ -247,12 +248,24 @@ impl<S: StateMachine> Zab<S> {
         }
     }
 
+    /// Continues with the committed transactions that an earlier step had no time for.
+    pub(crate) fn deliver_postponed(&mut self, fx: &mut Effects<Self>) {
+        if let Some(commit) = self.postponed.take() {
+            self.deliver(commit, fx);
+        }
+    }
+
     /// Applies committed transactions in order, a bounded number in each step.
     fn deliver(&mut self, commit: Index, fx: &mut Effects<Self>) {
-        let commit = commit.min(self.commit.plus(batch::APPLIED_MAX));
+        let last = self.log.last().index;
+        let commit = commit.min(self.commit.plus(batch::APPLIED_MAX)).min(last);
         while self.commit < commit
             && let Some(entry) = self.log.get(self.commit.next())
         {
+            if !fx.has_time_for(Work::Command) {
+                self.postponed = self.postponed.max(Some(commit));
+                return fx.arm(Timer::Propose, 0..=0);
+            }
             self.commit = self.commit.next();
             if let Some(output) = self.replicated.execute(self.commit, &entry.payload) {
                 fx.output(output);
@@ -270,10 +283,8 @@ impl<S: StateMachine> Zab<S> {
                 true => leader.round,
                 false => of.round,
             });
-            let state = &self.replicated.state;
-            while let Some(answer) = leader.reads.answer_next(confirmed, self.commit, state) {
-                fx.output(answer);
-            }
+            let (reads, state) = (&mut leader.reads, &self.replicated.state);
+            reads.answer(confirmed, self.commit, state, Timer::Propose, fx);
         }
     }
 }

@@ -212,10 +212,7 @@ impl<S: StateMachine> Zab<S> {
             } => Some(Request::Write { session, sequence }),
             Payload::Noop | Payload::Members(_) => None,
         });
-        let reads = former
-            .reads
-            .iter()
-            .map(|read| Request::Read { id: read.id });
+        let reads = former.reads.all().map(|read| Request::Read { id: read.id });
         for request in proposals.chain(reads) {
             fx.output(Output::not_leader(request, self.leader()));
         }

@@ -52,7 +52,9 @@ pub use storage::{Durable, Epochs, Record};
 
 use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId};
 use quorate_replicated::transfer::Incoming;
-use quorate_replicated::{Contents, Entry, Index, Log, Payload, Replicated, RoleName, Snapshot};
+use quorate_replicated::{
+    Contents, Entry, Index, Log, Payload, Replicated, Request, RoleName, Snapshot,
+};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -87,6 +89,8 @@ pub struct Zab<S: StateMachine> {
     log: Log<S::Command>,
     /// The last transaction that is delivered to the state machine.
     commit: Index,
+    /// A later committed transaction, if a step had no time to deliver the history up to it.
+    postponed: Option<Index>,
     role: Role<S>,
     replicated: Replicated<S>,
     /// The snapshot that precedes the log.
@@ -209,6 +213,7 @@ impl<S: StateMachine> Machine for Zab<S> {
             epochs: durable.epochs,
             log: durable.log.clone(),
             commit: base.index,
+            postponed: None,
             role: Role::Looking(Election::default()),
             replicated,
             snapshot,
@@ -223,17 +228,20 @@ impl<S: StateMachine> Machine for Zab<S> {
         match event {
             Event::Command(Command::Snapshot) => self.on_snapshot(config, fx),
             Event::Command(Command::Save(part)) => self.on_save(*part, fx),
-            Event::Command(
-                command @ (Command::HandOver { .. } | Command::ChangeMembers { .. }),
-            ) => {
-                fx.output(Output::busy(command.request()));
-            }
-            Event::Command(command) => self.on_request(config, command, fx),
+            Event::Command(command) => match command.request() {
+                request @ (Request::HandOver | Request::ChangeMembers) => {
+                    fx.output(Output::busy(request));
+                }
+                _ => self.on_request(config, command, fx),
+            },
             Event::Receive { from, message } => self.receive(config, from, message, fx),
             Event::Timeout(Timer::Election) => self.on_election_timeout(config, fx),
             Event::Timeout(Timer::Heartbeat) => self.on_heartbeat_timeout(config, fx),
             Event::Timeout(Timer::Quorum) => self.on_quorum_timeout(config, fx),
-            Event::Timeout(Timer::Propose) => self.propose(config, fx),
+            Event::Timeout(Timer::Propose) => {
+                self.deliver_postponed(fx);
+                self.propose(config, fx);
+            }
         }
         let (term, role, leader) = (self.term(), self.role_name(), self.leader());
         if before != (term, role, leader) {
@@ -260,6 +268,14 @@ impl<S: StateMachine> Machine for Zab<S> {
 
     fn split(message: &Self::Message) -> Option<[Self::Message; 2]> {
         message.split()
+    }
+
+    fn split_record(record: &Self::Record) -> Option<[Self::Record; 2]> {
+        let Record::Append { after, entries } = record else {
+            return None;
+        };
+        let halves = quorate_replicated::batch::halve(*after, entries)?;
+        Some(halves.map(|(after, entries)| Record::Append { after, entries }))
     }
 
     fn hash_retransmitted(message: &Self::Message, hasher: &mut impl Hasher) -> bool {
@@ -299,6 +315,7 @@ impl<S: StateMachine> Machine for Zab<S> {
 impl<S: StateMachine> Consensus<S> for Zab<S> {
     const NAME: &'static str = "zab";
     const HAS_CONTENTS: bool = true;
+    const HAS_READ_INDEX: bool = true;
 
     fn replicated(&self) -> &Replicated<S> {
         &self.replicated

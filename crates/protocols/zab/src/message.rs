@@ -239,6 +239,7 @@ pub enum Timer {
     Heartbeat,
     /// A leader checks that a majority still answers it.
     Quorum,
-    /// A leader proposes the queued commands. It has zero ticks, so it fires at the end of the driver's turn.
+    /// A leader proposes the queued commands, and any member resumes postponed work. It has zero ticks, so it fires at
+    /// the end of the driver's turn.
     Propose,
 }

@@ -22,7 +22,10 @@ impl<S: StateMachine> Zab<S> {
     /// Begins a snapshot of this member's own state, unless there is nothing new or a SNAP is in progress.
     pub(crate) fn on_snapshot(&mut self, config: &Config<S>, fx: &mut Effects<Self>) {
         let at = self.log.position(self.commit);
-        let is_possible = S::snapshots().is_some() && at.index > self.log.base().index;
+        let later = || self.log.after(at.index).map(|entry| &entry.payload);
+        let is_possible = S::snapshots().is_some()
+            && at.index > self.log.base().index
+            && batch::fit_one_step::<S>(later());
         // A new snapshot would restart any SNAP that this leader is sending.
         let is_sending = self.leading().is_some_and(|leader| {
             let mut reports = leader.synchronizing();

@@ -1,24 +1,26 @@
 //! The task that drives one machine.
 
 use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Progress};
-use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, Waiting};
+use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, Waiter, Waiting};
 use crate::event_log::Recorder;
 use crate::handle::DriverConfig;
+use crate::long_records::encode_or_split;
 use crate::rest::Resting;
 use crate::slow_links::Armings;
+use crate::stalls::Stalls;
 use crate::suspension::Suspension;
 use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
 use quorate_machine::{
-    Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Retransmissions, Ticks, Timers,
-    Turn,
+    Allowance, Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Retransmissions,
+    Ticks, Timers, Turn,
 };
 use quorate_transport::Wire;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -40,6 +42,9 @@ const PROMISES_MAX: usize = 64 << 10;
 /// A turn ends after this time even if the machine has more local work: peers and clients wait for its messages and
 /// outputs.
 pub(crate) const LONG_TURN: Duration = Duration::from_millis(10);
+
+/// A turn that takes so many ticks does not count for the timers that wait for peers: the node was not listening.
+const STALL_TICKS: u32 = 25;
 
 /// Approximate memory of a record besides its bytes.
 const RECORD_OVERHEAD_BYTES: u64 = 64;
@@ -80,7 +85,9 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     /// Turns since the start or the last rest.
     busy_turns: u64,
     suspension: Suspension,
+    stalls: Stalls,
     filters: Vec<Filter<M>>,
+    waiters: Vec<Waiter<M>>,
     retransmissions: Retransmissions,
     started: Instant,
     /// Events of the current turn, and effects of the current step: buffers that are reused, so that a turn allocates
@@ -112,6 +119,14 @@ struct Collected<M: DrivenMachine> {
 }
 
 impl<M: DrivenMachine> Environment<M> for Collected<M> {
+    fn prepare(&mut self, record: &M::Record) -> Option<[M::Record; 2]> {
+        let encoded = encode_or_split::<M>(record, &mut self.block).map(|bytes| {
+            self.record_bytes += bytes.len() as u64 + RECORD_OVERHEAD_BYTES;
+            self.records.push(bytes);
+        });
+        encoded.err()
+    }
+
     fn effects(&mut self, effects: &Effects<M>) {
         if let Some(recorder) = &mut self.recorder {
             recorder.effects(effects);
@@ -130,7 +145,8 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
     }
 
     fn write(&mut self, records: impl ExactSizeIterator<Item = M::Record>) {
-        let first = self.records.len();
+        // `prepare` has already added their bytes.
+        let first = self.records.len() - records.len();
         for record in records {
             match M::checkpoint(&record) {
                 Some(Checkpoint::Begins) => self.begins = Some(first),
@@ -139,10 +155,6 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
                 }
                 None => {}
             }
-            record.encode(&mut self.block);
-            let record = self.block.split().freeze();
-            self.record_bytes += record.len() as u64 + RECORD_OVERHEAD_BYTES;
-            self.records.push(record);
         }
     }
 
@@ -211,6 +223,7 @@ where
             host,
             machine_config,
             log,
+            stalls: Stalls::watch(network.clone()),
             network,
             outputs,
             inbox,
@@ -225,12 +238,13 @@ where
             delays: Delays::new(turn.now + taken, config.tick),
             suspension: Suspension::new(),
             filters: Vec::new(),
+            waiters: Vec::new(),
             retransmissions: Retransmissions::default(),
             started: turn.now,
             signals,
             counters,
             events: Vec::new(),
-            fx: Effects::new(),
+            fx: Effects::with_allowance(Allowance::timed(uptime, LONG_TURN)),
             turn,
             config,
         }
@@ -240,7 +254,17 @@ where
     pub(crate) async fn run(mut self) {
         let mut sleep = pin!(sleep_until(Instant::now()));
         while !self.signals.is_stopping() {
+            self.stalls.toggle();
             self.turn();
+            self.stalls.toggle();
+            let taken = self.turn.now.elapsed();
+            if taken >= self.config.tick * STALL_TICKS {
+                self.discount_stall();
+            }
+            if taken > LONG_TURN {
+                // The tasks that carry the turn's messages may be waiting for this thread.
+                tokio::task::yield_now().await;
+            }
             self.wait(sleep.as_mut()).await;
         }
         self.network.unregister(self.config.group);
@@ -305,6 +329,14 @@ where
         }
     }
 
+    /// Postpones the timers that wait for peers by the duration of the last turn.
+    fn discount_stall(&mut self) {
+        let all = self.stalls.peers().chain([self.host.id()]).collect();
+        let (config, timers) = (&self.machine_config, &mut self.turn.timers);
+        self.delays
+            .begin_turn(Instant::now(), all, 0, &self.host, config, timers);
+    }
+
     /// Whether the disk keeps up, so that events may be taken.
     fn has_room(&self) -> bool {
         if self.host.gate().unsynced() == 0 {
@@ -320,6 +352,7 @@ where
         self.turn.now = Instant::now();
         self.resume();
         self.counters.turns.fetch_add(1, Ordering::Relaxed);
+        self.fx.begin_turn();
         let records = self.syncs.collect();
         let delayed = self.network.delayed(self.delays.valid());
         let (config, timers) = (&self.machine_config, &mut self.turn.timers);
@@ -348,6 +381,7 @@ where
                 Waiting::Filter(filter) => self.filters = vec![filter],
                 Waiting::AddFilter(filter) => self.filters.push(filter),
                 Waiting::Look(look) => look(&self.host.machine),
+                Waiting::Until(waiter) => self.waiters.push(waiter),
                 Waiting::Hasten(choose) => {
                     let timer = choose(&self.host.machine);
                     if let Some(timer) = timer.filter(|timer| self.turn.timers.is_armed(*timer)) {
@@ -370,12 +404,16 @@ where
             let is_due = |timer| timer <= self.turn.now;
             if self.turn.now.elapsed() > LONG_TURN
                 && !self.turn.timers.earliest().is_some_and(is_due)
+                // If the application has used the time, the remaining steps are quick, and would starve otherwise.
+                && !self.fx.is_out_of_time()
             {
                 break;
             }
         }
         self.compact();
         self.leave();
+        self.waiters
+            .retain_mut(|waiter| !waiter(&self.host.machine));
         for peer in self.delays.notices(self.turn.now, &self.host) {
             self.network.notify_delay(peer);
         }
@@ -515,6 +553,7 @@ where
         let sent = self.turn.messages.len() as u64;
         self.counters.sent.fetch_add(sent, Ordering::Relaxed);
         for (to, payload, _) in self.turn.messages.drain(..) {
+            self.stalls.add_peer(to);
             self.network.send(to, self.config.group, payload);
         }
         for output in self.turn.told.drain(..) {
@@ -572,6 +611,12 @@ where
             }
         }
     }
+}
+
+/// The clock of the application's [`Allowance`].
+fn uptime() -> Duration {
+    static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    START.elapsed()
 }
 
 /// One of `ticks`. An empty range would be the machine's mistake; its start is as good an answer as any.

@@ -142,6 +142,10 @@ pub trait Network: Clone + Send + 'static {
     /// Notifies `to` that messages for it wait for this node's slow disk. May do nothing, which is the default.
     fn notify_delay(&self, _to: NodeId) {}
 
+    /// Notifies `to` that messages for it wait for a long turn, so that it counts this node among its
+    /// [slow links](Network::slow_links). Called on a thread outside the runtime. Does nothing by default.
+    fn notify_busy(&self, _to: NodeId) {}
+
     /// The peers that have sent a delay notice within the last `valid`.
     fn delayed(&self, _valid: Duration) -> Vec<NodeId> {
         Vec::new()
@@ -177,6 +181,9 @@ impl Network for Transport {
     fn notify_delay(&self, to: NodeId) {
         Transport::notify_delay(self, to);
     }
+    fn notify_busy(&self, to: NodeId) {
+        Transport::notify_busy(self, to);
+    }
     fn delayed(&self, valid: Duration) -> Vec<NodeId> {
         Transport::delayed(self, valid)
     }
@@ -194,6 +201,8 @@ pub(crate) enum Waiting<M: Machine> {
     },
     /// A request to inspect the machine.
     Look(Box<dyn FnOnce(&M) + Send>),
+    /// A caller that waits for a state of the machine.
+    Until(Waiter<M>),
     /// A timer is to fire in this turn, if the machine as it is then has one armed that should.
     Hasten(Choice<M>),
     /// A new filter for the messages of peers.
@@ -207,6 +216,9 @@ pub(crate) enum Waiting<M: Machine> {
 /// Decides whether a peer's message is stepped.
 #[doc(hidden)]
 pub type Filter<M> = Box<dyn FnMut(&M, NodeId, &<M as Machine>::Message) -> bool + Send>;
+
+/// Called at the end of each turn, until it returns true.
+pub(crate) type Waiter<M> = Box<dyn FnMut(&M) -> bool + Send>;
 
 /// Chooses a timer of a machine, or none.
 pub(crate) type Choice<M> = Box<dyn FnOnce(&M) -> Option<<M as Machine>::Timer> + Send>;

@@ -20,6 +20,7 @@
 //! | `step` | `index` | counts the steps of this start, from zero: the machine's own start |
 //! | | `event` | `"start"`, `command`, `receive`, `timeout`, or `"restate"`: the next records of a compaction |
 //! | | `effects` | the effects of the step |
+//! | | `denied` | the calls of [`Effects::has_time_for`] that returned false, numbered from zero; omitted if none did |
 //! | `durable` | | records that are known to be on disk, since the first start of the node |
 //!
 //! Messages, commands, records and timers are in hexadecimal, in their own encoding ([`Wire`]). A log thus
@@ -112,6 +113,8 @@ pub(crate) struct Step {
     pub(crate) event: LoggedEvent,
     /// In the notation of the file's format.
     pub(crate) effects: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) denied: Vec<u32>,
 }
 
 /// An event with its content in hexadecimal.
@@ -247,6 +250,7 @@ impl Recorder {
             index: self.index,
             event: std::mem::replace(&mut self.event, LoggedEvent::Start),
             effects: recorded::text(fx, &mut self.block),
+            denied: fx.denied().to_vec(),
         };
         self.line(&Line::Step(step));
         self.index += 1;

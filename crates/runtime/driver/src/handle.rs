@@ -253,6 +253,29 @@ impl<M: Machine> Handle<M> {
         seen.await.map_err(|_| Closed)
     }
 
+    /// Returns once `condition` holds at the end of a turn. Like [`Handle::look`], it runs on the driver's task, and sees
+    /// changes that are not durable yet.
+    ///
+    /// # Errors
+    ///
+    /// If the driver has stopped.
+    #[doc(hidden)]
+    pub async fn wait_until(
+        &self,
+        condition: impl Fn(&M) -> bool + Send + 'static,
+    ) -> Result<(), Closed> {
+        let (sender, reached) = oneshot::channel();
+        let mut sender = Some(sender);
+        let waiter = Box::new(move |machine: &M| {
+            let sender = sender.take_if(|sender| sender.is_closed() || condition(machine));
+            // The send fails if the caller has gone.
+            sender.map(|sender| sender.send(())).is_some()
+        });
+        let sent = self.inbox.send(Waiting::Until(waiter)).await;
+        sent.map_err(|_| Closed)?;
+        reached.await.map_err(|_| Closed)
+    }
+
     /// Fires the timer that `choose` returns early, if it is armed. A machine does not rely on durations: in its model,
     /// timers fire at any moment.
     ///

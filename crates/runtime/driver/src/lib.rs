@@ -30,6 +30,12 @@
 //! notice, and postpones the timers that [wait for](quorate_machine::Machine::waits_for) nodes from which it has
 //! received such a notice.
 //!
+//! # Slow applications
+//!
+//! A turn [allows](quorate_machine::Effects::has_time_for) about ten milliseconds for the application's commands, and as
+//! many for its queries. The machine postpones the rest to later turns. While a single call takes long, another thread
+//! notifies the peers, and their timers wait.
+//!
 //! # The log
 //!
 //! Records are released when the machine says that they are not needed any more ([`Machine::checkpoint`]), or when it has
@@ -64,11 +70,13 @@ mod edge;
 mod event_log;
 mod excerpt;
 mod handle;
+mod long_records;
 mod names;
 mod recorded;
 mod replay;
 mod rest;
 mod slow_links;
+mod stalls;
 mod suspension;
 
 #[cfg(test)]
@@ -81,5 +89,6 @@ pub use handle::{
     Closed, DriverConfig, DriverStats, Handle, StartError, TrySubmitError, spawn, spawn_filtered,
     spawn_recovered,
 };
+pub use long_records::encode_record;
 pub use replay::{Divergence, Moment, ReplayReport, Replayer, replay};
 pub use rest::Rest;

@@ -9,10 +9,11 @@ use crate::edge::DrivenMachine;
 use crate::event_log::{
     FORMAT, FORMAT_OF_TEXTS, Fingerprint, Line, LoggedEvent, Start, Step, decode,
 };
+use crate::long_records::encode_or_split;
 use crate::names::Names;
 use crate::recorded::{self, Recorded};
 use bytes::BytesMut;
-use quorate_machine::{Checkpoint, Effects, Event, NodeId};
+use quorate_machine::{Allowance, Checkpoint, Effects, Event, NodeId};
 use quorate_transport::Malformed;
 use std::collections::VecDeque;
 use std::fmt;
@@ -512,6 +513,7 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
             return Err(place.invalid("the first step, and no other, must be a start event"));
         }
         if let Some(event) = &event {
+            self.fx = Effects::with_allowance(Allowance::recorded(step.denied));
             machine.step(self.config, event.clone(), &mut self.fx);
         }
         let compacts = step.event == LoggedEvent::Compact;
@@ -521,6 +523,10 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
                 .into_iter()
                 .for_each(|record| self.fx.persist(record));
         }
+        let compacted = compacts.then(|| self.fx.records().last().cloned());
+        self.block.clear();
+        self.fx
+            .split_records(|record| encode_or_split::<M>(record, &mut self.block).err());
         let text = recorded::text(&self.fx, &mut self.block);
         let other = self.other_effects(&step.effects, &text);
         if let Some(expected) = other.map_err(|error| place.invalid(error))? {
@@ -538,7 +544,6 @@ impl<'a, M: DrivenMachine> Life<'a, M> {
             FORMAT_OF_TEXTS => text,
             _ => step.effects,
         };
-        let compacted = compacts.then(|| effects.records().last().cloned());
         let says = |what| {
             let mut records = effects.records().iter();
             records.any(|record| M::checkpoint(record) == Some(what))

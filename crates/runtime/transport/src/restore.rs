@@ -39,6 +39,9 @@ const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(1);
 /// Bytes of records in one part, unless a single record has more.
 const PART_BYTES: usize = 1 << 20;
 
+/// The longest record in a node's log. A leader's record can hold more entries than one message.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+
 /// A future that completes when a request has been handled; an error is sent to the requesting member.
 pub type RestoreFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
@@ -281,7 +284,8 @@ fn silent(_: Elapsed) -> FetchError {
     refused("it does not answer".to_owned())
 }
 
-/// A record may be as long as a message between members, and shares its part with others of [`PART_BYTES`].
+/// A record may be as long as a message between members or [`RECORD_BYTES_MAX`], and shares its part with others of
+/// [`PART_BYTES`].
 pub(crate) fn longest_part(limits: Limits) -> usize {
-    limits.longest_frame() + 2 * PART_BYTES
+    limits.longest_frame().max(RECORD_BYTES_MAX) + 2 * PART_BYTES
 }

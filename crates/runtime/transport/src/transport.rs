@@ -176,6 +176,15 @@ impl Transport {
         }
     }
 
+    /// Notifies `to` that messages for it wait for a long step of a machine. For the next second it counts this node
+    /// among its [slow links](Transport::slow_links).
+    #[doc(hidden)]
+    pub fn notify_busy(&self, to: NodeId) {
+        if self.0.sends_notices() {
+            self.send(to, DELAYED, SLOW_LINK);
+        }
+    }
+
     /// The peers that have sent a delay notice within the last `valid`.
     pub fn delayed(&self, valid: Duration) -> Vec<NodeId> {
         let links = self.0.links.all();

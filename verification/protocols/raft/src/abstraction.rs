@@ -122,7 +122,7 @@ impl<N: Names> Abstraction<N> {
             .proposals()
             .iter()
             .map(|payload| self.payload(payload));
-        let reads = leader.reads().map(|read| {
+        let reads = leader.all_reads().map(|read| {
             Value::record([
                 ("round", Value::number(read.round)),
                 ("index", Value::number(read.index.0)),

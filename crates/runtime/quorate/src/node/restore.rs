@@ -5,7 +5,7 @@ use crate::{ConsensusError, GroupError, GroupId, NodeId, NodeOptions};
 use quorate_driver::{DrivenMachine, Handle, StartError};
 use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog};
 use quorate_transport::{
-    Address, Answer, Bytes, BytesMut, FetchError, Identity, Incarnation, PeerConfig, RestoreFuture,
+    Address, Answer, Bytes, FetchError, Identity, Incarnation, PeerConfig, RestoreFuture,
     RestoreSource, Roster, Stage, Wire, Witness,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -236,9 +236,9 @@ impl Node {
             };
             for record in learned {
                 M::apply(&mut durable, &record);
-                let mut bytes = BytesMut::new();
-                record.encode(&mut bytes);
-                batch.push(bytes.freeze()).map_err(unread)?;
+                for bytes in quorate_driver::encode_record::<M>(&record) {
+                    batch.push(bytes).map_err(unread)?;
+                }
             }
         }
         batch.finish().map_err(unread)

@@ -6,9 +6,12 @@ use crate::replica::relay::Relay;
 use crate::replica::{Replica, RequestError, SubmitError, length};
 use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
 use quorate_raft::Command;
-use std::time::Duration;
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// How many election timeouts a caller waits for an answer: as long as it takes to elect a leader, and another one if
 /// that crashes too.
@@ -17,14 +20,29 @@ const REQUEST_ELECTION_TIMEOUTS: u32 = 5;
 /// Queries that are answered from one state, and for which a majority confirms the leader once.
 const QUERIES_MAX: usize = 1024;
 
-/// How often it is looked whether this member has come as far as the leader was.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+/// After evaluating queries for so long, the driver first sends its heartbeats and answers.
+const EVALUATION_MAX: Duration = Duration::from_millis(10);
 
 /// A query that waits for an answer from this member's state.
 pub(crate) struct Query<S: StateMachine> {
     query: S::Query,
-    answer: oneshot::Sender<Result<(S::Response, Index), SubmitError>>,
+    answer: oneshot::Sender<Result<(S::Response, Index), QueryError>>,
 }
+
+enum QueryError {
+    Submit(SubmitError),
+    /// The message of the panic.
+    Panicked(String),
+}
+
+impl From<SubmitError> for QueryError {
+    fn from(error: SubmitError) -> Self {
+        QueryError::Submit(error)
+    }
+}
+
+/// The error of a request that has timed out without any effect.
+const NO_LEADER: SubmitError = SubmitError::NotLeader { leader: None };
 
 impl<S> Replica<S>
 where
@@ -35,7 +53,8 @@ where
     ///
     /// The response comes from this member's own state machine, after a majority has the command on disk. If the leader
     /// changes meanwhile, the next one is asked, and the command is still applied once. That takes up to five
-    /// [election timeouts](Replica::election_timeout), unless the caller gives up before.
+    /// [election timeouts](Replica::election_timeout), unless the caller gives up before. A command that is queued
+    /// behind slow ones waits for as long as this member has a leader and keeps applying commands.
     ///
     /// A process that crashes forgets its pending commands. To learn a command's outcome across restarts, give it a
     /// unique id and have the state machine remember that id.
@@ -50,18 +69,36 @@ where
             return Err(RequestError::TooLong { bytes, most });
         }
         let mut taken = false;
-        let applied = timeout(
-            self.request_timeout(),
-            self.apply_once(command, bytes, &mut taken),
-        )
-        .await;
+        let applied = {
+            let request = pin!(self.apply_once(command, bytes, &mut taken));
+            self.while_progressing(request, || self.0.shared.applied())
+                .await
+        };
         let late = match taken {
             true => SubmitError::Unknown,
-            false => SubmitError::NotLeader { leader: None },
+            false => NO_LEADER,
         };
         applied
             .unwrap_or(Err(late))
             .map_err(|error| self.explain(error))
+    }
+
+    /// Waits for `request`. Returns `None` after a request timeout in which `progress` has not changed, or at whose end
+    /// there is no leader.
+    async fn while_progressing<F: Future + Unpin, P: Eq>(
+        &self,
+        mut request: F,
+        progress: impl Fn() -> P,
+    ) -> Option<F::Output> {
+        loop {
+            let before = progress();
+            if let Ok(output) = timeout(self.request_timeout(), &mut request).await {
+                return Some(output);
+            }
+            if self.status().leader.is_none() || progress() == before {
+                return None;
+            }
+        }
     }
 
     /// The error in words for callers of any member, who need not know of leaders.
@@ -120,15 +157,26 @@ where
 
     /// Answers `query` from this member's own state, which reflects every command that was answered before this call,
     /// on whichever member. Any member may be asked: a follower asks the leader up to which index it must have applied
-    /// the log.
+    /// the log. Only this member evaluates the query, and a panic in it fails only this call.
     ///
     /// # Errors
     ///
     /// See [`RequestError`]. A query changes nothing, so it may always be tried again.
     pub async fn query(&self, query: S::Query) -> Result<S::Response, RequestError> {
-        let answered = self.read_here(query).await;
-        let (response, _) = answered.map_err(|error| self.explain(error))?;
-        Ok(response)
+        let progress = || (self.0.shared.applied(), self.0.relay.evaluations());
+        let answered = match self.0.engine.has_read_index() {
+            true => {
+                self.while_progressing(pin!(self.enqueue(query)), progress)
+                    .await
+            }
+            // The leader would evaluate its query twice, the first time to get a read index.
+            false => Some(self.read_here(query).await.map_err(QueryError::Submit)),
+        };
+        match answered.unwrap_or(Err(NO_LEADER.into())) {
+            Ok((response, _)) => Ok(response),
+            Err(QueryError::Submit(error)) => Err(self.explain(error)),
+            Err(QueryError::Panicked(message)) => Err(RequestError::QueryPanicked { message }),
+        }
     }
 
     /// [`Replica::query`] with the index of the last entry that the answer reflects, as [`Replica::read_at`] has it, for a service
@@ -137,44 +185,55 @@ where
     /// # Errors
     ///
     /// See [`SubmitError`]. [`SubmitError::NotLeader`] names a leader if that leader runs release 0.1 and must be asked
-    /// directly.
+    /// directly. A query that panics is refused as [`SubmitError::Busy`].
     pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
         if self.status().role == RoleName::Leader {
             match timeout(self.request_timeout(), self.read_at(query.clone())).await {
                 Ok(Err(SubmitError::NotLeader { .. } | SubmitError::Unknown)) => {}
                 Ok(answered) => return answered,
-                Err(_) => return Err(SubmitError::NotLeader { leader: None }),
+                Err(_) => return Err(NO_LEADER),
             }
         }
+        let answered = timeout(self.request_timeout(), self.enqueue(query)).await;
+        let answered = answered.map_err(|_| NO_LEADER)?;
+        answered.map_err(|error| match error {
+            QueryError::Submit(error) => error,
+            QueryError::Panicked(_) => SubmitError::Busy,
+        })
+    }
+
+    /// Passes `query` to [`answer_queries`], and waits for its answer.
+    async fn enqueue(&self, query: S::Query) -> Result<(S::Response, Index), QueryError> {
         let (answer, answered) = oneshot::channel();
         let asked = self.0.queries.try_send(Query { query, answer });
         asked.map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => SubmitError::Busy,
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
         })?;
-        match timeout(self.request_timeout(), answered).await {
-            Ok(answered) => answered.unwrap_or(Err(SubmitError::Stopped)),
-            Err(_) => Err(SubmitError::NotLeader { leader: None }),
-        }
+        answered.await.unwrap_or(Err(SubmitError::Stopped.into()))
+    }
+
+    /// An index that covers every command that was answered before this call, on whichever member. This member may not
+    /// have applied it yet.
+    pub(crate) async fn read_index(&self) -> Result<Index, SubmitError> {
+        let index = timeout(self.request_timeout(), self.0.relay.read_index(|| None)).await;
+        index.unwrap_or(Err(NO_LEADER))
     }
 
     /// Like [`Replica::state`], with a state that reflects every command that was answered before this call, on
-    /// whichever member. This writes one entry to the log.
+    /// whichever member.
     ///
     /// # Errors
     ///
     /// See [`RequestError`]. The call may always be repeated.
     pub async fn latest_state(&self) -> Result<(S, Index), RequestError> {
         let latest = async {
-            // The entry that opens a session follows all committed ones, and needs no value of the application's types.
-            let SessionId(opened) = self.open().await?;
-            while self.last_applied().await? < Index(opened) {
-                sleep(LOOK_EVERY).await;
-            }
+            let reached = self.0.engine.reach(self.read_index().await?).await;
+            reached.map_err(|_| SubmitError::Stopped)?;
             self.state().await
         };
         let latest = timeout(self.request_timeout(), latest).await;
-        let latest = latest.unwrap_or(Err(SubmitError::NotLeader { leader: None }));
+        let latest = latest.unwrap_or(Err(NO_LEADER));
         latest.map_err(|error| self.explain(error))
     }
 
@@ -195,14 +254,19 @@ pub(crate) async fn answer_queries<S>(
     let mut batch = Vec::new();
     while queries.recv_many(&mut batch, QUERIES_MAX).await > 0 {
         batch.retain(|waits: &Query<S>| !waits.answer.is_closed());
-        let Some(first) = batch.first() else {
+        if batch.is_empty() {
             continue;
+        }
+        let mut all = batch.iter().map(|waits| &waits.query);
+        let any = || all.find(|query| relay.can_forward(query)).cloned();
+        let answered = match relay.read_index(any).await {
+            Ok(index) => evaluate(&relay, &engine, index, std::mem::take(&mut batch).into()).await,
+            Err(error) => Err(error),
         };
-        let answered = answer(&relay, &engine, first.query.clone(), &mut batch).await;
         if let Err(error) = answered {
             for waits in batch.drain(..) {
                 // An error means that the caller has gone.
-                let _ = waits.answer.send(Err(error));
+                let _ = waits.answer.send(Err(QueryError::Submit(error)));
             }
             if error == SubmitError::Stopped {
                 return;
@@ -211,42 +275,51 @@ pub(crate) async fn answer_queries<S>(
     }
 }
 
-/// Answers all queries in `batch` from a state that reflects what any read reflects that begins now: `any` will do.
-async fn answer<S>(
+/// Answers `queries` once this member has applied `index`. Slow ones take several turns of the driver.
+async fn evaluate<S: StateMachine<Command: Wire, Query: Wire>>(
     relay: &Relay<S>,
     engine: &EngineHandle<S>,
-    any: S::Query,
-    batch: &mut Vec<Query<S>>,
-) -> Result<(), SubmitError>
-where
-    S: StateMachine<Command: Wire, Query: Wire>,
-{
-    let id = relay.number();
-    let read = Command::Read { id, query: any };
-    let reflected = match relay.settle(&read, 0, &mut false).await? {
-        Answer::Read(_, applied) | Answer::Confirmed(applied) => applied,
-        Answer::Opened(_) | Answer::Written(_) | Answer::Changed => {
-            return Err(SubmitError::Unknown);
-        }
-    };
-    loop {
-        let waiting = std::mem::take(batch);
+    index: Index,
+    mut queries: VecDeque<Query<S>>,
+) -> Result<(), SubmitError> {
+    while !queries.is_empty() {
         let looked = engine.look(move |machine| {
-            if machine.commit < reflected {
-                return waiting;
+            let (is_behind, began) = (machine.commit < index, Instant::now());
+            while !is_behind && let Some(query) = queries.pop_front() {
+                query.answer_from(&machine.replicated.state, machine.commit);
+                if began.elapsed() > EVALUATION_MAX {
+                    break;
+                }
             }
-            for waits in waiting {
-                let response = machine.replicated.state.query(&waits.query);
-                // An error means that the caller has gone.
-                let _ = waits.answer.send(Ok((response, machine.commit)));
-            }
-            Vec::new()
+            (queries, is_behind)
         });
-        *batch = looked.await.map_err(|_| SubmitError::Stopped)?;
-        batch.retain(|waits| !waits.answer.is_closed());
-        if batch.is_empty() {
-            return Ok(());
+        let is_behind;
+        (queries, is_behind) = looked.await.map_err(|_| SubmitError::Stopped)?;
+        if is_behind {
+            let reached = engine.reach(index).await;
+            reached.map_err(|_| SubmitError::Stopped)?;
+        } else {
+            relay.count_evaluation();
         }
-        sleep(LOOK_EVERY).await;
+    }
+    Ok(())
+}
+
+impl<S: StateMachine> Query<S> {
+    fn answer_from(self, state: &S, applied: Index) {
+        if self.answer.is_closed() {
+            return;
+        }
+        // A query has only shared access to the state, so a panic leaves it intact.
+        let response = catch_unwind(AssertUnwindSafe(|| state.query(&self.query)));
+        let response = response.map_err(|panic| {
+            let literal = panic.downcast_ref::<&str>().map(|text| text.to_string());
+            let message = literal.or_else(|| panic.downcast_ref::<String>().cloned());
+            QueryError::Panicked(message.unwrap_or_else(|| "no message".to_owned()))
+        });
+        // An error means that the caller has gone.
+        let _ = self
+            .answer
+            .send(response.map(|response| (response, applied)));
     }
 }

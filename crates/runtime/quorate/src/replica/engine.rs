@@ -28,11 +28,17 @@ pub(crate) trait Engine<S: StateMachine>: Send + Sync {
     /// [`Consensus::NAME`].
     fn name(&self) -> &'static str;
 
+    /// Whether the protocol takes reads without a query.
+    fn has_read_index(&self) -> bool;
+
     fn submit(&self, command: Command<S>) -> BoxFuture<'_, Result<(), Closed>>;
 
     fn try_submit(&self, command: Command<S>) -> Result<(), TrySubmitError>;
 
     fn inspect(&self, look: Look<S>) -> BoxFuture<'_, Result<(), Closed>>;
+
+    /// Returns once the machine has applied the entry at `index`.
+    fn reach(&self, index: Index) -> BoxFuture<'_, Result<(), Closed>>;
 
     /// Fires [`Consensus::commit_timer`] early, and clears `is_queued` just before.
     fn announce_commit(&self, is_queued: Arc<AtomicBool>) -> Result<(), TrySubmitError>;
@@ -64,6 +70,10 @@ impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {
         M::NAME
     }
 
+    fn has_read_index(&self) -> bool {
+        M::HAS_READ_INDEX
+    }
+
     fn submit(&self, command: Command<S>) -> BoxFuture<'_, Result<(), Closed>> {
         Box::pin(Handle::submit(self, command))
     }
@@ -84,6 +94,10 @@ impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {
                 payload: &|index| machine.payload(index).cloned(),
             });
         }))
+    }
+
+    fn reach(&self, index: Index) -> BoxFuture<'_, Result<(), Closed>> {
+        Box::pin(self.wait_until(move |machine: &M| machine.commit() >= index))
     }
 
     fn announce_commit(&self, is_queued: Arc<AtomicBool>) -> Result<(), TrySubmitError> {

@@ -107,10 +107,10 @@ pub enum SubmitError {
         /// The leader to try next, if known.
         leader: Option<NodeId>,
     },
-    /// Too many requests or bytes are pending, a command is too long, or a leadership transfer failed. The request had
-    /// no effect and will have none.
+    /// Too many requests or bytes are pending, a command is too long, a query panicked, or a leadership transfer failed.
+    /// The request had no effect and will have none.
     #[error(
-        "too many pending requests, a command that is too long, or a failed leadership transfer"
+        "too many pending requests, a command that is too long, a query that panicked, or a failed leadership transfer"
     )]
     Busy,
     /// Leadership was lost, or the replica stopped, while the request waited: it may or may not happen.
@@ -186,6 +186,12 @@ pub enum RequestError {
         bytes: usize,
         /// The maximum length in bytes.
         most: usize,
+    },
+    /// [`StateMachine::query`](crate::StateMachine::query) panicked on this member. The replica continues.
+    #[error("the query panicked: {message}")]
+    QueryPanicked {
+        /// The message of the panic.
+        message: String,
     },
     /// The leader was lost, or the replica stopped, while the request waited: a command may or may not take effect.
     #[error("the request may or may not take effect: {}", because(.0.as_ref()))]

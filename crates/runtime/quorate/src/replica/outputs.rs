@@ -82,7 +82,7 @@ pub(crate) enum Answer<S: StateMachine> {
     Written(Outcome<S::Response>),
     /// And the last command or opening of a session that it reflects.
     Read(S::Response, Index),
-    /// A read that another member confirmed: this one's state answers it once it has come to this entry.
+    /// A read index: this member's state can answer the read once it has applied this entry.
     Confirmed(Index),
     /// The members are as was asked.
     Changed,
@@ -242,6 +242,10 @@ impl<S: StateMachine> Outputs<S> {
 
     pub(crate) fn take(&mut self, output: Output<S>) {
         let shared = &self.shared;
+        if let Some(id) = output.confirmed_read() {
+            let answer = Answer::Confirmed(shared.applied());
+            return shared.waiting.answer(&Request::Read { id }, Ok(answer));
+        }
         match output {
             Output::Applied {
                 index,

@@ -6,7 +6,7 @@
 //!             ▲                                                        │
 //!             └─────── outputs of its own replica ◄────────────────────┘
 //!
-//! query ──► waits ──── the query ────────────────► a majority confirms that it leads
+//! query ──► waits ──── "how far?" ───────────────► a majority confirms that it leads
 //!             ▲                                                        │
 //!             └─────── its own state, up to there ◄─── "up to entry 7" ┘
 //! ```
@@ -14,23 +14,26 @@
 //! Responses are not sent back: a follower applies every command too, so it computes them itself. The leader sends only
 //! the read index for a query, or the reason why it refused a request.
 //!
+//! The query itself stays with the member that was asked. It is sent along only to a leader that cannot confirm a read
+//! without one: a leader of release 0.3 or earlier, or of a protocol of the user's own.
+//!
 //! These messages have a group of their own. Members of release 0.1 do not know it, so none are sent before all members have
 //! left that release.
 
 mod format;
 
-use crate::replica::SubmitError;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
+use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
 use crate::{
-    Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, StateMachine,
-    Wire,
+    Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, SessionId,
+    StateMachine, Wire,
 };
 use quorate_driver::TrySubmitError;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_transport::{Inbound, Transport};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
@@ -40,6 +43,9 @@ const RELAYED: u64 = 1 << 63;
 
 /// The pause before a request is handed over again that was refused.
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// The protocol version of the leaders that take a read without a query.
+const READ_INDEX_VERSION: u32 = 4;
 
 /// A message between replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +88,7 @@ struct Inner<S: StateMachine> {
     attempt_timeout: Duration,
     /// Whether a heartbeat will come that has not been waited for.
     announced: Arc<AtomicBool>,
+    evaluations: AtomicU64,
 }
 
 impl<S> Relay<S>
@@ -108,6 +115,7 @@ where
             engine,
             attempt_timeout,
             announced: Arc::default(),
+            evaluations: AtomicU64::new(0),
         }));
         let transport = &relay.0.transport;
         transport.register(relay.0.group, Arc::new(relay.clone()));
@@ -116,6 +124,15 @@ where
 
     pub(super) fn shared(&self) -> &Shared<S> {
         &self.0.shared
+    }
+
+    /// A number that grows while this member evaluates queries.
+    pub(super) fn evaluations(&self) -> u64 {
+        self.0.evaluations.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_evaluation(&self) {
+        self.0.evaluations.fetch_add(1, Ordering::Relaxed);
     }
 
     /// A number for an opening or a read.
@@ -192,7 +209,9 @@ where
                 false => self.forward(leader, command),
             };
             handed.map_err(unless_taken)?;
-            (*taken, place.is_held) = (true, own);
+            // A read has no effect, so its outcome is never unknown.
+            *taken = !matches!(place.request, Request::Read { .. });
+            place.is_held = own;
             let verdict = tokio::select! {
                 biased;
                 verdict = receiver => verdict,
@@ -212,9 +231,48 @@ where
         }
     }
 
-    /// Sends a request to the member that leads.
+    /// Returns an index that covers every write that was answered before this call. If the leader needs a query for
+    /// that, it gets `fallback()`; without one, the call writes an entry to the log.
+    ///
+    /// # Errors
+    ///
+    /// As [`Relay::settle`].
+    pub(crate) async fn read_index(
+        &self,
+        fallback: impl FnOnce() -> Option<S::Query>,
+    ) -> Result<Index, SubmitError> {
+        let id = self.number();
+        let mut verdict = Err(SubmitError::NotLeader { leader: None });
+        if self.0.engine.has_read_index() {
+            verdict = self.settle(&Command::read_index(id), 0, &mut false).await;
+        }
+        if let Err(SubmitError::NotLeader { .. }) = verdict {
+            let read = fallback().map(|query| Command::Read { id, query });
+            let command = read.unwrap_or(Command::Open { nonce: id });
+            verdict = self.settle(&command, 0, &mut false).await;
+        }
+        match verdict? {
+            Answer::Read(_, index) | Answer::Confirmed(index) => Ok(index),
+            Answer::Opened(SessionId(index)) => Ok(Index(index)),
+            Answer::Written(_) | Answer::Changed => Err(SubmitError::Unknown),
+        }
+    }
+
+    /// Whether `query` fits into a message to the leader.
+    pub(super) fn can_forward(&self, query: &S::Query) -> bool {
+        let mut content = BytesMut::new();
+        query.encode(&mut content);
+        content.len() + MESSAGE_OVERHEAD_BYTES <= self.0.transport.limits().message_bytes
+    }
+
+    /// Sends a request to the member that leads. Fails with [`SubmitError::NotLeader`] if its release is too old.
     fn forward(&self, leader: NodeId, command: &Command<S>) -> Result<(), SubmitError> {
-        if self.membership_status().borrow().all_upgraded() == Some(false) {
+        let is_read_index = matches!(command.request(), Request::Read { .. })
+            && !matches!(command, Command::Read { .. });
+        let older = || self.0.transport.members_below(READ_INDEX_VERSION);
+        if self.membership_status().borrow().all_upgraded() == Some(false)
+            || (is_read_index && older().contains(&leader))
+        {
             let leader = Some(leader);
             return Err(SubmitError::NotLeader { leader });
         }
@@ -290,8 +348,11 @@ where
                     command,
                 }
             }
+            // Each member has its own numbers of reads. The query that an older follower sends is ignored.
+            Request::Read { .. } if self.0.engine.has_read_index() => {
+                Command::read_index(self.number())
+            }
             Request::Read { .. } => Command::Read {
-                // Each member has its own numbers of reads.
                 id: self.number(),
                 query: S::Query::decode(content)?,
             },
@@ -319,7 +380,7 @@ where
         answer: oneshot::Receiver<Verdict<S>>,
     ) {
         match answer.await {
-            Ok(Ok(Answer::Read(_, applied))) => {
+            Ok(Ok(Answer::Read(_, applied) | Answer::Confirmed(applied))) => {
                 if let Request::Read { id } = request {
                     self.send(from, &Message::Confirmed { id, applied });
                 }

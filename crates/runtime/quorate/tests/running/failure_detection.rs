@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 const VERSIONS: [u8; 4] = [0x20, 1, 0x28, *PROTOCOL_VERSIONS.end() as u8];
 
 /// Forwards connections to `node`, and changes its hello to that of release 0.2, which speaks only version 1.
-async fn pose_as_released(listener: TcpListener, node: String) {
+pub(crate) async fn pose_as_released(listener: TcpListener, node: String) {
     while let Ok((dialler, _)) = listener.accept().await {
         let Ok(upstream) = TcpStream::connect(&node).await else {
             continue;

@@ -3,6 +3,7 @@
 // What helpers of tests unwrap fails the test, as it should.
 #![allow(clippy::unwrap_used)]
 
+mod application;
 mod checksums;
 mod failure_detection;
 mod following;

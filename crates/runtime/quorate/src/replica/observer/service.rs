@@ -179,7 +179,7 @@ where
     }
 
     async fn read_index(&self) -> Result<Reply, SubmitError> {
-        let index = Index(self.replica.open().await?.0);
+        let index = self.replica.read_index().await?;
         // Wake the observer's pull once it can bring that entry. Otherwise the pull would be held to its end.
         let reached = async {
             while self.replica.status().applied < index {

@@ -1,0 +1,33 @@
+//! Records that are too long for the log are split by their encoded length, which a machine does not know.
+
+use crate::edge::DrivenMachine;
+use bytes::{Bytes, BytesMut};
+use quorate_transport::Wire;
+
+/// The default of `quorate_storage::Options::max_record_bytes`. A replay must split as the driver did, so the limit
+/// does not depend on the log's configuration.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+
+/// Returns the bytes of `record` as a slice of the empty `block`, or its halves if it is too long and has any.
+pub(crate) fn encode_or_split<M: DrivenMachine>(
+    record: &M::Record,
+    block: &mut BytesMut,
+) -> Result<Bytes, [M::Record; 2]> {
+    record.encode(block);
+    if block.len() > RECORD_BYTES_MAX
+        && let Some(halves) = M::split_record(record)
+    {
+        block.clear();
+        return Err(halves);
+    }
+    Ok(block.split().freeze())
+}
+
+/// Encodes `record` as one or more records that each fit into the log.
+#[doc(hidden)]
+pub fn encode_record<M: DrivenMachine>(record: &M::Record) -> Vec<Bytes> {
+    match encode_or_split::<M>(record, &mut BytesMut::new()) {
+        Ok(bytes) => vec![bytes],
+        Err(halves) => halves.iter().flat_map(encode_record::<M>).collect(),
+    }
+}

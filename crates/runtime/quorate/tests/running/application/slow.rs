@@ -1,0 +1,142 @@
+//! A slow state machine causes no election and no failed request.
+
+use super::{Call, Cluster, DEADLINE, QUICK, apply_at_once, on_each_protocol};
+use quorate::{RoleName, Term};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// Longer than the longest election timeout.
+const STALL_MS: u64 = 3_000;
+
+/// An overloaded machine can cause an election by itself, so one of these attempts is enough. If the driver did not
+/// deal with the slow calls, all would fail.
+const ATTEMPTS: usize = 4;
+
+/// Runs `test` on each protocol. It returns the term that must have lasted until its end, or `None` if it lost its leader.
+async fn assert_no_election(workers: usize, test: impl AsyncFn(&mut Cluster) -> Option<Term>) {
+    on_each_protocol(async |protocol| {
+        for _ in 0..ATTEMPTS {
+            let mut cluster = Cluster::new(protocol, workers).start().await;
+            let has_lasted = test(&mut cluster).await == Some(cluster.term());
+            cluster.stop().await;
+            if has_lasted {
+                return;
+            }
+        }
+        panic!("every attempt had an election");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_backlog_of_slow_commands_is_applied_between_heartbeats() {
+    assert_no_election(0, async |cluster| {
+        let (replicas, term) = (Vec::from_iter(cluster.replicas().cloned()), cluster.term());
+        apply_at_once(&replicas, 1_000, &Call::Sleep { ms: 2 }).await;
+        // The last of these callers waits for longer than five election timeouts.
+        apply_at_once(&replicas, 56, &Call::Sleep { ms: 200 }).await;
+        for replica in &replicas {
+            assert_eq!(replica.query(QUICK).await, Ok(1_056));
+        }
+        Some(term)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_slow_replay_after_a_restart_needs_only_one_election() {
+    assert_no_election(0, async |cluster| {
+        let leader = cluster.with_role(RoleName::Leader).await;
+        apply_at_once(&[leader], 150, &Call::Sleep { ms: 20 }).await;
+        cluster.stop().await;
+        for options in cluster.options.clone() {
+            cluster.start_member(options, false).await;
+        }
+        let term = cluster.with_role(RoleName::Leader).await.status().term;
+        for replica in cluster.replicas() {
+            replica.ready(DEADLINE).await.unwrap();
+            assert_eq!(replica.query(QUICK).await, Ok(150));
+        }
+        Some(term)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_backlog_of_slow_queries_is_answered_between_heartbeats() {
+    assert_no_election(0, async |cluster| {
+        let (leader, term) = (cluster.with_role(RoleName::Leader).await, cluster.term());
+        // `read` evaluates its query in a step of the protocol, and `query` between the steps.
+        for in_step in [false, true] {
+            let mut callers = JoinSet::new();
+            for _ in 0..STALL_MS / 100 {
+                let (leader, slow) = (leader.clone(), Call::Sleep { ms: 100 });
+                callers.spawn(async move {
+                    match in_step {
+                        true => leader.read(slow).await.ok(),
+                        false => leader.query(slow).await.ok(),
+                    }
+                });
+            }
+            Option::<Vec<u64>>::from_iter(callers.join_all().await)?;
+        }
+        assert_eq!(leader.apply(QUICK).await, Ok(1));
+        Some(term)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn steps_that_postponed_commands_replay() {
+    on_each_protocol(async |protocol| {
+        let mut cluster = Cluster::new(protocol, 0).with_event_logs().start().await;
+        let leader = cluster.with_role(RoleName::Leader).await;
+        let options = leader.node().options().clone();
+        apply_at_once(&[leader], 30, &Call::Sleep { ms: 11 }).await;
+        cluster.stop().await;
+        let folder = options.event_log.as_ref().unwrap();
+        let logs = quorate::driver::event_logs(folder, options.id, crate::GROUP).unwrap();
+        let text = std::fs::read_to_string(&logs[0]).unwrap();
+        assert!(text.contains("denied"));
+        cluster.options.iter().for_each(protocol.replay);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn peers_wait_for_a_member_that_is_in_one_long_call() {
+    assert_no_election(2, async |cluster| {
+        let (leader, term) = (cluster.with_role(RoleName::Leader).await, cluster.term());
+        let stall = Call::Sleep { ms: STALL_MS };
+        assert_eq!(leader.query(stall.clone()).await, Ok(0));
+        leader.apply(stall).await.ok()?;
+        assert_eq!(leader.apply(QUICK).await.ok()?, 2);
+        Some(term)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leader_waits_for_its_only_follower_to_load_a_snapshot() {
+    assert_no_election(2, async |cluster| {
+        let away = cluster.with_role(RoleName::Follower).await.id();
+        let away = cluster.stop_member(away).await;
+        let leader = cluster.with_role(RoleName::Leader).await;
+        // Two checks of the quorum fall into this time.
+        leader.apply(Call::SlowLoad { ms: 4_500 }).await.ok()?;
+        for _ in 0..12 {
+            let megabyte = Call::Data(vec![0; 1 << 20].into());
+            leader.apply(megabyte).await.ok()?;
+        }
+        let term = cluster.term();
+        let other = cluster.replicas().find(|it| it.id() != leader.id())?.id();
+        let returned = cluster.start_member(away, false).await.id();
+        while !leader.node().transport().stats()[&returned].connected {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        cluster.stop_member(other).await;
+        assert_eq!(leader.apply(QUICK).await.ok()?, 14);
+        Some(term)
+    })
+    .await;
+}
