@@ -9,11 +9,13 @@
 //! | `cut` | submits the commands that cut the log |
 //! | `serve`, `fetch` | the two ends of an image's transfer |
 //! | `origin` | compares the data of the first members |
+//! | `hold` | keeps the log for a member that fetches an image |
 //! | `requests` | commands and reads |
 
 mod check;
 mod cut;
 mod fetch;
+mod hold;
 mod image;
 mod messages;
 mod notes;
@@ -66,6 +68,7 @@ struct Inner<S: Store> {
     progress: Arc<Progress>,
     readers: Arc<Readers<S>>,
     max_wait: Duration,
+    stall_timeout: Duration,
     /// Whether [`StoredReplica::ready`] has succeeded since the start.
     caught_up: AtomicBool,
 }
@@ -185,8 +188,18 @@ impl<S: Store> StoredReplica<S> {
         }
     }
 
-    /// Checks that the store runs, and does not wait for an image.
+    /// Checks that the store is readable, and is not stuck.
     fn check_store(&self) -> Result<(), NotReady> {
+        self.check_readable()?;
+        let progress = &self.0.progress;
+        match progress.is_stalled() {
+            true => Err(self.behind(progress.applied().unwrap_or_default().next())),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that the store runs, and does not wait for an image.
+    fn check_readable(&self) -> Result<(), NotReady> {
         let progress = &self.0.progress;
         if progress.is_stopping() {
             return Err(progress.why_stopped());

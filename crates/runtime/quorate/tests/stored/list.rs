@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use quorate::stored::{Batch, Store, StoreError};
 use quorate::{BytesMut, NodeId, Wire, wire_by_serde};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,6 +42,13 @@ pub(crate) struct Controls {
     pub(crate) blocked: AtomicU64,
     pub(crate) exports_fail: AtomicBool,
     pub(crate) imports_wait: AtomicBool,
+    /// Whether an import fails after it has replaced the state.
+    pub(crate) imports_fail: AtomicBool,
+    /// The members whose exports wait.
+    pub(crate) blocked_exports: Mutex<BTreeSet<NodeId>>,
+    /// The source of each export that has begun, and the number of imports that have.
+    pub(crate) exports: Mutex<Vec<NodeId>>,
+    pub(crate) imports: AtomicU64,
     /// The length of a second file in each image.
     pub(crate) padding_bytes: AtomicU64,
     /// The commands that each member has applied.
@@ -56,6 +63,7 @@ pub(crate) struct List {
 }
 
 pub(crate) struct Reader {
+    member: NodeId,
     pub(crate) state: State,
     controls: Arc<Controls>,
 }
@@ -144,15 +152,23 @@ impl Store for List {
     }
 
     fn reader(&mut self) -> Result<Reader, StoreError> {
-        let (state, controls) = (self.state.clone(), self.controls.clone());
-        Ok(Reader { state, controls })
+        Ok(Reader {
+            member: self.member,
+            state: self.state.clone(),
+            controls: self.controls.clone(),
+        })
     }
 
-    fn export(Reader { state, controls }: &Reader, dir: &Path) -> Result<(), StoreError> {
+    fn export(reader: &Reader, dir: &Path) -> Result<(), StoreError> {
+        let (state, controls) = (&reader.state, &reader.controls);
+        File::create(dir.join("padding"))?.set_len(controls.padding_bytes.load(Relaxed))?;
+        controls.exports.lock().push(reader.member);
+        while controls.blocked_exports.lock().contains(&reader.member) {
+            sleep(Duration::from_millis(5));
+        }
         if controls.exports_fail.load(Relaxed) {
             return Err("no space for an image".into());
         }
-        File::create(dir.join("padding"))?.set_len(controls.padding_bytes.load(Relaxed))?;
         let mut state = state.clone();
         if controls.mistake == Some(Mistake::ExportsNoNotes) {
             state.notes.clear();
@@ -161,6 +177,7 @@ impl Store for List {
     }
 
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
+        self.controls.imports.fetch_add(1, Relaxed);
         while self.controls.imports_wait.load(Relaxed) {
             sleep(Duration::from_millis(5));
         }
@@ -169,6 +186,10 @@ impl Store for List {
             for (key, value) in earlier.notes {
                 self.state.notes.entry(key).or_insert(value);
             }
+        }
+        if self.controls.imports_fail.load(Relaxed) {
+            self.sync()?;
+            return Err("the database cannot be reopened".into());
         }
         match self.makes(Mistake::ImportsIntoMemoryOnly) {
             true => Ok(()),

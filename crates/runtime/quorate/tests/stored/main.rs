@@ -6,6 +6,7 @@
 mod checking;
 mod images;
 mod list;
+mod reports;
 mod requests;
 mod sets;
 mod starting;
@@ -63,9 +64,17 @@ fn short_log() -> StoreOptions {
 }
 
 async fn cluster(protocol: Protocol, options: StoreOptions) -> (Cluster<Replica>, Arc<Controls>) {
+    cluster_of(3, protocol, options).await
+}
+
+async fn cluster_of(
+    members: u32,
+    protocol: Protocol,
+    options: StoreOptions,
+) -> (Cluster<Replica>, Arc<Controls>) {
     let controls = Arc::new(Controls::default());
     let shared = controls.clone();
-    let cluster = Cluster::start(3, move |node, dir| {
+    let cluster = Cluster::start(members, move |node, dir| {
         let store = List::open(dir, node.id(), shared.clone())?;
         Ok(protocol(node, GROUP, options.clone(), store)?)
     });

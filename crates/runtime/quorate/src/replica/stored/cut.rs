@@ -24,6 +24,16 @@ fn uncommitted(machine: MachineView<'_, Ordered>) -> u64 {
     machine.last_index.0.saturating_sub(machine.commit.0)
 }
 
+/// Whether the log must be kept for a member that fetches an image. A leader bounds its log by refusing commands. A
+/// follower cannot, so it ignores the request at the limit.
+async fn is_held(progress: &Progress, engine: &EngineHandle<Ordered>) -> Result<bool, Closed> {
+    if !progress.change(|state| state.holds.any()) {
+        return Ok(false);
+    }
+    let is_congested = progress.look(|applier| applier.is_congested());
+    Ok(!is_congested || engine.look(|machine| machine.is_leader).await?)
+}
+
 /// Runs until the driver has stopped. `held_back` returns the bytes of the node's log that this group keeps on the disk.
 pub(super) async fn run(
     progress: &Progress,
@@ -40,6 +50,9 @@ pub(super) async fn run(
                 progress.change(|state| state.applier.hurry_cut());
             }
             continue;
+        }
+        while is_held(progress, engine).await? {
+            sleep(PAUSE).await;
         }
         // Under a steady load of many callers the number may never fall, so the wait is bounded.
         for _ in 0..20 {

@@ -5,13 +5,14 @@ use super::messages::{CHUNK_BYTES_MAX, Channel, Question, Range, Received, Reply
 use super::origin::{self, Origin};
 use super::progress::{Import, Task};
 use super::serve::KEEP_UNUSED;
-use super::{Store, StoredReplica};
+use super::{Store, StoredReplica, hold};
 use crate::{Index, NodeId};
+use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -42,6 +43,8 @@ const SILENT_TIMEOUTS: u32 = 3;
 enum Failure {
     /// Another source may do better.
     Source(String),
+    /// The source is still exporting, and may be stuck.
+    Exporting,
     /// This member's own disk has failed.
     Disk(io::Error),
     /// The store has caught up without the image, or needs a later one.
@@ -102,7 +105,7 @@ impl<S: Store> Receiver<'_, S> {
             if sources.is_empty() {
                 self.report("no other member is connected".to_owned());
                 sleep(POLL).await;
-            } else if let Err(why) = self.attempt(sources, needed).await {
+            } else if let Err(why) = self.catch_up(sources, needed).await {
                 tracing::warn!(node = %self.replica.id(), why, "cannot fetch an image");
                 self.report(format!("the last attempt failed: {why}"));
                 progress.change(|state| state.is_silent = true);
@@ -136,10 +139,25 @@ impl<S: Store> Receiver<'_, S> {
         sources
     }
 
+    /// Gets an image and the entries after it, while the other members keep their logs.
+    async fn catch_up(&mut self, sources: Vec<NodeId>, needed: Index) -> Result<(), String> {
+        let (replica, channel) = (self.replica.clone(), self.channel);
+        let caught_up = async {
+            self.attempt(sources, needed).await?;
+            hold::catch_up_from_log(&replica).await;
+            Ok::<_, String>(())
+        };
+        hold::during(&replica, channel, caught_up).await
+    }
+
     async fn attempt(&mut self, sources: Vec<NodeId>, needed: Index) -> Result<(), String> {
         let mut reasons = Vec::new();
-        for source in sources {
-            match self.fetch(source, needed).await {
+        let wait = self.replica.0.stall_timeout;
+        let mut sources: VecDeque<_> = sources.into_iter().map(|id| (id, wait)).collect();
+        while let Some((source, wait)) = sources.pop_front() {
+            match self.fetch(source, needed, wait).await {
+                // A stuck export looks like a long one, so the next source exports too, and the first to end is used.
+                Err(Failure::Exporting) => sources.push_back((source, Duration::ZERO)),
                 Ok(()) | Err(Failure::Outdated) => {
                     self.discard().await;
                     self.report(String::new());
@@ -156,15 +174,20 @@ impl<S: Store> Receiver<'_, S> {
         Err(reasons.join("; "))
     }
 
-    async fn fetch(&mut self, source: NodeId, needed: Index) -> Result<(), Failure> {
+    async fn fetch(
+        &mut self,
+        source: NodeId,
+        needed: Index,
+        wait: Duration,
+    ) -> Result<(), Failure> {
         self.report(format!("waits for member {} to export one", source.0));
-        let manifest = self.manifest(source, needed).await?;
+        let manifest = self.manifest(source, needed, wait).await?;
         let (id, index, dir) = (manifest.id, Index(manifest.index), self.dir.clone());
         tracing::info!(node = %self.replica.id(), %source, %index, bytes = manifest.total_bytes(), "fetching an image");
         let image = Arc::new(on_disk(move || Image::receive(&dir, manifest)).await?);
         self.download(source, &image).await?;
 
-        self.report("is importing one".to_owned());
+        self.report("is verifying one".to_owned());
         let verified = image.clone();
         if !on_disk(move || verified.verify()).await? {
             self.channel.ask(source, 0, Question::Damaged(id));
@@ -174,7 +197,8 @@ impl<S: Store> Receiver<'_, S> {
         }
         let (done, imported) = oneshot::channel();
         let dir = image.files();
-        let _no_reads = self.replica.0.readers.exclude().await;
+        let _no_reads = self.exclude_reads().await;
+        self.report("is importing one".to_owned());
         let import = Some(Task::Import(Import { dir, index, done }));
         self.replica.0.progress.change(|it| it.request = import);
         // The sender is only ever dropped.
@@ -183,7 +207,28 @@ impl<S: Store> Receiver<'_, S> {
         Ok(())
     }
 
-    async fn manifest(&mut self, source: NodeId, needed: Index) -> Result<Manifest, Failure> {
+    /// Waits until no read runs. The other members do not wait for a read that is stuck.
+    async fn exclude_reads(&self) -> Option<OwnedSemaphorePermit> {
+        self.report("waits for its reads to end before the import".to_owned());
+        let inner = &self.replica.0;
+        let mut excluded = std::pin::pin!(inner.readers.exclude());
+        if let Ok(permit) = timeout(inner.stall_timeout, &mut excluded).await {
+            return permit;
+        }
+        inner.progress.change(|state| state.is_silent = true);
+        let permit = excluded.await;
+        inner.progress.change(|state| state.is_silent = false);
+        permit
+    }
+
+    /// Asks `source` for an image, and waits for its export for up to `wait`.
+    async fn manifest(
+        &mut self,
+        source: NodeId,
+        needed: Index,
+        wait: Duration,
+    ) -> Result<Manifest, Failure> {
+        let began = Instant::now();
         loop {
             match self.ask(source, Question::Describe(needed.0)).await? {
                 Reply::Manifest(it) if it.has_valid_names() && it.index >= needed.0 => {
@@ -194,6 +239,9 @@ impl<S: Store> Receiver<'_, S> {
             }
             if self.replica.0.progress.needed_image().is_none() {
                 return Err(Failure::Outdated);
+            }
+            if began.elapsed() >= wait {
+                return Err(Failure::Exporting);
             }
         }
     }

@@ -7,7 +7,7 @@ use super::StoreError;
 use crate::{Bytes, Index, NodeId};
 use prost::Message;
 use quorate_process::disk;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
@@ -103,6 +103,39 @@ pub(super) fn sync(root: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Creates the directory `dir` with the files that `export` writes, atomically and durably.
+pub(super) fn back_up(
+    dir: &Path,
+    export: impl FnOnce(&Path) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    if dir.try_exists()? {
+        return Err(format!("{} exists already", dir.display()).into());
+    }
+    let partial = dir.with_added_extension("partial");
+    disk::create_private_dir(&partial)?;
+    // A backup continues after its caller has given up, so a retry may meet it. The lock lasts until this function returns.
+    let lock = File::open(&partial)?;
+    // Some network file systems cannot lock a directory, which is no reason to have no backup.
+    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
+        return Err(format!("another backup is being written to {}", dir.display()).into());
+    }
+    let write = || -> Result<(), StoreError> {
+        // A crash may have left files.
+        for entry in fs::read_dir(&partial)? {
+            let entry = entry?;
+            match entry.file_type()?.is_dir() {
+                true => fs::remove_dir_all(entry.path())?,
+                false => fs::remove_file(entry.path())?,
+            }
+        }
+        export(&partial)?;
+        sync(&partial)?;
+        Ok(disk::rename(&partial, dir)?)
+    };
+    // The files may be what has filled the disk. The first error is the one to report.
+    write().inspect_err(|_| drop(fs::remove_dir_all(&partial)))
 }
 
 /// Reads the file `name` below `root`.

@@ -25,7 +25,7 @@ struct Envelope {
     /// Chosen by the receiver, and repeated in the reply.
     #[prost(fixed64, tag = "1")]
     number: u64,
-    #[prost(oneof = "Question", tags = "2, 3, 4, 5, 10")]
+    #[prost(oneof = "Question", tags = "2, 3, 4, 5, 10, 14")]
     question: Option<Question>,
     #[prost(oneof = "Reply", tags = "6, 7, 8, 9, 11, 12, 13")]
     reply: Option<Reply>,
@@ -48,6 +48,9 @@ pub(super) enum Question {
     /// Asks for the member's [`Origin`].
     #[prost(message, tag = "10")]
     Origin(()),
+    /// Whether the receiver needs the log to be [kept](super::hold). Sent to all members. There is no reply.
+    #[prost(bool, tag = "14")]
+    Hold(bool),
 }
 
 /// A chunk of an image's file.

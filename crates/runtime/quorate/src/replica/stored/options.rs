@@ -15,8 +15,8 @@ pub struct StoreOptions {
     /// The log keeps between one and two times this many bytes, in memory and on disk, and the store is synced once in
     /// this many. A member that has missed more than the leader keeps needs an image. Default: 64 MiB.
     pub log_bytes: u64,
-    /// The leader cuts nothing while a member fetches an image, so that the transfer ends however long it takes. Once its
-    /// log has this many bytes, commands wait for that end. At least three times `log_bytes`. Default: 1 GiB.
+    /// The log is not cut while a member fetches an image and catches up, so that one image is enough. Once the leader's
+    /// log has this many bytes, commands wait for that member. At least three times `log_bytes`. Default: 1 GiB.
     pub log_bytes_max: u64,
     /// The total length of the responses that are kept for retries. Beyond it, and beyond [`Tuning::max_sessions`]
     /// responses, the oldest are forgotten. Default: 16 MiB.
@@ -25,6 +25,9 @@ pub struct StoreOptions {
     pub max_reads: u32,
     /// The longest time for which a request waits for a busy store. Default: one minute.
     pub max_wait: Duration,
+    /// A member whose store has spent this time on one batch or sync acts as if it were down, until the call returns. So
+    /// a stuck leader is replaced, and the others do not wait for a stuck follower. Default: one minute.
+    pub stall_timeout: Duration,
     /// Lets a new group begin with a store that was [imported](super::Store::import) from a
     /// [backup](super::StoredReplica::backup) of another group or cluster. Set it on all first members. Those with an
     /// empty store fetch the data, and the group does not start while two have different backups.
@@ -43,6 +46,7 @@ impl Default for StoreOptions {
             answer_bytes: limits.answer_bytes,
             max_reads: 16,
             max_wait: Duration::from_secs(60),
+            stall_timeout: Duration::from_secs(60),
             from_backup: false,
         }
     }
@@ -50,8 +54,8 @@ impl Default for StoreOptions {
 
 impl StoreOptions {
     pub(super) fn validate(&self) -> Result<(), &'static str> {
-        if self.log_bytes == 0 || self.max_reads == 0 {
-            return Err("log_bytes and max_reads must not be zero");
+        if self.log_bytes == 0 || self.max_reads == 0 || self.stall_timeout.is_zero() {
+            return Err("log_bytes, max_reads and stall_timeout must not be zero");
         }
         match self.log_bytes_max / 3 < self.log_bytes {
             true => Err("log_bytes_max must be at least three times log_bytes"),

@@ -1,11 +1,13 @@
 //! The applier of one replica, shared by the driver, the store's thread and the tasks.
 
+use super::hold::Holds;
 use super::origin::{Origin, WAITING};
 use super::{Encoded, StoreStatus};
 use crate::{Bytes, Index, NotReady};
 use parking_lot::{Condvar, Mutex};
 use quorate_stored::{Notes, Work};
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
 pub(super) type Applier = quorate_stored::Applier<Encoded, Bytes>;
@@ -33,8 +35,12 @@ pub(super) struct State {
     pub(super) origin: Origin,
     /// A task from outside the applier.
     pub(super) request: Option<Task>,
-    /// Whether all messages of the protocol are dropped, after a failed attempt to fetch an image.
+    /// Whether all messages of the protocol are dropped, because this member cannot get or import an image.
     pub(super) is_silent: bool,
+    pub(super) holds: Holds,
+    /// The beginning of the present batch or sync. An import is not timed, because it takes longer with every gigabyte.
+    busy_since: Option<Instant>,
+    stall_timeout: Duration,
     /// What this member is doing to get its data, for error messages.
     pub(super) transfer: String,
     pub(super) fetched_bytes: u64,
@@ -48,7 +54,16 @@ pub(super) struct State {
 impl State {
     /// Whether the protocol may receive any message.
     pub(super) fn takes_part(&self) -> bool {
-        !self.is_silent && !self.is_stopping && !matches!(self.origin, Origin::Proposed(_))
+        !self.is_silent
+            && !self.is_stopping
+            && !matches!(self.origin, Origin::Proposed(_))
+            && self.stall().is_none()
+    }
+
+    /// The duration of the present batch or sync, if it has exceeded the timeout.
+    fn stall(&self) -> Option<Duration> {
+        let busy = self.busy_since.map(|since| since.elapsed());
+        busy.filter(|busy| *busy >= self.stall_timeout)
     }
 }
 
@@ -64,13 +79,20 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(applier: Applier, origin: Origin) -> (Self, watch::Sender<Option<Index>>) {
+    pub(super) fn new(
+        applier: Applier,
+        origin: Origin,
+        stall_timeout: Duration,
+    ) -> (Self, watch::Sender<Option<Index>>) {
         let (sender, applied) = watch::channel(applier.notes().map(Notes::applied));
         let state = State {
             applier,
             origin,
             request: None,
             is_silent: false,
+            holds: Holds::default(),
+            busy_since: None,
+            stall_timeout,
             transfer: match origin {
                 Origin::Proposed(_) => WAITING.to_owned(),
                 _ => String::new(),
@@ -128,6 +150,7 @@ impl Progress {
     /// Blocks until the store's thread has a task.
     pub(super) fn next_task(&self) -> Task {
         let mut state = self.state.lock();
+        state.busy_since = None;
         loop {
             if state.is_stopping {
                 return Task::Stop;
@@ -136,6 +159,7 @@ impl Progress {
                 return task;
             }
             if let Some(work) = state.applier.work() {
+                state.busy_since = Some(Instant::now());
                 return Task::Work(work);
             }
             self.has_task.wait(&mut state);
@@ -152,6 +176,10 @@ impl Progress {
 
     pub(super) fn is_stopping(&self) -> bool {
         self.state.lock().is_stopping
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.state.lock().stall().is_some()
     }
 
     pub(super) fn why_stopped(&self) -> NotReady {
@@ -188,6 +216,9 @@ impl Progress {
     /// Describes how the store is catching up.
     pub(super) fn activity(&self) -> String {
         let state = self.state.lock();
+        if let Some(stall) = state.stall() {
+            return format!("one batch or sync has not ended after {stall:.0?}");
+        }
         match state.applier.needed_image() {
             Some(_) if matches!(state.origin, Origin::Proposed(_)) => state.transfer.clone(),
             Some(_) if state.transfer.is_empty() => "it needs an image".to_owned(),

@@ -199,7 +199,7 @@ impl<S: Store> StoredReplica<S> {
         &self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
-        self.check_store().map_err(refusal)?;
+        self.check_readable().map_err(refusal)?;
         let turn = timeout(self.0.max_wait, self.0.readers.turn()).await;
         let turn = turn.map_err(|_| RequestError::Busy)?;
         let turn = turn.ok_or_else(|| refusal(self.0.progress.why_stopped()))?;
@@ -228,21 +228,13 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// # Errors
     ///
-    /// If `dir` exists or cannot be written, or the store cannot be [read](StoredReplica::read). `dir` does not exist after
-    /// a failure or a crash, because the files are written to `dir` with the suffix `.partial` first.
+    /// If `dir` exists, cannot be written or is the target of another backup, or the store cannot be
+    /// [read](StoredReplica::read). `dir` does not exist after a failure or a crash, because the files are written to `dir`
+    /// with the suffix `.partial` first.
     pub async fn backup(&self, dir: impl Into<PathBuf>) -> Result<(), StoreError> {
         let dir: PathBuf = dir.into().components().collect();
-        let export = move |reader: &S::Reader| {
-            if dir.try_exists()? {
-                return Err(format!("{} exists already", dir.display()).into());
-            }
-            let partial = dir.with_added_extension("partial");
-            image::remove(&partial)?;
-            quorate_process::disk::create_private_dir(&partial)?;
-            S::export(reader, &partial)?;
-            image::sync(&partial)?;
-            Ok(quorate_process::disk::rename(&partial, &dir)?)
-        };
+        let export =
+            move |reader: &S::Reader| image::back_up(&dir, |files| S::export(reader, files));
         self.read(export).await?
     }
 }

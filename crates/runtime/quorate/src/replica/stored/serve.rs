@@ -72,6 +72,11 @@ impl<S: Store> Source<S> {
             Question::Describe(index) => self.describe(Index(index)).await,
             Question::Origin(()) => return Some(self.replica.0.progress.origin().into()),
             Question::Read(range) => self.read(range).await,
+            Question::Hold(is_needed) => {
+                let lease = is_needed.then(|| self.replica.log().request_timeout());
+                (self.replica.0.progress).change(|state| state.holds.set(from, lease));
+                return None;
+            }
             Question::Done(done) | Question::Damaged(done) => {
                 self.receivers.remove(&from);
                 let is_damaged = matches!(question, Question::Damaged(_));
@@ -94,6 +99,10 @@ impl<S: Store> Source<S> {
         if !self.exporting.is_empty() {
             return Ok(Reply::Exporting(()));
         }
+        // The receiver knows what it needs. This member's own marker may have passed the image during a long export.
+        if let Some(image) = self.image.iter().find(|it| it.manifest.index >= needed.0) {
+            return Ok(Reply::Manifest(image.manifest.clone()));
+        }
         let looked = self.replica.log().0.engine.look(|machine| {
             let marker = machine.snapshot.map(|marker| marker.at.index);
             (machine.replicated.state.last(), machine.commit, marker)
@@ -101,9 +110,6 @@ impl<S: Store> Source<S> {
         let (last, commit, marker) = looked.await.map_err(|error| error.to_string())?;
         // After an image from before this member's marker, the receiver would probably need another one.
         let needed = needed.max(marker.unwrap_or_default());
-        if let Some(image) = self.image.iter().find(|it| it.manifest.index >= needed.0) {
-            return Ok(Reply::Manifest(image.manifest.clone()));
-        }
         let progress = &self.replica.0.progress;
         // After a restart without a leader, the store may be far ahead of the commit index.
         let known = commit.max(progress.applied().unwrap_or_default());

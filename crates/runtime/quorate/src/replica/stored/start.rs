@@ -111,7 +111,8 @@ impl<S: Store> StoredReplica<S> {
 
         let readers = Arc::new(Readers::new(options.max_reads));
         readers.publish(Some(store.reader().map_err(StoreStartError::Store)?));
-        let (progress, applied) = Progress::new(Applier::new(options.limits(), notes), origin);
+        let applier = Applier::new(options.limits(), notes);
+        let (progress, applied) = Progress::new(applier, origin, options.stall_timeout);
         let progress = Arc::new(progress);
         let hooks = hooks::<M>(&progress);
         let worker = Worker {
@@ -140,10 +141,21 @@ impl<S: Store> StoredReplica<S> {
             progress,
             readers,
             max_wait: options.max_wait,
+            stall_timeout: options.stall_timeout,
             caught_up: AtomicBool::new(false),
         }));
         replica.spawn_tasks(group, first_voters);
         Ok(replica)
+    }
+
+    async fn warn_of_stalls(&self, group: GroupId) {
+        loop {
+            tokio::time::sleep(self.0.stall_timeout).await;
+            if self.0.progress.is_stalled() {
+                let why = self.0.progress.activity();
+                tracing::warn!(node = %self.id(), %group, why, "the store is stuck, so this member takes no part");
+            }
+        }
     }
 
     fn spawn_tasks(&self, group: GroupId, first_voters: Vec<NodeId>) {
@@ -165,6 +177,7 @@ impl<S: Store> StoredReplica<S> {
                 _ = cut::run(progress, engine, held_back) => {}
                 () = source.run(&channel, questions) => {}
                 () = receiver.run(&first_voters) => {}
+                () = replica.warn_of_stalls(group) => {}
             }
             engine.shutdown().await;
         });

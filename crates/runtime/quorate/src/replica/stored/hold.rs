@@ -1,0 +1,82 @@
+//! Keeping the log for a member that fetches an image. Otherwise a cut would make the image useless, again and again.
+//!
+//! A leader's refusal to take a snapshot while it sends one is not enough. It lapses for a moment at each check of the
+//! quorum, ends before the member has the entries after the marker, and does not bind the next leader. So the member asks
+//! all others for a lease, which only ever delays a cut.
+
+use super::messages::{Channel, Question};
+use super::{Store, StoredReplica};
+use crate::NodeId;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+/// How often a member renews its lease in an election timeout.
+const RENEWALS: u32 = 4;
+
+/// The members for which this one keeps its log, and the ends of their leases.
+#[derive(Default)]
+pub(super) struct Holds(BTreeMap<NodeId, Instant>);
+
+impl Holds {
+    /// Renews the lease of `member`, or ends it.
+    pub(super) fn set(&mut self, member: NodeId, lease: Option<Duration>) {
+        self.0
+            .insert(member, Instant::now() + lease.unwrap_or_default());
+    }
+
+    pub(super) fn any(&self) -> bool {
+        self.0.values().any(|end| *end > Instant::now())
+    }
+}
+
+/// Runs `work` while the other members keep their logs. They do not keep them while this member takes no part.
+pub(super) async fn during<S: Store, T>(
+    replica: &StoredReplica<S>,
+    channel: &Channel,
+    work: impl Future<Output = T>,
+) -> T {
+    let announce = |is_needed| {
+        for peer in channel.transport.stats().into_keys() {
+            channel.ask(peer, 0, Question::Hold(is_needed));
+        }
+    };
+    let mut work = std::pin::pin!(work);
+    loop {
+        announce(replica.0.progress.change(|state| state.takes_part()));
+        tokio::select! {
+            result = &mut work => {
+                announce(false);
+                return result;
+            }
+            () = sleep(replica.log().election_timeout() / RENEWALS) => {}
+        }
+    }
+}
+
+/// Waits until the store has all that is committed now. Returns early if no entries arrive, or another image is needed.
+pub(super) async fn catch_up_from_log<S: Store>(replica: &StoredReplica<S>) {
+    let (log, progress) = (replica.log(), &replica.0.progress);
+    let caught_up = async {
+        let mut before = None;
+        loop {
+            let commit = log.0.engine.look(|machine| machine.commit).await.ok()?;
+            if before.replace(commit) == Some(commit) {
+                return None;
+            }
+            match log.query(()).await {
+                Ok(last) => return progress.reach(last).await.ok(),
+                Err(_) => sleep(log.election_timeout()).await,
+            }
+        }
+    };
+    let needs_image = async {
+        while progress.needed_image().is_none() {
+            progress.needs_image.notified().await;
+        }
+    };
+    tokio::select! {
+        _ = caught_up => {}
+        () = needs_image => {}
+    }
+}
