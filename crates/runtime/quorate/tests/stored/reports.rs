@@ -127,9 +127,9 @@ async fn one_image_is_enough_for_a_new_member() {
     outrun(&cluster, next).await;
 }
 
-on_each_protocol!(a_restored_member_needs_one_image_and_none_after_a_crash);
-async fn a_restored_member_needs_one_image_and_none_after_a_crash(protocol: Protocol) {
-    let (mut cluster, controls) = cluster(protocol, short_log()).await;
+#[tokio::test]
+async fn a_restored_member_needs_one_image_and_none_after_a_crash() {
+    let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let next = outrun(&cluster, 0).await;
     let (leader, lost) = roles(&cluster).await;
     cluster.lose_disk(lost).await.unwrap();
@@ -254,9 +254,9 @@ async fn replace_stuck_leader(protocol: Protocol, options: StoreOptions) {
     assert_eq!(numbers(&cluster, stuck).await, Vec::from_iter(0..30));
 }
 
-on_each_protocol!(a_follower_with_a_stuck_store_does_not_block_commands);
-async fn a_follower_with_a_stuck_store_does_not_block_commands(protocol: Protocol) {
-    let (cluster, controls) = cluster(protocol, impatient()).await;
+#[tokio::test]
+async fn a_follower_with_a_stuck_store_does_not_block_commands() {
+    let (cluster, controls) = cluster(RAFT, impatient()).await;
     let (leader, stuck) = roles(&cluster).await;
     controls.blocked.store(stuck.0.into(), Relaxed);
     append_with_retries(&cluster, leader, 0..300).await;

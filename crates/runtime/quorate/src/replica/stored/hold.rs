@@ -14,6 +14,9 @@ use tokio::time::sleep;
 /// How often a member renews its lease in an election timeout.
 const RENEWALS: u32 = 4;
 
+/// More is committed while a member catches up, so it does so several times. Each round is shorter than the one before.
+const CATCH_UP_ROUNDS: u32 = 3;
+
 /// The members for which this one keeps its log, and the ends of their leases.
 #[derive(Default)]
 pub(super) struct Holds(BTreeMap<NodeId, Instant>);
@@ -54,21 +57,25 @@ pub(super) async fn during<S: Store, T>(
     }
 }
 
-/// Waits until the store has all that is committed now. Returns early if no entries arrive, or another image is needed.
+/// Waits until the store is close to the leader's commit index. Returns early if no entries arrive, or another image is needed.
 pub(super) async fn catch_up_from_log<S: Store>(replica: &StoredReplica<S>) {
     let (log, progress) = (replica.log(), &replica.0.progress);
     let caught_up = async {
-        let mut before = None;
-        loop {
+        let (mut before, mut rounds) = (None, 0);
+        while rounds < CATCH_UP_ROUNDS {
             let commit = log.0.engine.look(|machine| machine.commit).await.ok()?;
             if before.replace(commit) == Some(commit) {
                 return None;
             }
             match log.query(()).await {
-                Ok(last) => return progress.reach(last).await.ok(),
+                Ok(last) => {
+                    progress.reach(last).await.ok()?;
+                    rounds += 1;
+                }
                 Err(_) => sleep(log.election_timeout()).await,
             }
         }
+        Some(())
     };
     let needs_image = async {
         while progress.needed_image().is_none() {
