@@ -294,11 +294,16 @@ async fn a_member_serves_health_and_metrics() {
     cluster.retrying_client().put("a", "1").await.unwrap();
     cluster.caught_up(1, cluster.applied().await).await;
     let get = |path: &str| {
-        let mut response = ureq::get(format!("http://{address}{path}")).call().unwrap();
-        response.body_mut().read_to_string().unwrap()
+        let response = ureq::get(format!("http://{address}{path}")).call();
+        let body = response.and_then(|mut response| response.body_mut().read_to_string());
+        body.unwrap_or_else(|error| error.to_string())
     };
     assert_eq!(get("/healthz"), "alive\n");
-    assert!(get("/readyz").starts_with("ready: member "));
+    // One put shows neither that the other services are ready, nor that both peers are connected.
+    let is_ready = || get("/readyz").starts_with("ready: member ");
+    until("the member is ready", is_ready).await;
+    let is_connected = || get("/metrics").contains("quorate_peer_connected{peer=\"2\"} 1");
+    until("member 2 is connected", is_connected).await;
     let metrics = get("/metrics");
     for line in [
         "# TYPE quorate_raft_term gauge",
