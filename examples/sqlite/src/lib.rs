@@ -61,7 +61,7 @@ impl Store for Database {
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
         let mut transaction = self.connection.transaction()?;
         let notes = batch.run(|_index, statement| {
-            // A refused statement changes nothing, and the others of its batch go on.
+            // A refused statement changes nothing, and the rest of its batch is still applied.
             let savepoint = transaction.savepoint()?;
             let outcome = statement.run(&savepoint)?;
             if let Outcome::Rows(_) = outcome {

@@ -202,7 +202,7 @@ impl Writers {
         writers
     }
 
-    /// Lets the writers go on to `limit` rows, and waits until they have `rows`.
+    /// Lets the writers continue up to `limit` rows, and waits until they have `rows`.
     async fn reach(&mut self, rows: u64, limit: u64) {
         self.limit.store(limit.max(1), Relaxed);
         while self.acknowledged.load(Relaxed) < rows {

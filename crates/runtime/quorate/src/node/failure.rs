@@ -1,4 +1,4 @@
-//! What a node does when its disk fails: it ends the process, or stops and calls the program's hook.
+//! Handling of a failed disk: the node ends the process, or stops and calls the program's hook.
 
 use super::{Inner, Node};
 use parking_lot::Mutex;

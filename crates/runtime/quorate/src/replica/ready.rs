@@ -42,7 +42,7 @@ pub enum NotReady {
         member: NodeId,
         /// The index that the store must reach.
         needed: Index,
-        /// What the member is doing about it.
+        /// The store's current activity, such as the progress of a transfer.
         why: String,
     },
     /// The [store](crate::stored::Store) of this member has failed, for this reason, and the replica has stopped.

@@ -17,7 +17,7 @@ const COMMANDS_MIN: usize = 4;
 #[error("{step}: {problem}. Hint: {hint}")]
 #[non_exhaustive]
 pub struct CheckStoreError {
-    /// What the test was doing.
+    /// The step of the test that failed.
     pub step: String,
     /// The store's error, or the difference from the expected result.
     pub problem: String,

@@ -41,7 +41,7 @@ pub(super) struct State {
     /// The beginning of the present batch or sync. An import is not timed, because it takes longer with every gigabyte.
     busy_since: Option<Instant>,
     stall_timeout: Duration,
-    /// What this member is doing to get its data, for error messages.
+    /// The state of this member's attempt to get its data, for error messages.
     pub(super) transfer: String,
     pub(super) fetched_bytes: u64,
     pub(super) imported_images: u64,

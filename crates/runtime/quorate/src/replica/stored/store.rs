@@ -62,7 +62,7 @@ pub trait Store: Send + Sized + 'static {
     ///
     /// # Errors
     ///
-    /// If the image cannot be written. The replica goes on, and another member is asked for an image.
+    /// If the image cannot be written. The replica keeps running, and another member is asked for an image.
     fn export(reader: &Self::Reader, dir: &Path) -> Result<(), StoreError>;
 
     /// Replaces the state and the notes by the image in `dir`, atomically and durably. The replica holds no reader
