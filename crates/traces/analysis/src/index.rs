@@ -12,6 +12,7 @@
 //! innermost callee.
 
 use std::cmp::Reverse;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_trace::SpanId;
 use quorate_trace::wire::{Span, SpanKind};
@@ -20,6 +21,10 @@ use crate::times;
 
 /// Spans with one id among which a child's parent is looked for. Calls that share an id have two or three.
 const CANDIDATES_MAX: usize = 8;
+
+/// The number of indexes that this process has built. Tests assert how often the collector indexes a trace.
+#[doc(hidden)]
+pub static INDEXES_BUILT: AtomicU64 = AtomicU64::new(0);
 
 /// Finds the spans of one trace by their ids, and the parent of each. Spans are named by their position in
 /// the slice.
@@ -49,6 +54,7 @@ pub enum Parent {
 impl SpanIndex {
     /// Indexes the spans of one trace, which must be fewer than `u32::MAX`.
     pub fn new(spans: &[Span<'_>]) -> Self {
+        INDEXES_BUILT.fetch_add(1, Ordering::Relaxed);
         let numbered = (0..).zip(spans);
         let mut ids: Vec<(u64, u32)> = numbered.map(|(at, s)| (number(s.span_id), at)).collect();
         ids.sort_unstable();

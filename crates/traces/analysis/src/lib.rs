@@ -64,7 +64,7 @@ pub use faults::{Evidence, FAULTS_MAX, Fault, FaultKind, detect};
 pub use graph::Graph;
 pub use graph_report::{Duplicate, GraphReport, LISTED_MAX, MISSING_CHILDREN_MAX, Missing};
 pub use history::{DECAY_AT, History, OPERATIONS_MAX, Unusual};
-pub use index::{Parent, SpanIndex, remove_unfinished_copies};
+pub use index::{INDEXES_BUILT, Parent, SpanIndex, remove_unfinished_copies};
 pub use latency::keep_verdict;
 pub use patterns::Patterns;
 pub use report::{PROBLEMS_PER_KIND_MAX, Problem, ProblemKind, Severity};

@@ -657,3 +657,7 @@ impl Sealers {
         }
     }
 }
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod counts;

@@ -1,6 +1,7 @@
 //! One pass over a message.
 
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -15,6 +16,10 @@ const TOO_LONG: Malformed = Malformed("the message is longer than 4 GiB");
 
 /// Most spans are longer, so that the list of them seldom has to grow.
 const SPAN_BYTES_USUAL: usize = 384;
+
+/// The number of spans that this process has parsed. Tests assert how often the collector parses a span.
+#[doc(hidden)]
+pub static SPANS_PARSED: AtomicU64 = AtomicU64::new(0);
 
 /// A range of the body.
 pub(super) type Range = (u32, u32);
@@ -104,6 +109,7 @@ impl Batch {
             is_repairable,
             ..
         } = scan;
+        SPANS_PARSED.fetch_add(spans.len() as u64, Ordering::Relaxed);
         // It may be kept for as long as a trace is open.
         if spans.capacity() > spans.len() + spans.len() / 4 {
             spans.shrink_to_fit();
