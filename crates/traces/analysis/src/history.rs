@@ -18,7 +18,7 @@ use crate::baseline::{self, Baseline, Periods};
 pub use crate::histogram::DECAY_AT;
 use crate::histogram::{Histogram, bucket};
 use crate::patterns::Unusual as Rule;
-use crate::{SpanIndex, quota, times};
+use crate::{SpanIndex, is_same_namespace, quota, times};
 
 /// Default maximum number of operations in a [`History`]; they take 900 bytes each.
 pub const OPERATIONS_MAX: usize = 8192;
@@ -69,7 +69,7 @@ impl Equivalent<Operation> for Named<'_> {
         self.kind == key.kind
             && *self.name == *key.name
             && *self.service == *key.service
-            && *self.namespace == *key.namespace
+            && is_same_namespace(self.namespace, &key.namespace)
     }
 }
 

@@ -108,6 +108,12 @@ impl SpanIndex {
         found.is_err()
     }
 
+    /// Whether no two spans have the same id. Every span is then kept, and every span without a parent id is a root.
+    #[doc(hidden)]
+    pub fn has_distinct_ids(&self) -> bool {
+        self.copies.is_empty() && self.ids.windows(2).all(|pair| pair[0].0 != pair[1].0)
+    }
+
     /// Spans that share their id with others by mistake, each with the first that has it.
     pub(crate) fn mistakes(&self) -> impl Iterator<Item = (u32, u32)> + '_ {
         let groups = self.ids.chunk_by(|one, other| one.0 == other.0);

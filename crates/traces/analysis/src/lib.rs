@@ -235,3 +235,12 @@ pub fn faults_of(spans: &[Span<'_>], patterns: &Patterns, history: &History) -> 
         faults,
     }
 }
+
+/// Compares two service namespaces, which are usually empty.
+///
+/// `==` would pass their unmapped pointers to `memcmp`, which then takes 170 ns instead of 3 ns on processors with AVX-512.
+#[doc(hidden)]
+#[inline]
+pub fn is_same_namespace(one: &str, other: &str) -> bool {
+    one.len() == other.len() && (one.is_empty() || one == other)
+}

@@ -163,7 +163,8 @@ impl Shared {
             for (stored_at, fragments) in by_age {
                 let own = Arc::clone(self);
                 let stored_at = UNIX_EPOCH.checked_add(Duration::from_secs(stored_at));
-                let merged = blocking(move || own.traces.merge(&fragments, epoch, stored_at));
+                let merged =
+                    blocking(move || own.traces.merge(&fragments.into(), epoch, stored_at));
                 merged.await.map_err(CallError::new)?;
             }
             if filled.is_some() {

@@ -15,7 +15,7 @@ use quorate_ledger::{
     Command, Config, Excerpt, Kind, LedgerId, Ledgers, Message, Output, Position, Record, Report,
     Timer,
 };
-use quorate_trace_store::Fragment;
+use quorate_trace_store::Prepared;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -58,7 +58,7 @@ pub(crate) struct Attachment {
 
 /// The revisions of an entry on its owner, which need not decode them.
 pub(crate) struct OwnRevisions {
-    pub(crate) fragments: Arc<[Fragment]>,
+    pub(crate) prepared: Prepared,
     /// Notified when the owner's store has them.
     pub(crate) stored: oneshot::Sender<()>,
 }

@@ -208,7 +208,7 @@ fn copy_log(dir: &Path, to: &RecordLog, traces: &Traces) -> Result<u64, Box<dyn 
     for location in journal.locations() {
         let entry = location.read(&from)?;
         match location.kind.has_revisions() {
-            true => traces.merge(&decode_fragments(entry)?, LedgerId(0), None)?,
+            true => traces.merge(&decode_fragments(entry)?.into(), LedgerId(0), None)?,
             false => append(entry)?,
         }
     }
@@ -241,11 +241,15 @@ fn copy_store(from: &dyn TraceStore, traces: &Traces) -> Result<(), Box<dyn Erro
                 fragments.extend(copy.fragments);
             }
             if bytes >= 16 * crate::call::PAGE_BYTES {
-                traces.merge(&std::mem::take(&mut fragments), LedgerId(0), stored_at)?;
+                traces.merge(
+                    &std::mem::take(&mut fragments).into(),
+                    LedgerId(0),
+                    stored_at,
+                )?;
                 bytes = 0;
             }
         }
-        traces.merge(&fragments, LedgerId(0), stored_at)?;
+        traces.merge(&fragments.into(), LedgerId(0), stored_at)?;
         next = changes.next;
     }
     Ok(())

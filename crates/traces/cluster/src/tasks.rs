@@ -5,7 +5,7 @@ use crate::engine::{Revisions, TICK, Task};
 use crate::peers::CallError;
 use crate::{Shared, blocking};
 use quorate_ledger::{Command, LedgerId, Position, Report};
-use quorate_trace_store::{Fragment, decode_fragments};
+use quorate_trace_store::{Prepared, decode_fragments};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -69,16 +69,17 @@ async fn store_all(
     mut entries: UnboundedReceiver<(Position, Revisions)>,
 ) {
     while let Some((up_to, revisions)) = entries.recv().await {
-        let (fragments, sealer) = match revisions {
-            Revisions::Own(own) => (own.fragments, Some(own.stored)),
+        let (prepared, sealer) = match revisions {
+            Revisions::Own(own) => (own.prepared, Some(own.stored)),
             Revisions::Received(bytes) => match decode_fragments(bytes) {
                 Ok(fragments) => (fragments.into(), None),
                 // The owner gives the ledger up when this node stores nothing more.
                 Err(error) => return tracing::error!(?ledger, %error, "cannot read an entry"),
             },
         };
+        let prepared = Arc::new(prepared);
         let mut has_warned = false;
-        while let Err(error) = store(shared, ledger, &fragments, sealer.is_some()).await {
+        while let Err(error) = store(shared, ledger, &prepared, sealer.is_some()).await {
             if !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(?ledger, %error, "cannot store sealed traces; trying again");
             }
@@ -93,15 +94,17 @@ async fn store_all(
 async fn store(
     shared: &Arc<Shared>,
     ledger: LedgerId,
-    fragments: &Arc<[Fragment]>,
+    prepared: &Arc<Prepared>,
     is_owner: bool,
 ) -> Result<(), CallError> {
-    shared.pull_earlier_revisions(ledger, fragments).await?;
-    let (shared, fragments) = (Arc::clone(shared), Arc::clone(fragments));
+    shared
+        .pull_earlier_revisions(ledger, prepared.fragments())
+        .await?;
+    let (shared, prepared) = (Arc::clone(shared), Arc::clone(prepared));
     let stored = blocking(move || {
-        let mut put = || shared.traces.merge(&fragments, ledger, None);
+        let mut put = || shared.traces.merge(&prepared, ledger, None);
         match is_owner {
-            true => shared.collector.export(&fragments, &mut put),
+            true => shared.collector.export(prepared.fragments(), &mut put),
             false => put(),
         }
     });

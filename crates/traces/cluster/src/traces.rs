@@ -13,7 +13,9 @@ use parking_lot::Mutex;
 use quorate_ledger::{LedgerId, Slots};
 use quorate_trace::wire::{Batch, Limits, Span, encode};
 use quorate_trace::{SpanKey, TraceId};
-use quorate_trace_store::{Changes, Fragment, Known, StoreError, TraceStore, encode_fragments};
+use quorate_trace_store::{
+    Changes, Fragment, Known, Prepared, StoreError, TraceStore, encode_fragments,
+};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -70,25 +72,26 @@ impl Traces {
         self.conflicts.load(Ordering::Relaxed)
     }
 
-    /// Stores the spans of `fragments` that the store lacks; blocks. They were sealed in ledger `epoch` or earlier.
+    /// Stores the spans of `prepared` that the store lacks; blocks. They were sealed in ledger `epoch` or earlier.
     /// `stored_at` is the time from which the age of copies is counted.
     pub(crate) fn merge(
         &self,
-        fragments: &[Fragment],
+        prepared: &Prepared,
         epoch: LedgerId,
         stored_at: Option<SystemTime>,
     ) -> Result<(), StoreError> {
-        let merged = self.put_missing(fragments, epoch, stored_at);
+        let merged = self.put_missing(prepared, epoch, stored_at);
         self.failures.note(&merged, Instant::now());
         merged
     }
 
     fn put_missing(
         &self,
-        fragments: &[Fragment],
+        prepared: &Prepared,
         epoch: LedgerId,
         stored_at: Option<SystemTime>,
     ) -> Result<(), StoreError> {
+        let fragments = prepared.fragments();
         let mut epochs = self.epochs.lock();
         let mut new = Vec::with_capacity(fragments.len());
         let (mut amended, mut earliest) = (HashMap::new(), self.store.position());
@@ -102,15 +105,17 @@ impl Traces {
             }
         }
         epochs.note(epoch, earliest)?;
-        let is_unchanged = |new: &Cow<'_, Fragment>| matches!(new, Cow::Borrowed(_));
-        let new: Cow<'_, [Fragment]> = match new.len() {
-            0 => return Ok(()),
-            all if all == fragments.len() && new.iter().all(is_unchanged) => fragments.into(),
-            _ => new.into_iter().map(Cow::into_owned).collect(),
+        let is_unchanged =
+            new.len() == fragments.len() && new.iter().all(|it| matches!(it, Cow::Borrowed(_)));
+        let put = |fragments: &[Fragment]| match stored_at {
+            Some(stored_at) => self.store.put_copies(fragments, stored_at),
+            None => self.store.put(fragments),
         };
-        match stored_at {
-            Some(stored_at) => self.store.put_copies(&new, stored_at),
-            None => self.store.put(&new),
+        match is_unchanged {
+            _ if new.is_empty() => Ok(()),
+            true if stored_at.is_none() => self.store.put_prepared(prepared),
+            true => put(fragments),
+            false => put(&Vec::from_iter(new.into_iter().map(Cow::into_owned))),
         }
     }
 
@@ -145,6 +150,9 @@ impl Traces {
             tracing::warn!(%trace, revision, "a revision has other spans than the stored one; keeping both");
         }
         *latest = fragment.revision.max(latest.saturating_add(1));
+        if *latest == fragment.revision && missing.ids.len() == fragment.ids.len() {
+            return Ok(Some(Cow::Borrowed(fragment)));
+        }
         missing.revision = *latest;
         if missing.ids.len() < fragment.ids.len() && !fragment.spans.is_empty() {
             let batch = Batch::scan(fragment.spans.clone(), &Limits::NONE);

@@ -3,7 +3,7 @@
 use crate::engine::{Attachment, Engine, OwnRevisions};
 use bytes::Bytes;
 use quorate_ledger::{Kind, LedgerId, Phase};
-use quorate_trace_store::{Fragment, encode_fragments};
+use quorate_trace_store::{Fragment, Prepared, encode_fragments};
 use std::sync::{Arc, Weak};
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -75,7 +75,14 @@ impl Writer {
     ///
     /// If the ledger is closed first, or is still in the phase [`Phase::Adopting`].
     pub async fn seal(&self, fragments: Arc<[Fragment]>) -> Result<(), Closed> {
-        let stored = self.append_revisions(Kind::Sealed, fragments).await?;
+        self.seal_prepared(Prepared::new(fragments, Vec::new()))
+            .await
+    }
+
+    /// Like [`Writer::seal`], with the results of work that this node's store would otherwise repeat.
+    #[doc(hidden)]
+    pub async fn seal_prepared(&self, prepared: Prepared) -> Result<(), Closed> {
+        let stored = self.append_revisions(Kind::Sealed, prepared).await?;
         stored.await.map_err(|_| Closed)
     }
 
@@ -83,14 +90,14 @@ impl Writer {
     pub(crate) async fn append_revisions(
         &self,
         kind: Kind,
-        fragments: Arc<[Fragment]>,
+        prepared: Prepared,
     ) -> Result<oneshot::Receiver<()>, Closed> {
         let permit = Arc::clone(&self.unstored).acquire_owned().await;
         let (stored, is_stored) = oneshot::channel();
         let attachment = Attachment {
             permit: Some(permit.map_err(|_| Closed)?),
-            bytes: encode_fragments(&fragments),
-            own: Some(OwnRevisions { fragments, stored }),
+            bytes: encode_fragments(prepared.fragments()),
+            own: Some(OwnRevisions { prepared, stored }),
             committed: None,
         };
         self.engine()?.append(self.ledger, kind, attachment)?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_assembly::Arrival;
 use quorate_trace::TraceId;
-use quorate_trace::wire::{Batch, Limits, Span, encode};
+use quorate_trace::wire::{Batch, Span};
 
 use crate::positions::Ticket;
 use crate::requests::{Requests, Share};
@@ -121,7 +121,7 @@ impl Part {
 pub(crate) fn copied_out(parts: &[Part]) -> Option<Arc<Held>> {
     let requests = parts.first()?.held.share.requests();
     let spans: Vec<Span<'_>> = parts.iter().map(|part| part.span()).collect();
-    let batch = Batch::scan(encode(&spans), &Limits::NONE).ok()?;
+    let batch = Batch::gather(&spans);
     let mut tickets: Vec<_> = parts.iter().flat_map(|part| part.held.tickets()).collect();
     tickets.sort_unstable_by_key(Arc::as_ptr);
     tickets.dedup_by_key(|ticket| Arc::as_ptr(ticket));

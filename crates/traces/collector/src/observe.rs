@@ -8,47 +8,63 @@ use quorate_trace::wire::Span;
 use crate::pipeline::Pipeline;
 use crate::telemetry::unix_nanos;
 
-/// Adds the first `new` spans of a trace to the latency history, and returns those that are to be [`count`]ed. The others
-/// were counted with earlier revisions.
-pub(crate) fn learn<'a>(pipeline: &Pipeline, spans: &[Span<'a>], new: usize) -> Vec<Span<'a>> {
-    let mut counted = to_be_counted(spans, new);
+/// The spans of a trace that is being sealed, with the index that all steps of sealing share.
+pub(crate) struct Trace<'a> {
+    /// The new spans, and then those of earlier revisions.
+    pub(crate) spans: Vec<Span<'a>>,
+    pub(crate) index: SpanIndex,
+    /// The number of new spans.
+    new: usize,
+}
+
+impl<'a> Trace<'a> {
+    pub(crate) fn new(spans: Vec<Span<'a>>, new: usize) -> Self {
+        let index = SpanIndex::new(&spans);
+        Trace { spans, index, new }
+    }
+
+    /// The new spans, and those of earlier revisions.
+    pub(crate) fn new_and_earlier(&self) -> (&[Span<'a>], &[Span<'a>]) {
+        self.spans.split_at(self.new)
+    }
+
+    /// The new spans that have ended. One that was exported several times is counted once, or again if it turns
+    /// out to have failed.
+    fn to_be_counted(&self) -> impl Iterator<Item = &Span<'a>> {
+        let is_known = |at: u32, own: &Span<'_>| {
+            let copies = self.index.copies().iter();
+            let mut earlier = copies
+                .filter(|(copy, counted)| *counted == at && *copy as usize >= self.new)
+                .map(|(copy, _)| &self.spans[*copy as usize]);
+            earlier.any(|copy| copy.end > 0 && copy.status == own.status)
+        };
+        (0..)
+            .zip(&self.spans[..self.new])
+            .filter(move |(at, span)| {
+                span.end > 0 && self.index.contains(*at) && !is_known(*at, span)
+            })
+            .map(|(_, span)| span)
+    }
+}
+
+/// Adds the new spans of a trace to the latency history.
+pub(crate) fn learn(pipeline: &Pipeline, trace: &Trace<'_>) {
     let mut history = pipeline.history.write();
     let history = Arc::make_mut(&mut history);
-    for span in &counted {
-        history.observe(span);
-    }
-    // The region of a span counts it, so that the metrics of all regions can be added up.
-    counted.retain(|span| !pipeline.is_foreign(span));
-    counted
+    trace.to_be_counted().for_each(|span| history.observe(span));
 }
 
 /// Counts a revision in the span metrics and the service graph, whether its trace is kept or not. To be called once the
 /// revision is stored, so that a retry does not count twice.
-pub(crate) fn count(pipeline: &Pipeline, spans: &[Span<'_>], new: usize, counted: &[Span<'_>]) {
-    pipeline.span_metrics.observe(counted);
-    let (new, earlier) = spans.split_at(new);
+pub(crate) fn count(pipeline: &Pipeline, trace: &Trace<'_>) {
+    // The region of a span counts it, so that the metrics of all regions can be added up.
+    let mut own = trace
+        .to_be_counted()
+        .filter(|span| !pipeline.is_foreign(span));
+    pipeline.span_metrics.observe_each(&mut own);
     let graph = &pipeline.service_graph;
-    match earlier {
-        [] => graph.observe(new, unix_nanos()),
-        _ => graph.observe_amended(new, earlier, unix_nanos()),
+    match trace.new_and_earlier() {
+        (new, []) => graph.observe_indexed(new, &trace.index, unix_nanos()),
+        (new, earlier) => graph.observe_amended(new, earlier, unix_nanos()),
     }
-}
-
-/// The new spans that have ended. One that was exported several times is counted once, or again if it turns
-/// out to have failed.
-fn to_be_counted<'a>(spans: &[Span<'a>], new: usize) -> Vec<Span<'a>> {
-    let index = SpanIndex::new(spans);
-    let is_known = |at: u32| {
-        let own = &spans[at as usize];
-        let copies = index.copies().iter();
-        let mut earlier = copies
-            .filter(|(copy, counted)| *counted == at && *copy as usize >= new)
-            .map(|(copy, _)| &spans[*copy as usize]);
-        earlier.any(|copy| copy.end > 0 && copy.status == own.status)
-    };
-    (0..)
-        .zip(&spans[..new])
-        .filter(|(at, span)| span.end > 0 && index.contains(*at) && !is_known(*at))
-        .map(|(_, span)| *span)
-        .collect()
 }

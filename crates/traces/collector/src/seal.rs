@@ -17,14 +17,15 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use quorate_analysis::faults_of;
 use quorate_assembly::{Due, Judgement, Millis, Sealing};
 use quorate_cluster::{Closed, Phase, slot_of};
-use quorate_trace::wire::{Batch, Limits, Span, encode_adjusted};
+use quorate_trace::probability::Adjustment;
+use quorate_trace::wire::{Batch, Limits, encode_adjusted};
 use quorate_trace::{SpanKey, TraceId, Verdict};
-use quorate_trace_store::{Decision, Fragment, Known, StoreError, Summary};
+use quorate_trace_store::{Decision, Fragment, Known, Parsed, Prepared, StoreError, Summary};
 
 use crate::held::{Part, copied_out};
 use crate::lane::{Lane, SpanLog};
 use crate::metrics::count;
-use crate::observe;
+use crate::observe::{self, Trace};
 use crate::pipeline::{Pipeline, millis};
 use crate::sample::sample;
 use crate::summary;
@@ -137,9 +138,11 @@ fn seal(pipeline: &Arc<Pipeline>, lane: &Lane, due: Vec<Due<Part>>) -> Result<us
     let mut result = Ok(looked_at);
     let mut to_seal = Vec::with_capacity(looked_at);
     let begun = unix_nanos();
+    let mut ids = Vec::new();
     for due in due {
-        let new = due.spans().iter().map(|span| (span.span, span.parent));
-        match pipeline.store.known(due.trace(), &new.collect::<Vec<_>>()) {
+        ids.clear();
+        ids.extend(due.spans().iter().map(|span| (span.span, span.parent)));
+        match pipeline.store.known(due.trace(), &ids) {
             Ok(known) => to_seal.extend(judge(pipeline, lane, due, known)),
             Err(error) => {
                 lane.assembly.put_back(pipeline.now(), due);
@@ -301,55 +304,54 @@ fn store(
         .map(|one| stored_spans(pipeline, &one.sealing));
     let stored: Vec<Option<Batch>> = stored.collect::<Result<_, _>>()?;
     let mut fragments = Vec::with_capacity(sealings.len());
-    let mut observed = Vec::with_capacity(sealings.len());
+    let mut parsed = Vec::with_capacity(sealings.len());
+    let mut traces = Vec::with_capacity(sealings.len());
     for (to_seal, stored) in sealings.iter().zip(&stored) {
         let new = to_seal.sealing.spans();
         new.iter().for_each(|open| open.payload.prefetch());
         let stored = stored.iter().flat_map(Batch::spans);
-        let all: Vec<Span<'_>> = new
-            .iter()
-            .map(|open| open.payload.span())
-            .chain(stored)
-            .collect();
-        let counted = observe::learn(pipeline, &all, new.len());
-        fragments.push(fragment(pipeline, to_seal, &all)?);
-        observed.push((all, counted));
+        let spans = new.iter().map(|open| open.payload.span()).chain(stored);
+        let trace = Trace::new(spans.collect(), new.len());
+        observe::learn(pipeline, &trace);
+        let (fragment, spans) = fragment(pipeline, to_seal, &trace)?;
+        fragments.push(fragment);
+        parsed.push(spans);
+        traces.push(trace);
     }
     let fragments: Arc<[Fragment]> = fragments.into();
+    let prepared = Prepared::new(Arc::clone(&fragments), parsed);
     let analysed = unix_nanos();
     match &lane.log {
         SpanLog::Local(_) => {
             let offered = pipeline.exports.offer(&fragments);
-            pipeline.store.put(&fragments)?;
+            pipeline.store.put_prepared(&prepared)?;
             offered.stored();
         }
-        SpanLog::Ledger(writer) => pipeline
-            .runtime
-            .block_on(writer.seal(Arc::clone(&fragments)))?,
+        SpanLog::Ledger(writer) => pipeline.runtime.block_on(writer.seal_prepared(prepared))?,
     }
     if let Some(recording) = recording {
         recording.step_until("analyse", begun, analysed);
         recording.step("store", analysed);
     }
-    for ((fragment, to_seal), (all, counted)) in fragments.iter().zip(sealings).zip(observed) {
-        observe::count(pipeline, &all, fragment.ids.len(), &counted);
+    for ((fragment, to_seal), trace) in fragments.iter().zip(sealings).zip(traces) {
+        observe::count(pipeline, &trace);
         tell(pipeline, fragment, to_seal);
     }
     Ok(())
 }
 
-/// The fragment to store for a revision: the new spans, and the analysis of the whole trace. `all` has the new spans,
-/// and then the stored ones. In a large trace only the new spans are analysed, and the findings are added to the
-/// earlier ones.
+/// The fragment to store for a revision: the new spans, and the analysis of the whole trace. In a large trace only the
+/// new spans are analysed, and the findings are added to the earlier ones.
+///
+/// If the fragment has all spans of its trace unchanged, they are also returned in parsed form, for the store's index.
 fn fragment(
     pipeline: &Pipeline,
     to_seal: &ToSeal,
-    all: &[Span<'_>],
-) -> Result<Fragment, StoreError> {
+    trace: &Trace<'_>,
+) -> Result<(Fragment, Option<Parsed>), StoreError> {
     let sealing = &to_seal.sealing;
-    let trace = sealing.trace();
-    let (new, stored) = all.split_at(sealing.spans().len());
-    let found = faults_of(all, &pipeline.patterns, &pipeline.history.read());
+    let (new, stored) = trace.new_and_earlier();
+    let found = faults_of(&trace.spans, &pipeline.patterns, &pipeline.history.read());
     let (decision, adjustment) = sample(pipeline, to_seal.earlier.as_ref(), new, stored)?;
     let completeness = match decision.is_kept() {
         true => summary::completeness(sealing, stored),
@@ -357,9 +359,24 @@ fn fragment(
     };
     let age_ns = pipeline.now().since(sealing.began()) * 1_000_000;
     let received_ns = unix_nanos().saturating_sub(age_ns);
-    let summary = summary::of(all, sealing, &completeness, &found, &decision, received_ns);
-    Ok(Fragment {
-        trace_id: trace,
+    let summary = summary::of(
+        trace,
+        sealing,
+        &completeness,
+        &found,
+        &decision,
+        received_ns,
+    );
+    let (spans, parsed) = if !decision.is_kept() {
+        (Bytes::new(), None)
+    } else if sealing.revision == 1 && adjustment == Adjustment::Unchanged {
+        let batch = Batch::gather(new);
+        (batch.body().clone(), Some(Parsed::new(batch, &trace.index)))
+    } else {
+        (encode_adjusted(new, adjustment), None)
+    };
+    let fragment = Fragment {
+        trace_id: sealing.trace(),
         revision: sealing.revision,
         summary: match &to_seal.large {
             Some(before) => summary::amended(before, summary),
@@ -371,13 +388,10 @@ fn fragment(
             .iter()
             .map(|open| (open.span, open.parent))
             .collect(),
-        spans: if decision.is_kept() {
-            encode_adjusted(new, adjustment)
-        } else {
-            Bytes::new()
-        },
+        spans,
         decision,
-    })
+    };
+    Ok((fragment, parsed))
 }
 
 /// The spans of earlier revisions, unless the trace is new or too large to read.

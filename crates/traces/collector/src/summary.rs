@@ -10,10 +10,11 @@ use quorate_trace::wire::Span;
 use quorate_trace_store::{Decision, ServiceSummary, Summary};
 
 use crate::held::Part;
+use crate::observe::Trace;
 
 /// Of a whole trace. One without any time begins when it was received.
 pub(crate) fn of(
-    spans: &[Span<'_>],
+    trace: &Trace<'_>,
     sealing: &Sealing<Part>,
     completeness: &Completeness,
     found: &Faults,
@@ -23,9 +24,10 @@ pub(crate) fn of(
     Summary {
         revision: sealing.revision,
         decision: decision.clone(),
-        ..Summary::of_open(
+        ..Summary::of_indexed(
             sealing.trace(),
-            spans,
+            &trace.spans,
+            &trace.index,
             completeness.clone(),
             found,
             received_ns,

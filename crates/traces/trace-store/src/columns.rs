@@ -69,7 +69,8 @@ impl Columns {
     /// Converts one trace, for example one that is not stored yet.
     pub fn of_trace(summary: &Summary, spans: &[Span<'_>]) -> Columns {
         let mut builder = ColumnsBuilder::default();
-        builder.add(summary.trace_id, summary, spans, |at| {
+        let index = SpanIndex::new(spans);
+        builder.add(summary.trace_id, summary, spans, Some(&index), |at| {
             spans[at].adjusted_count()
         });
         builder.columns
@@ -99,18 +100,21 @@ pub(crate) struct ColumnsBuilder {
 }
 
 impl ColumnsBuilder {
-    /// Adds a trace. `weight` returns the adjusted count of the span at a position.
+    /// Adds a trace. `index` may be `None` if all spans have different ids. `weight` returns the adjusted count of the
+    /// span at a position.
     pub(crate) fn add(
         &mut self,
         trace_id: TraceId,
         summary: &Summary,
         spans: &[Span<'_>],
+        index: Option<&SpanIndex>,
         weight: impl Fn(usize) -> f64,
     ) {
         let first = self.columns.class.len();
-        let index = SpanIndex::new(spans);
-        for (at, span) in (0..).zip(spans).filter(|(at, _)| index.contains(*at)) {
-            let is_root = span.parent.is_none() && index.parent(spans, at) == Parent::Root;
+        let is_kept = |at: u32| index.is_none_or(|index| index.contains(at));
+        for (at, span) in (0..).zip(spans).filter(|(at, _)| is_kept(*at)) {
+            let is_root = span.parent.is_none()
+                && index.is_none_or(|index| index.parent(spans, at) == Parent::Root);
             let class = self.class(span, is_root, weight(at as usize));
             self.columns.class.push(class);
             self.columns.start_ns.push(times::begin(span));

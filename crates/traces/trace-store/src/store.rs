@@ -9,8 +9,8 @@ use quorate_trace::{SpanId, SpanKey, TraceId};
 use serde::Serialize;
 
 use crate::{
-    Base, Bookmark, Changes, Columns, Found, Fragment, Known, Listed, Next, Query, Reach, Scan,
-    Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceVisitor, plain,
+    Base, Bookmark, Changes, Columns, Found, Fragment, Known, Listed, Next, Prepared, Query, Reach,
+    Scan, Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceVisitor, plain,
 };
 
 /// Keeps sealed traces.
@@ -27,6 +27,12 @@ pub trait TraceStore: Send + Sync + 'static {
     ///
     /// If the disk fails or is full.
     fn put(&self, fragments: &[Fragment]) -> Result<(), StoreError>;
+
+    /// As [`put`](TraceStore::put), with the results of work that the caller has already done.
+    #[doc(hidden)]
+    fn put_prepared(&self, prepared: &Prepared) -> Result<(), StoreError> {
+        self.put(prepared.fragments())
+    }
 
     /// The stored state of a trace, as needed to amend it. Cheap if the trace is not stored.
     ///

@@ -1,7 +1,7 @@
 //! The summary of a trace, from its spans.
 
 use quorate_analysis::{Faults, Parent, SpanIndex, times};
-use quorate_trace::wire::{Span, SpanKind, StatusCode};
+use quorate_trace::wire::{Span, StatusCode};
 use quorate_trace::{Completeness, TraceId};
 
 use crate::{Decision, FaultSummary, ServiceSummary, Summary};
@@ -16,6 +16,19 @@ impl Summary {
         received_ns: u64,
     ) -> Summary {
         let index = SpanIndex::new(spans);
+        Summary::of_indexed(trace_id, spans, &index, completeness, found, received_ns)
+    }
+
+    /// Like [`Summary::of_open`], for a caller that already has the index of the spans.
+    #[doc(hidden)]
+    pub fn of_indexed(
+        trace_id: TraceId,
+        spans: &[Span<'_>],
+        index: &SpanIndex,
+        completeness: Completeness,
+        found: &Faults,
+        received_ns: u64,
+    ) -> Summary {
         let distinct = || (0..).zip(spans).filter(|(at, _)| index.contains(*at));
         let (start_ns, duration_ns) = times::extent(spans).unwrap_or((received_ns, 0));
         let roots = distinct().filter(|(at, _)| index.parent(spans, *at) == Parent::Root);
@@ -63,20 +76,16 @@ fn is_error(span: &Span<'_>) -> bool {
 
 /// Services in the order of their first span, each with its distinct operations.
 fn services<'s>(spans: impl Iterator<Item = &'s Span<'s>>) -> Vec<ServiceSummary> {
-    /// A service, as long as its operations are borrowed.
-    struct Service<'a> {
-        name: &'a str,
-        spans: u32,
-        errors: u32,
-        operations: Vec<(&'a str, SpanKind)>,
-    }
-    let mut services: Vec<Service<'_>> = Vec::new();
+    let mut services: Vec<ServiceSummary> = Vec::new();
     for span in spans {
-        let at = match services.iter().position(|known| known.name == span.service) {
+        let at = match services
+            .iter()
+            .position(|known| known.service == span.service)
+        {
             Some(at) => at,
             None if services.len() < Summary::SERVICES_MAX => {
-                services.push(Service {
-                    name: span.service,
+                services.push(ServiceSummary {
+                    service: span.service.to_owned(),
                     spans: 0,
                     errors: 0,
                     operations: Vec::new(),
@@ -88,22 +97,14 @@ fn services<'s>(spans: impl Iterator<Item = &'s Span<'s>>) -> Vec<ServiceSummary
         let service = &mut services[at];
         service.spans += 1;
         service.errors += u32::from(is_error(span));
-        let operation = (span.name, span.kind);
-        if service.operations.len() < Summary::OPERATIONS_MAX
-            && !service.operations.contains(&operation)
+        let operations = &mut service.operations;
+        if operations.len() < Summary::OPERATIONS_MAX
+            && !operations
+                .iter()
+                .any(|(name, kind)| *kind == span.kind && name == span.name)
         {
-            service.operations.push(operation);
+            operations.push((span.name.to_owned(), span.kind));
         }
     }
-    let owned = |service: Service<'_>| ServiceSummary {
-        service: service.name.to_owned(),
-        spans: service.spans,
-        errors: service.errors,
-        operations: service
-            .operations
-            .into_iter()
-            .map(|(name, kind)| (name.to_owned(), kind))
-            .collect(),
-    };
-    services.into_iter().map(owned).collect()
+    services
 }

@@ -162,22 +162,23 @@ fn work_of_one_node() {
         "the meter misses calls: {counts:?}"
     );
     assert_at_most(&[
-        ("parses per span", counts.parsed_spans / load.spans, 2.0),
+        ("parses per span", counts.parsed_spans / load.spans, 1.0),
         (
             "span indexes per trace",
             counts.span_indexes / load.traces as f64,
-            4.0,
+            1.0,
         ),
-        ("allocations per span", counts.allocations / load.spans, 8.0),
+        // The goal is 3. About half of these are the names and lists that `Summary`, a released type, owns.
+        ("allocations per span", counts.allocations / load.spans, 3.6),
         (
             "comparisons of empty strings per span",
             counts.empty_comparisons / load.spans,
-            3.0,
+            0.0,
         ),
         (
             "copied bytes per received byte",
             counts.copied_bytes / load.bytes,
-            12.0,
+            7.0,
         ),
         (
             "logged bytes per received byte",
@@ -192,7 +193,7 @@ fn work_of_a_sealer_that_is_behind() {
     let Some((counts, load)) = measure(1, Duration::from_secs(2)) else {
         return;
     };
-    assert_at_most(&[("parses per span", counts.parsed_spans / load.spans, 3.0)]);
+    assert_at_most(&[("parses per span", counts.parsed_spans / load.spans, 1.0)]);
 }
 
 #[test]

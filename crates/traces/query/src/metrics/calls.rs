@@ -1,7 +1,7 @@
 //! The calls among the spans of one trace.
 
 use ahash::{AHashMap, AHashSet};
-use quorate_analysis::{Parent, SpanIndex, times};
+use quorate_analysis::{Parent, SpanIndex, is_same_namespace, times};
 use quorate_trace::wire::{Span, SpanKind, StatusCode};
 use quorate_trace::{SpanId, TraceId};
 
@@ -51,8 +51,7 @@ impl Outcome {
 }
 
 /// All calls of a trace.
-pub(super) fn calls<'a>(spans: &[Span<'a>]) -> Vec<Call<'a>> {
-    let index = SpanIndex::new(spans);
+pub(super) fn calls<'a>(spans: &[Span<'a>], index: &SpanIndex) -> Vec<Call<'a>> {
     let counted = || (0..).zip(spans).filter(|(at, _)| index.contains(*at));
     let mut has_children = vec![false; spans.len()];
     let mut receivers = Vec::new();
@@ -87,7 +86,7 @@ pub(super) fn calls<'a>(spans: &[Span<'a>]) -> Vec<Call<'a>> {
         }
     }
     if !receivers.is_empty() {
-        add_deliveries(spans, &index, &receivers, &mut calls);
+        add_deliveries(spans, index, &receivers, &mut calls);
     }
     calls
 }
@@ -149,7 +148,7 @@ pub(super) fn calls_of_amended<'a>(
 ) -> Vec<(Call<'a>, Option<Call<'a>>)> {
     let key = |span: SpanId, call: &Call<'a>| (span, call.link, call.callee.name.clone());
     let mut counted = AHashMap::new();
-    for call in calls(earlier) {
+    for call in calls(earlier, &SpanIndex::new(earlier)) {
         // Repeated attempts may have one id.
         let outcome = call.outcome;
         let known = &mut counted
@@ -161,7 +160,7 @@ pub(super) fn calls_of_amended<'a>(
         known.served = known.served.or(outcome.served);
     }
     let all = [new, earlier].concat();
-    let seen = calls(&all).into_iter().map(|call| {
+    let seen = calls(&all, &SpanIndex::new(&all)).into_iter().map(|call| {
         let (caller, callee) = call.spans;
         let earlier = counted.get(&key(callee, &call));
         let earlier = earlier.or_else(|| counted.get(&key(caller, &call)));
@@ -171,7 +170,8 @@ pub(super) fn calls_of_amended<'a>(
 }
 
 fn is_same_service(one: &Span<'_>, other: &Span<'_>) -> bool {
-    one.service == other.service && one.service_namespace() == other.service_namespace()
+    one.service == other.service
+        && is_same_namespace(one.service_namespace(), other.service_namespace())
 }
 
 fn is_client(span: &Span<'_>) -> bool {

@@ -2,7 +2,7 @@
 
 use ahash::{AHashMap, RandomState};
 use parking_lot::Mutex;
-use quorate_analysis::quota;
+use quorate_analysis::{SpanIndex, quota};
 use quorate_trace::wire::{Span, SpanKind};
 use serde::Serialize;
 
@@ -129,7 +129,13 @@ impl ServiceGraph {
 
     /// Counts the calls among the spans of one trace; `now_ns`, since 1970, says in which hour.
     pub fn observe(&self, spans: &[Span<'_>], now_ns: u64) {
-        let calls = calls(spans);
+        self.observe_indexed(spans, &SpanIndex::new(spans), now_ns);
+    }
+
+    /// Like [`ServiceGraph::observe`], for a caller that already has the index of the spans.
+    #[doc(hidden)]
+    pub fn observe_indexed(&self, spans: &[Span<'_>], index: &SpanIndex, now_ns: u64) {
+        let calls = calls(spans, index);
         if !calls.is_empty() || spans.iter().any(is_producer) {
             let mut state = self.state.lock();
             state.note_producers(spans, now_ns / HOUR_NS);

@@ -101,6 +101,12 @@ impl SpanMetrics {
 
     /// Counts these spans.
     pub fn observe(&self, spans: &[Span<'_>]) {
+        self.observe_each(&mut spans.iter());
+    }
+
+    /// Like [`SpanMetrics::observe`], for spans that are not in one slice.
+    #[doc(hidden)]
+    pub fn observe_each(&self, spans: &mut dyn Iterator<Item = &Span<'_>>) {
         let mut state = self.state.lock();
         for span in spans {
             let weight = span.adjusted_count();

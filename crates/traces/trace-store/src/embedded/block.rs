@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::head::Location;
 use super::merge::Earlier;
 use super::reader::Reader;
-use super::row::Row;
+use super::row::{Row, RowToWrite};
 use crate::{Fragment, StoreError, Summary};
 
 /// A chunk is closed when it has this much before compression: enough for the compression to find what
@@ -79,7 +79,7 @@ impl Entry {
             .map_err(|_| StoreError::damaged("an entry of the index cannot be read"))
     }
 
-    fn count(&mut self, row: &Row<'_>, raw_bytes: usize, spans: usize, is_first: bool) {
+    fn count(&mut self, row: &RowToWrite<'_>, raw_bytes: usize, spans: usize, is_first: bool) {
         if is_first {
             self.new_traces += 1;
         } else {
@@ -112,7 +112,7 @@ fn bit(service: impl AsRef<str>) -> u128 {
 /// A block that is being put together.
 pub(crate) struct Builder<'a> {
     entry: Entry,
-    rows: Vec<Row<'a>>,
+    rows: Vec<RowToWrite<'a>>,
     /// The chunk that is being filled.
     chunk: Vec<u8>,
     chunks: Vec<UserValue>,
@@ -182,7 +182,7 @@ impl<'a> Builder<'a> {
         if !self.chunk.is_empty() && self.chunk.len() + length > CHUNK_BYTES {
             self.close_chunk(compressor)?;
         }
-        let row = Row::new(fragment, &earlier.ids);
+        let row = RowToWrite::new(fragment, &earlier.ids);
         self.entry
             .count(&row, spans.len(), fragment.ids.len(), is_first);
         let location = Location {
@@ -194,6 +194,9 @@ impl<'a> Builder<'a> {
             length: length as u32,
         };
         self.rows.push(row);
+        if length > 0 && self.chunk.capacity() == 0 {
+            self.chunk.reserve(CHUNK_BYTES);
+        }
         for spans in &earlier.spans {
             self.chunk.extend_from_slice(spans);
         }

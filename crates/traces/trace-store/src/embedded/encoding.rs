@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use quorate_trace::{SpanId, SpanKey};
 
-use super::row::Row;
+use super::row::{Row, RowToWrite};
 use crate::{Fragment, StoreError};
 
 /// A span, the digest of its content, and its parent; zeros for none.
@@ -26,7 +26,7 @@ pub fn encode_fragments(fragments: &[Fragment]) -> Bytes {
             (*key.id.bytes(), key.content.to_le_bytes(), parent)
         });
         let head = (
-            Row::new(fragment, &[]),
+            RowToWrite::new(fragment, &[]),
             ids.collect::<Vec<Ids>>(),
             fragment.spans.len(),
         );

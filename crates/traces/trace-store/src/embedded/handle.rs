@@ -22,8 +22,8 @@ use super::Tree;
 use super::scan::Visitor;
 use crate::{
     Base, Bookmark, Changes, Columns, Expired, Figures, Found, Fragment, IndexStatus, Known,
-    Listed, Next, Query, Reach, Retention, Scan, Scanned, Scopes, StoreError, Stored, TagKeys,
-    TraceFilter, TraceStore, TraceVisitor,
+    Listed, Next, Prepared, Query, Reach, Retention, Scan, Scanned, Scopes, StoreError, Stored,
+    TagKeys, TraceFilter, TraceStore, TraceVisitor,
 };
 
 /// How long it waits before it tries once more to open the tree.
@@ -135,6 +135,10 @@ impl EmbeddedStore {
 impl TraceStore for EmbeddedStore {
     fn put(&self, fragments: &[Fragment]) -> Result<(), StoreError> {
         self.write(|tree| tree.put(fragments))
+    }
+
+    fn put_prepared(&self, prepared: &Prepared) -> Result<(), StoreError> {
+        self.write(|tree| tree.write_prepared(prepared))
     }
 
     fn put_copies(&self, fragments: &[Fragment], stored_at: SystemTime) -> Result<(), StoreError> {

@@ -17,7 +17,7 @@ use super::merge::Earlier;
 use super::partition::Partition;
 use super::row::verdict_number;
 use super::{BLOCK_FRAGMENTS, Tree, Writer, joined, names, room};
-use crate::{Fragment, StoreError};
+use crate::{Fragment, Parsed, Prepared, StoreError};
 
 impl Tree {
     /// Stores fragments. New traces go into the partition for `stored_at`, or into the latest one.
@@ -26,13 +26,30 @@ impl Tree {
         fragments: &[Fragment],
         stored_at: Option<SystemTime>,
     ) -> Result<(), StoreError> {
+        self.write_with(stored_at, |put| {
+            fragments
+                .iter()
+                .try_for_each(|fragment| put.add(fragment, None))
+        })
+    }
+
+    pub(super) fn write_prepared(&self, prepared: &Prepared) -> Result<(), StoreError> {
+        let mut fragments = prepared.fragments().iter().enumerate();
+        self.write_with(None, |put| {
+            fragments.try_for_each(|(at, fragment)| put.add(fragment, prepared.parsed(at)))
+        })
+    }
+
+    fn write_with<'f>(
+        &self,
+        stored_at: Option<SystemTime>,
+        add: impl FnOnce(&mut Put<'_, 'f>) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         let mut writer = self.writer.lock();
         self.roll(Duration::MAX)?;
         let partition = self.partition_for(&writer, stored_at)?;
         let mut put = Put::new(self, &mut writer, partition);
-        for fragment in fragments {
-            put.add(fragment)?;
-        }
+        add(&mut put)?;
         put.commit()
     }
 }
@@ -71,7 +88,7 @@ impl<'s, 'f> Put<'s, 'f> {
         }
     }
 
-    fn add(&mut self, fragment: &'f Fragment) -> Result<(), StoreError> {
+    fn add(&mut self, fragment: &'f Fragment, parsed: Option<&Parsed>) -> Result<(), StoreError> {
         let trace = fragment.trace_id;
         let (known, is_stored) = match self.heads.get(&trace) {
             Some(head) => (Some(head.clone()), false),
@@ -97,13 +114,15 @@ impl<'s, 'f> Put<'s, 'f> {
             let (block, compressor) = self.block(Arc::clone(&partition))?;
             let location = block.add(fragment, &earlier, is_first, compressor)?;
             head.revisions.push(location);
-            self.index(&partition, &head, location, fragment, earlier.spans);
+            let parsed = parsed.filter(|_| is_first);
+            self.index(&partition, &head, location, fragment, earlier.spans, parsed);
             self.heads.insert(trace, head);
         }
         Ok(())
     }
 
     /// Adds a revision to the partition's unfinished segment. `merged` are the earlier spans that were rewritten with it.
+    /// `parsed` must have all spans of the trace.
     fn index(
         &mut self,
         partition: &Partition,
@@ -111,19 +130,27 @@ impl<'s, 'f> Put<'s, 'f> {
         location: Location,
         fragment: &Fragment,
         mut merged: Vec<Bytes>,
+        parsed: Option<&Parsed>,
     ) {
         let is_kept = fragment.decision.is_kept();
         if is_kept {
-            merged.push(fragment.spans.clone());
-            self.spans
-                .insert((location.block, location.row), joined(merged));
+            let spans = if merged.is_empty() {
+                fragment.spans.clone()
+            } else {
+                merged.push(fragment.spans.clone());
+                joined(merged)
+            };
+            self.spans.insert((location.block, location.row), spans);
         }
         let read = |one: &Location| match self.spans.get(&(one.block, one.row)) {
             Some(spans) => Some(spans.clone()),
             // A trace whose earlier spans are unreadable is stored without an index entry. Scans report the damage.
             None => self.store.spans(partition, &[*one], usize::MAX).ok(),
         };
-        let all = || head.revisions.iter().map(read).collect::<Option<_>>();
+        let all = || match head.revisions.as_slice() {
+            [only] => read(only),
+            several => several.iter().map(read).collect::<Option<_>>().map(joined),
+        };
         let spans = (is_kept && is_indexable(head)).then(all).flatten();
         let segment = self.segments.entry(partition.number);
         let segment = segment.or_insert_with(|| SegmentBuilder::new(location.block));
@@ -136,7 +163,8 @@ impl<'s, 'f> Put<'s, 'f> {
                 ..Outcome::of(&fragment.summary)
             },
             is_kept,
-            spans: spans.map(joined),
+            spans,
+            parsed,
         });
     }
 

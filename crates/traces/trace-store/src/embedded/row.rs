@@ -3,13 +3,13 @@
 use quorate_analysis::Severity;
 use quorate_trace::wire::SpanKind;
 use quorate_trace::{Completeness, SpanId, SpanKey, TraceId, Verdict};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{Decision, FaultSummary, Fragment, ServiceSummary, StoreError, Summary};
 
 /// A fragment without its spans.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Row<'a> {
+pub(crate) struct Row<'a, S = Vec<Service<'a>>> {
     pub(crate) trace: [u8; 16],
     pub(crate) revision: u32,
     root_service: &'a str,
@@ -18,8 +18,7 @@ pub(crate) struct Row<'a> {
     duration_ns: u64,
     spans: u32,
     errors: u32,
-    #[serde(borrow)]
-    services: Vec<Service<'a>>,
+    services: S,
     verdict: u8,
     counted: u32,
     roots: u32,
@@ -34,8 +33,33 @@ pub(crate) struct Row<'a> {
     ids: Vec<Ids>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct Service<'a> {
+/// A row that is to be written. Its services are encoded straight from the summary.
+pub(crate) type RowToWrite<'a> = Row<'a, Services<'a>>;
+
+/// Has the encoding of a `Vec<Service>`.
+pub(crate) struct Services<'a>(&'a [ServiceSummary]);
+
+/// Has the encoding of [`Service::operations`].
+struct Operations<'a>(&'a [(String, SpanKind)]);
+
+impl Serialize for Services<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let services = self.0.iter();
+        serializer.collect_seq(
+            services.map(|it| (&it.service, it.spans, it.errors, Operations(&it.operations))),
+        )
+    }
+}
+
+impl Serialize for Operations<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let operations = self.0.iter().take(Summary::OPERATIONS_MAX);
+        serializer.collect_seq(operations.map(|(name, kind)| (name, *kind as u8)))
+    }
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Service<'a> {
     service: &'a str,
     spans: u32,
     errors: u32,
@@ -55,15 +79,15 @@ struct Fault<'a> {
 /// A span, the digest of what it said, and its parent; zeros for none.
 type Ids = ([u8; 8], u64, [u8; 8]);
 
-impl<'a> Row<'a> {
+impl<'a> RowToWrite<'a> {
     /// Of a fragment, with the spans of `earlier` ones that were dropped as well.
-    pub(crate) fn new(fragment: &'a Fragment, earlier: &[(SpanKey, Option<SpanId>)]) -> Row<'a> {
+    pub(crate) fn new(fragment: &'a Fragment, earlier: &[(SpanKey, Option<SpanId>)]) -> Self {
         let summary = &fragment.summary;
         let completeness = &fragment.completeness;
         let kept = fragment.decision.is_kept();
         // Of a dropped trace nobody asks for more than the verdict.
         let wanted = |max: usize| if kept { max } else { 0 };
-        let services = summary.services.iter();
+        let services = summary.services.len().min(wanted(Summary::SERVICES_MAX));
         let faults = summary.faults.iter();
         Row {
             trace: *fragment.trace_id.bytes(),
@@ -74,10 +98,7 @@ impl<'a> Row<'a> {
             duration_ns: summary.duration_ns,
             spans: summary.spans,
             errors: summary.errors,
-            services: services
-                .take(wanted(Summary::SERVICES_MAX))
-                .map(Service::new)
-                .collect(),
+            services: Services(&summary.services[..services]),
             verdict: verdict_number(completeness.verdict),
             counted: completeness.spans,
             roots: completeness.roots,
@@ -98,6 +119,15 @@ impl<'a> Row<'a> {
         }
     }
 
+    pub(crate) fn services(&self) -> impl Iterator<Item = &'a str> {
+        self.services
+            .0
+            .iter()
+            .map(|service| service.service.as_str())
+    }
+}
+
+impl<S> Row<'_, S> {
     /// Spans and parents of a fragment that was dropped.
     pub(crate) fn dropped_ids(&self) -> impl Iterator<Item = (SpanKey, Option<SpanId>)> + '_ {
         let ids = self.ids.iter();
@@ -129,10 +159,6 @@ impl<'a> Row<'a> {
         self.errors
     }
 
-    pub(crate) fn services(&self) -> impl Iterator<Item = &'a str> + '_ {
-        self.services.iter().map(|service| service.service)
-    }
-
     /// The number of its worst fault's severity, from 1; 0 without faults.
     pub(crate) fn severity(&self) -> u8 {
         let severities = self.faults.iter().map(|fault| fault.severity);
@@ -142,7 +168,9 @@ impl<'a> Row<'a> {
     pub(crate) fn trace_id(&self) -> Result<TraceId, StoreError> {
         TraceId::new(self.trace).ok_or_else(damaged)
     }
+}
 
+impl Row<'_> {
     pub(crate) fn summary(&self) -> Result<Summary, StoreError> {
         let trace_id = self.trace_id()?;
         Ok(Summary {
@@ -173,19 +201,7 @@ impl<'a> Row<'a> {
     }
 }
 
-impl<'a> Service<'a> {
-    fn new(summary: &'a ServiceSummary) -> Service<'a> {
-        let operations = summary.operations.iter().take(Summary::OPERATIONS_MAX);
-        Service {
-            service: &summary.service,
-            spans: summary.spans,
-            errors: summary.errors,
-            operations: operations
-                .map(|(name, kind)| (name.as_str(), *kind as u8))
-                .collect(),
-        }
-    }
-
+impl Service<'_> {
     fn summary(&self) -> ServiceSummary {
         let operation =
             |(name, kind): &(&str, u8)| ((*name).to_owned(), SpanKind::from_number((*kind).into()));

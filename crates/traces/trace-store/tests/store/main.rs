@@ -7,6 +7,7 @@ mod equivalence;
 mod expiring;
 mod indexing;
 mod late;
+mod prepared;
 mod random;
 mod searching;
 mod storing;

@@ -4,129 +4,189 @@ use bytes::Bytes;
 
 use super::Span;
 
-/// Spans that share resource and scope.
-struct Scope<'s, 'a> {
-    header: Vec<&'a [u8]>,
-    spans: Vec<&'s Span<'a>>,
-    size: usize,
-}
-
-/// Scopes that share a resource.
-struct Resource<'s, 'a> {
-    header: Vec<&'a [u8]>,
-    scopes: Vec<Scope<'s, 'a>>,
-    size: usize,
-}
-
 /// A `TracesData` message of these spans. Spans whose resource and scope are the same bytes share them;
 /// each span's bytes are as they were received.
 pub fn encode(spans: &[Span<'_>]) -> Bytes {
-    write(&grouped(spans))
+    Layout::new(spans).write(|_, _, _| {})
 }
 
 /// Like [`encode`], and adds `field` to each `ResourceSpans` that has none with its `tag`.
-pub(super) fn encode_with_field<'a>(spans: &[Span<'a>], tag: &[u8], field: &'a [u8]) -> Bytes {
-    let mut resources = grouped(spans);
-    for resource in &mut resources {
-        if !resource.header.iter().any(|other| other.starts_with(tag)) {
-            resource.header.push(field);
-            resource.size += field.len();
-        }
-    }
-    write(&resources)
-}
-
-fn write(resources: &[Resource<'_, '_>]) -> Bytes {
-    let size = resources.iter().map(|group| field_size(group.size)).sum();
-    let mut out = Vec::with_capacity(size);
-    for resource in resources {
-        put_tag(&mut out, 1, resource.size);
-        for header in &resource.header {
-            out.extend_from_slice(header);
-        }
-        for scope in &resource.scopes {
-            put_tag(&mut out, 2, scope.size);
-            for header in &scope.header {
-                out.extend_from_slice(header);
-            }
-            for span in &scope.spans {
-                put_tag(&mut out, 2, span.bytes.len());
-                out.extend_from_slice(span.bytes);
-            }
-        }
-    }
-    debug_assert_eq!(out.len(), size);
-    out.into()
+pub(super) fn encode_with_field<'a>(spans: &[Span<'a>], tag: &'a [u8], field: &'a [u8]) -> Bytes {
+    let mut layout = Layout::new(spans);
+    layout.added = Some((tag, field));
+    layout.write(|_, _, _| {})
 }
 
 /// Size in bytes of the message that [`encode`] makes of these spans.
 pub fn encoded_size(spans: &[Span<'_>]) -> usize {
-    let resources = grouped(spans);
-    resources.iter().map(|group| field_size(group.size)).sum()
+    Layout::new(spans).size()
 }
 
-fn grouped<'s, 'a>(spans: &'s [Span<'a>]) -> Vec<Resource<'s, 'a>> {
-    let mut resources: Vec<Resource<'s, 'a>> = Vec::new();
-    // Neighbours mostly share both, and often are the same slices of one body.
-    let mut latest = (0, 0);
-    for span in spans {
-        let (at_resource, at_scope) = match resources.get(latest.0) {
-            Some(group)
-                if is_header(&group.header, span.body, span.resource)
-                    && is_header(&group.scopes[latest.1].header, span.body, span.scope) =>
-            {
-                latest
+/// The place of a span in the message. A resource or scope is identified by the position of its first span.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    resource: usize,
+    scope: usize,
+    span: usize,
+}
+
+/// The parts of a message that are copied from a span's own message.
+pub(super) enum Part {
+    Resource,
+    Scope,
+    Span,
+}
+
+/// Spans in the order of their message.
+pub(super) struct Layout<'s, 'a> {
+    spans: &'s [Span<'a>],
+    /// Sorted.
+    places: Vec<Place>,
+    /// A tag, and the field for the resources that have none with that tag.
+    added: Option<(&'a [u8], &'a [u8])>,
+}
+
+impl<'s, 'a> Layout<'s, 'a> {
+    pub(super) fn new(spans: &'s [Span<'a>]) -> Self {
+        let mut places = Vec::<Place>::with_capacity(spans.len());
+        let mut scopes = Vec::<Place>::new();
+        for (at, span) in spans.iter().enumerate() {
+            let has_resource = |other: &Place| {
+                are_equal(resource_fields(&spans[other.span]), resource_fields(span))
+            };
+            let has_scope =
+                |other: &Place| are_equal(scope_fields(&spans[other.span]), scope_fields(span));
+            // Neighbours mostly share both.
+            let place = match places.last() {
+                Some(last) if has_resource(last) && has_scope(last) => Place { span: at, ..*last },
+                _ => {
+                    let known = scopes
+                        .iter()
+                        .find(|it| it.span == it.resource && has_resource(it));
+                    let resource = known.map_or(at, |it| it.resource);
+                    let known = scopes
+                        .iter()
+                        .find(|it| it.resource == resource && has_scope(it));
+                    let scope = known.map_or(at, |it| it.scope);
+                    Place {
+                        resource,
+                        scope,
+                        span: at,
+                    }
+                }
+            };
+            if place.scope == at {
+                scopes.push(place);
             }
-            _ => place(&mut resources, span),
-        };
-        latest = (at_resource, at_scope);
-        let scope = &mut resources[at_resource].scopes[at_scope];
-        scope.size += field_size(span.bytes.len());
-        scope.spans.push(span);
+            places.push(place);
+        }
+        places.sort_unstable();
+        Layout {
+            spans,
+            places,
+            added: None,
+        }
     }
-    for resource in &mut resources {
-        let scopes: usize = resource.scopes.iter().map(|s| field_size(s.size)).sum();
-        resource.size += scopes;
+
+    /// Writes the message. `note` is called for each part, with a span that has it and with its offset in the message.
+    pub(super) fn write(&self, mut note: impl FnMut(Part, &Span<'a>, usize)) -> Bytes {
+        let size = self.size();
+        let mut out = Vec::with_capacity(size);
+        for resource in self.resources() {
+            let first = &self.spans[resource[0].span];
+            put_tag(&mut out, 1, self.resource_size(resource));
+            note(Part::Resource, first, out.len());
+            resource_fields(first).for_each(|field| out.extend_from_slice(field));
+            out.extend_from_slice(self.added_field(first));
+            for scope in scopes(resource) {
+                let first = &self.spans[scope[0].span];
+                put_tag(&mut out, 2, self.scope_size(scope));
+                note(Part::Scope, first, out.len());
+                scope_fields(first).for_each(|field| out.extend_from_slice(field));
+                for place in scope {
+                    let span = &self.spans[place.span];
+                    put_tag(&mut out, 2, span.bytes.len());
+                    note(Part::Span, span, out.len());
+                    out.extend_from_slice(span.bytes);
+                }
+            }
+        }
+        debug_assert_eq!(out.len(), size);
+        out.into()
     }
-    resources
+
+    fn resources(&self) -> impl Iterator<Item = &[Place]> {
+        self.places
+            .chunk_by(|one, other| one.resource == other.resource)
+    }
+
+    fn added_field(&self, span: &Span<'a>) -> &'a [u8] {
+        match self.added {
+            Some((tag, field)) if !resource_fields(span).any(|it| it.starts_with(tag)) => field,
+            _ => &[],
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.resources()
+            .map(|it| field_size(self.resource_size(it)))
+            .sum()
+    }
+
+    fn resource_size(&self, resource: &[Place]) -> usize {
+        let first = &self.spans[resource[0].span];
+        let scopes = scopes(resource).map(|it| field_size(self.scope_size(it)));
+        resource_fields(first)
+            .map(<[u8]>::len)
+            .chain(scopes)
+            .sum::<usize>()
+            + self.added_field(first).len()
+    }
+
+    fn scope_size(&self, scope: &[Place]) -> usize {
+        let spans = scope
+            .iter()
+            .map(|it| field_size(self.spans[it.span].bytes.len()));
+        scope_fields(&self.spans[scope[0].span])
+            .map(<[u8]>::len)
+            .chain(spans)
+            .sum()
+    }
 }
 
-fn place<'s, 'a>(resources: &mut Vec<Resource<'s, 'a>>, span: &Span<'a>) -> (usize, usize) {
-    let same = |group: &Resource<'s, 'a>| is_header(&group.header, span.body, span.resource);
-    let at_resource = resources.iter().position(same).unwrap_or_else(|| {
-        let header = header(span.body, span.resource);
-        resources.push(Resource {
-            size: header.iter().map(|part| part.len()).sum(),
-            header,
-            scopes: Vec::new(),
-        });
-        resources.len() - 1
-    });
-    let scopes = &mut resources[at_resource].scopes;
-    let same = |group: &Scope<'s, 'a>| is_header(&group.header, span.body, span.scope);
-    let at_scope = scopes.iter().position(same).unwrap_or_else(|| {
-        let header = header(span.body, span.scope);
-        scopes.push(Scope {
-            size: header.iter().map(|part| part.len()).sum(),
-            header,
-            spans: Vec::new(),
-        });
-        scopes.len() - 1
-    });
-    (at_resource, at_scope)
+fn scopes(resource: &[Place]) -> impl Iterator<Item = &[Place]> {
+    resource.chunk_by(|one, other| one.scope == other.scope)
 }
 
-fn header<'a>(body: &'a [u8], ranges: &[(u32, u32)]) -> Vec<&'a [u8]> {
-    let slice = |(from, to): &(u32, u32)| &body[*from as usize..*to as usize];
-    ranges.iter().map(slice).collect()
+/// The fields of the span's `ResourceSpans`, other than its scopes.
+pub(super) fn resource_fields<'a>(
+    span: &Span<'a>,
+) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+    slices(span.body, span.resource)
 }
 
-fn is_header(header: &[&[u8]], body: &[u8], ranges: &[(u32, u32)]) -> bool {
-    header.len() == ranges.len()
-        && header.iter().zip(ranges).all(|(part, (from, to))| {
-            let other = &body[*from as usize..*to as usize];
-            (part.as_ptr(), part.len()) == (other.as_ptr(), other.len()) || *part == other
-        })
+/// The fields of the span's `ScopeSpans`, other than its spans.
+pub(super) fn scope_fields<'a>(
+    span: &Span<'a>,
+) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+    slices(span.body, span.scope)
+}
+
+fn slices<'a>(body: &'a [u8], ranges: &'a [(u32, u32)]) -> impl ExactSizeIterator<Item = &'a [u8]> {
+    ranges
+        .iter()
+        .map(|(from, to)| &body[*from as usize..*to as usize])
+}
+
+fn are_equal<'a>(
+    one: impl ExactSizeIterator<Item = &'a [u8]>,
+    other: impl ExactSizeIterator<Item = &'a [u8]>,
+) -> bool {
+    // The fields of neighbours often are the same slices of one body.
+    one.len() == other.len()
+        && one
+            .zip(other)
+            .all(|(one, other)| std::ptr::eq(one, other) || one == other)
 }
 
 /// Of a length-delimited field with a number below 16.

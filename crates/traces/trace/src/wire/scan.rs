@@ -1,5 +1,7 @@
 //! One pass over a message.
 
+mod gather;
+
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -41,6 +41,24 @@ pub(crate) fn check(bytes: &[u8]) {
     assert_agree(&rescanned, &again);
     assert_eq!(rescanned.len(), spans.len());
 
+    let gathered = Batch::gather(&spans);
+    assert_eq!(gathered.body(), rescanned.body());
+    assert_agree(&gathered, &again);
+    assert_eq!(
+        wire::encode(&Vec::from_iter(gathered.spans())),
+        rescanned.body()
+    );
+    for (one, other) in gathered.spans().zip(rescanned.spans()) {
+        assert_eq!(
+            (one.service, one.service_namespace()),
+            (other.service, other.service_namespace())
+        );
+        assert_eq!(
+            (one.key(), one.trace_state()),
+            (other.key(), other.trace_state())
+        );
+    }
+
     if let Ok(message) = decoded {
         let refused = batch.refused();
         assert_eq!(refused.utf8, 0, "prost decodes UTF-8 only");

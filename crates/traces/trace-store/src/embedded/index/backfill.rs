@@ -118,6 +118,7 @@ impl Tree {
                 outcome: Outcome::of(&summary),
                 is_kept: row.kept,
                 spans: spans.transpose()?,
+                parsed: None,
             });
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use fjall::{Keyspace, OwnedWriteBatch};
+use quorate_analysis::SpanIndex;
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, StatusCode};
 
@@ -11,7 +12,7 @@ use crate::columns::ColumnsBuilder;
 use crate::embedded::block::Compressor;
 use crate::embedded::head::{Head, Location};
 use crate::plain::parse;
-use crate::{StoreError, Summary};
+use crate::{Parsed, StoreError, Summary};
 
 /// A segment ends with the block that takes it to this many spans or rows. Smaller segments repeat the common values more
 /// often. Larger ones make a scan read more spans for each hit.
@@ -40,6 +41,8 @@ pub(crate) struct SegmentBuilder {
     columns: ColumnsBuilder,
     places: Vec<(Location, Outcome)>,
     notes: Vec<Note>,
+    /// The adjusted counts of the current trace's spans. Kept to reuse the memory.
+    weights: Vec<f64>,
     rows: usize,
     is_urgent: bool,
 }
@@ -57,6 +60,7 @@ impl SegmentBuilder {
             columns: ColumnsBuilder::default(),
             places: Vec::new(),
             notes: Vec::new(),
+            weights: Vec::new(),
             rows: 0,
             is_urgent: false,
         }
@@ -93,9 +97,12 @@ impl SegmentBuilder {
             State::Unindexed
         } else if row.is_kept {
             self.extend_times(summary.start_ns, summary.duration_ns);
-            match row.spans.clone().and_then(parse_unchanged) {
-                Some(batch) => self.index(row, location, &batch),
-                None => State::Unindexed,
+            if let Some(parsed) = row.parsed {
+                self.index(row, location, &parsed.batch, parsed.has_distinct_ids)
+            } else if let Some(batch) = row.spans.clone().and_then(parse_unchanged) {
+                self.index(row, location, &batch, false)
+            } else {
+                State::Unindexed
             }
         } else {
             State::Dropped
@@ -120,9 +127,17 @@ impl SegmentBuilder {
         header.max_end = header.max_end.max(start_ns.saturating_add(duration_ns));
     }
 
-    fn index(&mut self, row: &NewRow<'_>, location: Location, batch: &Batch) -> State {
+    fn index(
+        &mut self,
+        row: &NewRow<'_>,
+        location: Location,
+        batch: &Batch,
+        has_distinct_ids: bool,
+    ) -> State {
         let spans: Vec<_> = batch.spans().collect();
-        let mut weights = Vec::with_capacity(spans.len());
+        let index = (!has_distinct_ids).then(|| SpanIndex::new(&spans));
+        let weights = &mut self.weights;
+        weights.clear();
         let mut previous = None;
         for span in &spans {
             weights.push(match self.filter.add(span, previous) {
@@ -133,7 +148,7 @@ impl SegmentBuilder {
         }
         let (summary, outcome) = (row.summary, row.outcome);
         self.columns
-            .add(row.trace, summary, &spans, |at| weights[at]);
+            .add(row.trace, summary, &spans, index.as_ref(), |at| weights[at]);
         self.places.push((location, outcome));
         let header = &mut self.header;
         header.max_trace_duration = header.max_trace_duration.max(summary.duration_ns);
@@ -185,6 +200,8 @@ pub(crate) struct NewRow<'a> {
     pub(crate) is_kept: bool,
     /// The spans of all revisions, or `None` if they are not to be indexed.
     pub(crate) spans: Option<Bytes>,
+    /// The same spans, if the caller of the put has parsed them.
+    pub(crate) parsed: Option<&'a Parsed>,
 }
 
 /// Parses spans for the index. Scans look for values in the stored bytes, so spans that need a repair are not indexed.
