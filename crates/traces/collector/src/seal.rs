@@ -73,7 +73,10 @@ enum SealError {
 /// Seals what is due in all lanes; returns how many traces were looked at.
 pub(crate) fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
     let lanes = pipeline.assembly.all();
-    give_up_requests(pipeline, &lanes);
+    let begun = pipeline.now();
+    if requests_waste_memory(pipeline) {
+        give_up_requests(pipeline, &lanes, begun, 0);
+    }
     let (memory, all_bytes) = (pipeline.memory_for_spans(), pipeline.assembly.bytes());
     let (mut looked_at, mut is_behind) = (0, false);
     for lane in &lanes {
@@ -102,6 +105,9 @@ pub(crate) fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
     }
     if !is_behind {
         pipeline.note_caught_up();
+        // Only now are the traces of old requests known to wait for spans, and not for a sealer.
+        let stay_ms = 2 * millis(pipeline.config.assembly.quiet);
+        give_up_requests(pipeline, &lanes, begun, stay_ms);
     }
     Ok(looked_at)
 }
@@ -232,18 +238,16 @@ fn judge(pipeline: &Pipeline, lane: &Lane, due: Due<Part>, known: Option<Known>)
     }
 }
 
-/// Copies spans that are still open out of requests that have been in memory for long, or for any time if memory is
-/// short and requests take much more of it than their open spans.
-fn give_up_requests(pipeline: &Pipeline, lanes: &[Arc<Lane>]) {
+/// Whether memory is short, and requests take much more of it than their open spans.
+fn requests_waste_memory(pipeline: &Pipeline) -> bool {
     let limit = pipeline.config.assembly.memory.as_u64();
     let (spans, requests) = (pipeline.assembly.bytes(), pipeline.requests.bytes());
-    let is_urgent = requests > limit / 4 * 3 && requests / 5 * 4 > spans;
-    let stay_ms = match is_urgent {
-        true => 0,
-        // Most traces are stored by then.
-        false => 2 * millis(pipeline.config.assembly.quiet),
-    };
-    let old = pipeline.requests.take_old(pipeline.now(), stay_ms);
+    requests > limit / 4 * 3 && requests / 5 * 4 > spans
+}
+
+/// Copies spans that are still open out of the requests that had been in memory for `stay_ms` at the time `at`.
+fn give_up_requests(pipeline: &Pipeline, lanes: &[Arc<Lane>], at: Millis, stay_ms: u64) {
+    let old = pipeline.requests.take_old(at, stay_ms);
     let traces: HashSet<TraceId> = old.iter().flat_map(|held| held.traces()).collect();
     for trace in traces {
         lanes.iter().for_each(|lane| copy_out(lane, trace));
@@ -257,7 +261,8 @@ fn give_up_requests(pipeline: &Pipeline, lanes: &[Arc<Lane>]) {
 }
 
 fn copy_out(lane: &Lane, trace: TraceId) {
-    let Some(open) = lane.assembly.open(&trace) else {
+    let open = lane.assembly.open(&trace);
+    let Some(open) = open.filter(|open| open.phase != quorate_assembly::Phase::Sealing) else {
         return;
     };
     let parts = open.spans.into_iter().map(|span| span.payload);

@@ -193,7 +193,15 @@ fn work_of_a_sealer_that_is_behind() {
     let Some((counts, load)) = measure(1, Duration::from_secs(2)) else {
         return;
     };
-    assert_at_most(&[("parses per span", counts.parsed_spans / load.spans, 1.0)]);
+    assert_at_most(&[
+        ("parses per span", counts.parsed_spans / load.spans, 1.0),
+        ("allocations per span", counts.allocations / load.spans, 3.6),
+        (
+            "copied bytes per received byte",
+            counts.copied_bytes / load.bytes,
+            7.0,
+        ),
+    ]);
 }
 
 #[test]
