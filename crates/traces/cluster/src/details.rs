@@ -36,6 +36,8 @@ pub(crate) struct Details {
     /// Digests of the settings are comparable only within one release.
     pub(crate) release: String,
     pub(crate) settings: BTreeMap<String, u64>,
+    /// Whether the node reads entries of revisions in the packed form.
+    pub(crate) reads_packed: bool,
 }
 
 /// The latest details of a node. They are kept while it does not answer.
@@ -67,8 +69,21 @@ impl Shared {
             zone: self.options.zone.clone(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             settings: settings.map(digest).collect(),
+            reads_packed: true,
             ..self.inventory.details(self.options.max_age)
         }
+    }
+
+    /// Uses packed entries only while all members of `table` have announced that they read them. Call this before the
+    /// ledger machine learns of a new table, and whenever details arrive.
+    pub(crate) fn choose_entry_form(&self, table: &Table) {
+        let reads_packed = |node: &NodeId| {
+            self.monitor
+                .details(*node)
+                .is_some_and(|it| it.reads_packed)
+        };
+        self.engine
+            .allow_packing(table.members().keys().all(reads_packed));
     }
 
     fn write_error(&self) -> Option<String> {

@@ -257,6 +257,7 @@ impl Shared {
         self.table.send_if_modified(|current| {
             let is_newer = table.view().version > current.view().version;
             if is_newer {
+                self.choose_entry_form(&table);
                 let view = table.view().clone();
                 self.engine.command(quorate_ledger::Command::Observe(view));
                 *current = Arc::new(table);

@@ -46,6 +46,13 @@ impl Cluster {
     }
 }
 
+/// The spans of a request that belong to one ledger.
+enum Part {
+    /// This node owns the ledger, and need not parse the spans again.
+    Own(Batch),
+    For(NodeId, Bytes),
+}
+
 impl Shared {
     /// Sends parts until all are committed. `refusal` is kept at the latest reason for waiting.
     async fn route(&self, batch: &Batch, refusal: &mut Refusal) {
@@ -57,8 +64,13 @@ impl Shared {
             let table = tables.borrow_and_update().clone();
             let sends = table.view().open().filter_map(|(id, ledger)| {
                 let taken = ledger.slots & pending;
-                let part = select(batch, &slots, taken)?;
-                Some(async move { (taken, self.send_part(id, ledger.owner, part).await) })
+                let part = if ledger.owner == self.id {
+                    let spans = spans_in(batch, &slots, taken);
+                    Part::Own((!spans.is_empty()).then(|| Batch::gather(&spans))?)
+                } else {
+                    Part::For(ledger.owner, select(batch, &slots, taken)?)
+                };
+                Some(async move { (taken, self.send_part(id, part).await) })
             });
             let results = join_all(sends).await;
             *refusal = Refusal::Unavailable;
@@ -78,10 +90,11 @@ impl Shared {
         }
     }
 
-    async fn send_part(&self, ledger: LedgerId, owner: NodeId, part: Bytes) -> Result<(), Refusal> {
-        if owner == self.id {
-            return self.accept_part(ledger, part).await;
-        }
+    async fn send_part(&self, ledger: LedgerId, part: Part) -> Result<(), Refusal> {
+        let (owner, part) = match part {
+            Part::Own(batch) => return self.accept_batch(ledger, batch).await,
+            Part::For(owner, part) => (owner, part),
+        };
         let request = Request::Spans(ledger);
         let mut tables = self.table.subscribe();
         tokio::select! {
@@ -95,20 +108,30 @@ impl Shared {
 
     /// Takes spans for a ledger of this node.
     pub(crate) async fn accept_part(&self, ledger: LedgerId, part: Bytes) -> Result<(), Refusal> {
-        let writer = self.engine.writer(ledger).ok_or(Refusal::Unavailable)?;
         // The receiving node has applied the configured limits.
         let batch = Batch::scan(part, &Limits::NONE).map_err(|_| Refusal::Unavailable)?;
+        self.accept_batch(ledger, batch).await
+    }
+
+    async fn accept_batch(&self, ledger: LedgerId, batch: Batch) -> Result<(), Refusal> {
+        let writer = self.engine.writer(ledger).ok_or(Refusal::Unavailable)?;
         self.collector.accept(&writer, batch, Origin::Client).await
     }
 }
 
 /// The spans of `batch` in `wanted` slots as a message; `None` if there are none. `slots` has the slot of each span.
 pub(crate) fn select(batch: &Batch, slots: &[Slot], wanted: Slots) -> Option<Bytes> {
-    let indices = (0..slots.len()).filter(|at| wanted.contains(slots[*at]));
-    let spans: Vec<Span<'_>> = indices.map(|at| batch.span(at)).collect();
+    let spans = spans_in(batch, slots, wanted);
     match spans.len() {
         0 => None,
         all if all == batch.len() && batch.refused().total() == 0 => Some(batch.body().clone()),
         _ => Some(encode(&spans)),
     }
+}
+
+fn spans_in<'b>(batch: &'b Batch, slots: &[Slot], wanted: Slots) -> Vec<Span<'b>> {
+    let indices = || (0..slots.len()).filter(|at| wanted.contains(slots[*at]));
+    let mut spans = Vec::with_capacity(indices().count());
+    spans.extend(indices().map(|at| batch.span(at)));
+    spans
 }

@@ -54,8 +54,8 @@ impl Shared {
             };
             if excerpt.kind.has_revisions() {
                 for entry in entries {
-                    let fragments = decode_fragments(entry).map_err(CallError::new)?;
-                    let appended = writer.append_revisions(Kind::Adopted, fragments.into());
+                    let fragments = decode_fragments(entry.clone()).map_err(CallError::new)?;
+                    let appended = writer.append_revisions(Kind::Adopted, fragments.into(), entry);
                     appended.await.map_err(CallError::new)?;
                 }
             } else if !entries.is_empty() {
@@ -102,7 +102,8 @@ impl Shared {
     }
 }
 
-/// The spans or revisions of an entry that belong to the excerpt's slots.
+/// The spans or revisions of an entry that belong to the excerpt's slots. Revisions are returned in the plain form, which
+/// every release reads.
 fn wanted_part(excerpt: &Excerpt, entry: Bytes) -> Result<Option<Bytes>, CallError> {
     if excerpt.kind.has_revisions() {
         let mut fragments = decode_fragments(entry).map_err(CallError::new)?;

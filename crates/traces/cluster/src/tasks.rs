@@ -5,7 +5,7 @@ use crate::engine::{Revisions, TICK, Task};
 use crate::peers::CallError;
 use crate::{Shared, blocking};
 use quorate_ledger::{Command, LedgerId, Position, Report};
-use quorate_trace_store::{Prepared, decode_fragments};
+use quorate_trace_store::Prepared;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -71,8 +71,8 @@ async fn store_all(
     while let Some((up_to, revisions)) = entries.recv().await {
         let (prepared, sealer) = match revisions {
             Revisions::Own(own) => (own.prepared, Some(own.stored)),
-            Revisions::Received(bytes) => match decode_fragments(bytes) {
-                Ok(fragments) => (fragments.into(), None),
+            Revisions::Received(bytes) => match blocking(move || Prepared::decode(&bytes)).await {
+                Ok(prepared) => (prepared, None),
                 // The owner gives the ledger up when this node stores nothing more.
                 Err(error) => return tracing::error!(?ledger, %error, "cannot read an entry"),
             },

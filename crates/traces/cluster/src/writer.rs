@@ -81,22 +81,31 @@ impl Writer {
 
     /// Like [`Writer::seal`], with the results of work that this node's store would otherwise repeat.
     #[doc(hidden)]
-    pub async fn seal_prepared(&self, prepared: Prepared) -> Result<(), Closed> {
-        let stored = self.append_revisions(Kind::Sealed, prepared).await?;
+    pub async fn seal_prepared(&self, mut prepared: Prepared) -> Result<(), Closed> {
+        // The store repeats a compression that fails here, and reports the error.
+        let packed = self
+            .engine()?
+            .may_pack()
+            .then(|| prepared.pack().ok())
+            .flatten();
+        let entry = packed.unwrap_or_else(|| encode_fragments(prepared.fragments()));
+        let stored = self.append_revisions(Kind::Sealed, prepared, entry).await?;
         stored.await.map_err(|_| Closed)
     }
 
-    /// Appends revisions once the holders have room for them. The receiver is notified when this node has stored them.
+    /// Appends revisions, encoded as `entry`, once the holders have room for them. The receiver is notified when
+    /// this node has stored them.
     pub(crate) async fn append_revisions(
         &self,
         kind: Kind,
         prepared: Prepared,
+        entry: Bytes,
     ) -> Result<oneshot::Receiver<()>, Closed> {
         let permit = Arc::clone(&self.unstored).acquire_owned().await;
         let (stored, is_stored) = oneshot::channel();
         let attachment = Attachment {
             permit: Some(permit.map_err(|_| Closed)?),
-            bytes: encode_fragments(prepared.fragments()),
+            bytes: entry,
             own: Some(OwnRevisions { prepared, stored }),
             committed: None,
         };

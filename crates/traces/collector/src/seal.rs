@@ -180,8 +180,15 @@ fn seal(pipeline: &Arc<Pipeline>, lane: &Lane, due: Vec<Due<Part>>) -> Result<us
 /// Groups traces into portions that are stored together: the smallest first, so that a large one holds up no other, and
 /// each portion small enough to be in memory a few times over.
 fn portions(mut all: Vec<ToSeal>) -> Vec<Vec<ToSeal>> {
-    // Small traces in the order of their arrival: neighbours in memory are read together.
-    all.sort_by_cached_key(|one| (one.bytes() / SMALL_BYTES, one.sealing.began()));
+    // Small traces in the order of their arrival: neighbours in memory are read together. Amendments come after
+    // them, because a cluster compresses them apart from first revisions.
+    all.sort_by_cached_key(|one| {
+        (
+            one.bytes() / SMALL_BYTES,
+            one.sealing.revision > 1,
+            one.sealing.began(),
+        )
+    });
     let mut portions: Vec<Vec<ToSeal>> = Vec::new();
     let mut bytes = PORTION_BYTES;
     for to_seal in all {

@@ -73,6 +73,7 @@ use crate::{
     Query, Retention, Scan, Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceStore,
     TraceVisitor,
 };
+pub(crate) use block::Chunk;
 use block::Compressor;
 pub use encoding::{decode_fragments, encode_fragments};
 pub use handle::EmbeddedStore;

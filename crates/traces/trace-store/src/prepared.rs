@@ -6,6 +6,7 @@ use quorate_analysis::SpanIndex;
 use quorate_trace::wire::Batch;
 
 use crate::Fragment;
+use crate::embedded::Chunk;
 
 /// The spans of a fragment, as its sealer has encoded them.
 #[doc(hidden)]
@@ -33,12 +34,18 @@ pub struct Prepared {
     pub(crate) fragments: Arc<[Fragment]>,
     /// By the position of the fragment. The list may end early.
     parsed: Vec<Option<Parsed>>,
+    /// The spans of all fragments in compressed form, or nothing.
+    pub(crate) chunks: Vec<Chunk>,
 }
 
 impl Prepared {
     /// `parsed` has the spans of each fragment, where they are known.
     pub fn new(fragments: Arc<[Fragment]>, parsed: Vec<Option<Parsed>>) -> Prepared {
-        Prepared { fragments, parsed }
+        Prepared {
+            fragments,
+            parsed,
+            chunks: Vec::new(),
+        }
     }
 
     /// The fragments, in the order in which they are put.

@@ -214,26 +214,23 @@ fn work_of_three_nodes_with_two_copies() {
         "the meter misses calls: {counts:?}"
     );
     assert_at_most(&[
-        ("parses per span", counts.parsed_spans / load.spans, 4.0),
-        (
-            "allocations per span",
-            counts.allocations / load.spans,
-            16.0,
-        ),
+        ("parses per span", counts.parsed_spans / load.spans, 3.0),
+        // The count is 7.8, and the goal 7. The owner and the other holder each build the `Summary` of a trace.
+        ("allocations per span", counts.allocations / load.spans, 8.5),
         (
             "copied bytes per received byte",
             counts.copied_bytes / load.bytes,
-            41.0,
+            20.0,
         ),
         (
             "logged bytes per received byte",
             counts.logged_bytes / load.bytes,
-            4.7,
+            2.8,
         ),
         (
             "bytes between nodes per received byte",
             counts.sent_bytes / load.bytes,
-            3.2,
+            2.2,
         ),
     ]);
 }

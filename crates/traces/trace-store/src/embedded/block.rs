@@ -4,6 +4,8 @@
 //! are smaller than alone and cost less; and a block is a dozen writes into the tree instead of
 //! thousands. A trace is read by decompressing the one chunk that it is in.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use fjall::{Keyspace, OwnedWriteBatch, UserValue};
 use serde::{Deserialize, Serialize};
@@ -16,7 +18,7 @@ use crate::{Fragment, StoreError, Summary};
 
 /// A chunk is closed when it has this much before compression: enough for the compression to find what
 /// repeats, little enough to be decompressed for one trace.
-const CHUNK_BYTES: usize = 128 << 10;
+pub(crate) const CHUNK_BYTES: usize = 128 << 10;
 /// The most bytes in memory at once when a trace is read.
 pub(crate) const FRAGMENT_BYTES_MAX: usize = 1 << 30;
 /// The level at which zstd takes a fifth less time than lz4, and a tenth less space.
@@ -109,6 +111,22 @@ fn bit(service: impl AsRef<str>) -> u128 {
     1 << (hash >> 57)
 }
 
+/// The [kept spans](kept_spans) of consecutive fragments, compressed before they reach a store.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    /// The number of fragments.
+    pub(crate) fragments: usize,
+    pub(crate) compressed: UserValue,
+}
+
+/// The bytes that a store keeps of a fragment's spans.
+pub(crate) fn kept_spans(fragment: &Fragment) -> &[u8] {
+    match fragment.decision.is_kept() {
+        true => &fragment.spans,
+        false => &[],
+    }
+}
+
 /// A block that is being put together.
 pub(crate) struct Builder<'a> {
     entry: Entry,
@@ -169,11 +187,7 @@ impl<'a> Builder<'a> {
         is_first: bool,
         compressor: &mut Compressor,
     ) -> Result<Location, StoreError> {
-        let spans: &[u8] = if fragment.decision.is_kept() {
-            &fragment.spans
-        } else {
-            &[]
-        };
+        let spans = kept_spans(fragment);
         if spans.len() > FRAGMENT_BYTES_MAX {
             let bytes = spans.len();
             return Err(StoreError::TooLarge { bytes });
@@ -182,18 +196,12 @@ impl<'a> Builder<'a> {
         if !self.chunk.is_empty() && self.chunk.len() + length > CHUNK_BYTES {
             self.close_chunk(compressor)?;
         }
-        let row = RowToWrite::new(fragment, &earlier.ids);
-        self.entry
-            .count(&row, spans.len(), fragment.ids.len(), is_first);
-        let location = Location {
-            revision: fragment.revision,
-            block: self.entry.block,
-            row: self.rows.len() as u32,
-            chunk: self.chunks.len() as u32,
-            offset: self.chunk.len() as u32,
-            length: length as u32,
-        };
-        self.rows.push(row);
+        let location = self.add_row(
+            fragment,
+            earlier,
+            is_first,
+            self.chunk.len()..self.chunk.len() + length,
+        );
         if length > 0 && self.chunk.capacity() == 0 {
             self.chunk.reserve(CHUNK_BYTES);
         }
@@ -202,6 +210,55 @@ impl<'a> Builder<'a> {
         }
         self.chunk.extend_from_slice(spans);
         Ok(location)
+    }
+
+    /// Adds the first revisions of some traces with the chunk that has their spans, and returns their locations.
+    pub(crate) fn add_chunk(
+        &mut self,
+        fragments: &'a [Fragment],
+        chunk: &Chunk,
+        compressor: &mut Compressor,
+    ) -> Result<Vec<Location>, StoreError> {
+        if !self.chunk.is_empty() {
+            self.close_chunk(compressor)?;
+        }
+        let mut end = 0;
+        let locations = Vec::from_iter(fragments.iter().map(|fragment| {
+            let start = end;
+            end += kept_spans(fragment).len();
+            self.add_row(fragment, &Earlier::default(), true, start..end)
+        }));
+        if end > 0 {
+            self.entry.stored_bytes += chunk.compressed.len() as u64;
+            self.chunks.push(chunk.compressed.clone());
+        }
+        Ok(locations)
+    }
+
+    /// Adds the row of a fragment whose spans are at `place` in the next chunk.
+    fn add_row(
+        &mut self,
+        fragment: &'a Fragment,
+        earlier: &Earlier,
+        is_first: bool,
+        place: Range<usize>,
+    ) -> Location {
+        let row = RowToWrite::new(fragment, &earlier.ids);
+        self.entry.count(
+            &row,
+            kept_spans(fragment).len(),
+            fragment.ids.len(),
+            is_first,
+        );
+        self.rows.push(row);
+        Location {
+            revision: fragment.revision,
+            block: self.entry.block,
+            row: self.rows.len() as u32 - 1,
+            chunk: self.chunks.len() as u32,
+            offset: place.start as u32,
+            length: place.len() as u32,
+        }
     }
 
     fn close_chunk(&mut self, compressor: &mut Compressor) -> Result<(), StoreError> {

@@ -1,15 +1,16 @@
 //! One write to the store: fragments become blocks, which are committed in one batch.
 
-use ahash::HashMap;
+use ahash::{HashMap, HashSet, HashSetExt};
 use bytes::Bytes;
 use fjall::PersistMode;
 use quorate_trace::TraceId;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use super::block::{Builder, Compressor, Entry};
+use super::block::{Builder, Chunk, Compressor, Entry, FRAGMENT_BYTES_MAX};
 use super::head::{Head, Location};
 use super::index::{NewRow, Outcome, Segment, SegmentBuilder, is_indexable};
 use super::members::Members;
@@ -34,9 +35,17 @@ impl Tree {
     }
 
     pub(super) fn write_prepared(&self, prepared: &Prepared) -> Result<(), StoreError> {
-        let mut fragments = prepared.fragments().iter().enumerate();
         self.write_with(None, |put| {
-            fragments.try_for_each(|(at, fragment)| put.add(fragment, prepared.parsed(at)))
+            let mut next = 0;
+            for chunk in &prepared.chunks {
+                let positions = next..next + chunk.fragments;
+                next = positions.end;
+                match put.are_new(&prepared.fragments[positions.clone()])? {
+                    true => put.add_chunk(prepared, positions, chunk)?,
+                    false => put.add_each(prepared, positions)?,
+                }
+            }
+            put.add_each(prepared, next..prepared.fragments.len())
         })
     }
 
@@ -88,6 +97,70 @@ impl<'s, 'f> Put<'s, 'f> {
         }
     }
 
+    /// Whether each fragment begins a trace of its own, and can be stored.
+    fn are_new(&self, fragments: &[Fragment]) -> Result<bool, StoreError> {
+        let mut traces = HashSet::with_capacity(fragments.len());
+        for Fragment {
+            trace_id, spans, ..
+        } in fragments
+        {
+            if spans.len() > FRAGMENT_BYTES_MAX
+                || !traces.insert(*trace_id)
+                || self.heads.contains_key(trace_id)
+                || self.store.head(*trace_id)?.is_some()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds fragments that [are new](Put::are_new), and stores their chunk as it is.
+    fn add_chunk(
+        &mut self,
+        prepared: &'f Prepared,
+        positions: Range<usize>,
+        chunk: &Chunk,
+    ) -> Result<(), StoreError> {
+        let partition = Arc::clone(&self.current);
+        let (block, compressor) = self.block(Arc::clone(&partition), positions.len())?;
+        let locations =
+            block.add_chunk(&prepared.fragments[positions.clone()], chunk, compressor)?;
+        for (at, location) in positions.zip(locations) {
+            let fragment = &prepared.fragments[at];
+            self.note_names(fragment, &partition);
+            let head = Head {
+                partition: partition.number,
+                revisions: vec![location],
+            };
+            self.index(
+                &partition,
+                &head,
+                location,
+                fragment,
+                Vec::new(),
+                prepared.parsed(at),
+            );
+            self.heads.insert(fragment.trace_id, head);
+        }
+        Ok(())
+    }
+
+    fn add_each(
+        &mut self,
+        prepared: &'f Prepared,
+        mut positions: Range<usize>,
+    ) -> Result<(), StoreError> {
+        positions.try_for_each(|at| self.add(&prepared.fragments[at], prepared.parsed(at)))
+    }
+
+    fn note_names(&mut self, fragment: &Fragment, partition: &Partition) {
+        if fragment.decision.is_kept() {
+            let names = self.store.names.read();
+            names.news(fragment, partition.number, &mut self.names);
+        }
+    }
+
     fn add(&mut self, fragment: &'f Fragment, parsed: Option<&Parsed>) -> Result<(), StoreError> {
         let trace = fragment.trace_id;
         let (known, is_stored) = match self.heads.get(&trace) {
@@ -103,15 +176,12 @@ impl<'s, 'f> Put<'s, 'f> {
         let partition = self.store.partition(head.partition);
         let partition = partition.ok_or_else(|| StoreError::damaged("a partition is missing"))?;
         if !head.has(fragment.revision) {
-            if fragment.decision.is_kept() {
-                let names = self.store.names.read();
-                names.news(fragment, partition.number, &mut self.names);
-            }
+            self.note_names(fragment, &partition);
             let mut earlier = Earlier::default();
             if is_stored && !is_first {
                 earlier = self.amend(&partition, &mut head, fragment)?;
             }
-            let (block, compressor) = self.block(Arc::clone(&partition))?;
+            let (block, compressor) = self.block(Arc::clone(&partition), 1)?;
             let location = block.add(fragment, &earlier, is_first, compressor)?;
             head.revisions.push(location);
             let parsed = parsed.filter(|_| is_first);
@@ -202,16 +272,17 @@ impl<'s, 'f> Put<'s, 'f> {
         self.store.take_merged(partition, head, revision, is_kept)
     }
 
-    /// The block that is open in the partition, and what compresses it.
+    /// A block of the partition with room for so many more fragments, and its compressor.
     fn block(
         &mut self,
         partition: Arc<Partition>,
+        fragments: usize,
     ) -> Result<(&mut Builder<'f>, &mut Compressor), StoreError> {
         let number = partition.number;
         if self
             .open
             .get(&number)
-            .is_some_and(|(_, _, count)| *count >= BLOCK_FRAGMENTS)
+            .is_some_and(|(_, _, count)| count + fragments > BLOCK_FRAGMENTS)
         {
             self.close(number)?;
         }
@@ -224,7 +295,7 @@ impl<'s, 'f> Put<'s, 'f> {
             *next_block += 1;
             (partition, Builder::new(*next_block - 1), 0)
         });
-        *count += 1;
+        *count += fragments;
         Ok((builder, compressor))
     }
 

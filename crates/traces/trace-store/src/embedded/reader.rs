@@ -112,7 +112,7 @@ pub(crate) fn part(chunk: &Bytes, offset: u32, length: u32) -> Result<Bytes, Sto
     Ok(chunk.slice(from..to))
 }
 
-fn decompress(
+pub(crate) fn decompress(
     value: &[u8],
     decompressor: &mut Decompressor<'static>,
 ) -> Result<Vec<u8>, StoreError> {

@@ -4,10 +4,13 @@ use std::path::Path;
 
 use quorate_analysis::SpanIndex;
 use quorate_trace::wire::{Batch, Limits};
-use quorate_trace_store::{EmbeddedStore, Fragment, Parsed, Prepared, TraceStore};
+use quorate_trace_store::{
+    EmbeddedStore, Fragment, Parsed, Prepared, Query, TraceStore, decode_fragments,
+    encode_fragments,
+};
 
 use crate::storing::dropped;
-use crate::support::Trace;
+use crate::support::{Trace, trace_id};
 
 /// Enough spans for a segment of the index. Some traces are dropped, and some have each span twice.
 fn first_revisions(numbers: std::ops::Range<u64>) -> Vec<Fragment> {
@@ -64,4 +67,102 @@ fn parsed_spans_give_the_same_blocks_and_index() {
     for (plain, parsed) in plain.iter().zip(&parsed) {
         assert!(plain == parsed, "{:?}", plain.0);
     }
+}
+
+#[test]
+fn packed_fragments_are_stored_like_plain_ones() {
+    let amendment = |number| {
+        Trace::new(number, 16, 1 + number)
+            .without_first(14)
+            .fragment(2)
+    };
+    let tiny = |number| Trace::new(number, 1, 1 + number).fragment(1);
+    let puts = [
+        first_revisions(0..40),
+        // A chunk with a stored trace, amendments of stored and of new traces, and a trace twice in one chunk.
+        [
+            first_revisions(39..100),
+            vec![amendment(3), amendment(70)],
+            first_revisions(100..102),
+            first_revisions(101..130),
+        ]
+        .concat(),
+        // More fragments than a block takes, chunks without spans, and a trace that is longer than a chunk.
+        (130..430)
+            .map(tiny)
+            .chain((430..1000).map(tiny).map(dropped))
+            .collect(),
+        vec![
+            tiny(1000),
+            Trace::new(1001, 400, 1002).fragment(1),
+            tiny(1002),
+            amendment(131),
+        ],
+    ];
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let open = |at: usize| EmbeddedStore::open(dirs[at].path()).unwrap();
+    let [plain, owner, holder] = [0, 1, 2].map(open);
+    for fragments in puts {
+        let mut prepared = with_parsed_spans(fragments);
+        let packed = prepared.pack().unwrap();
+        let unpacked = encode_fragments(&decode_fragments(packed.clone()).unwrap());
+        assert!(unpacked == encode_fragments(prepared.fragments()));
+        plain.put(prepared.fragments()).unwrap();
+        owner.put_prepared(&prepared).unwrap();
+        holder
+            .put_prepared(&Prepared::decode(&packed).unwrap())
+            .unwrap();
+    }
+    let describe = |store: &EmbeddedStore| {
+        let traces = (0..=1002).map(|number| {
+            let stored = store.get(trace_id(number)).unwrap().unwrap();
+            (
+                stored.summary,
+                stored.spans,
+                store.base(trace_id(number)).unwrap(),
+            )
+        });
+        let query = Query {
+            limit: 1000,
+            ..Query::default()
+        };
+        let figures = store.figures();
+        let counts = [
+            figures.traces,
+            figures.amendments,
+            figures.dropped,
+            figures.spans,
+            figures.raw_bytes,
+        ];
+        (
+            Vec::from_iter(traces),
+            store.search(&query).unwrap().summaries,
+            store.services(),
+            counts,
+        )
+    };
+    let expected = describe(&plain);
+    assert!(describe(&owner) == expected);
+    drop(holder);
+    let holder = open(2);
+    assert!(describe(&holder) == expected);
+    let mut next = Some(Default::default());
+    while let Some(from) = next {
+        next = holder.verify(&from).unwrap();
+    }
+}
+
+#[test]
+fn damaged_or_later_packed_fragments_are_refused() {
+    let packed = Prepared::from(first_revisions(0..3)).pack().unwrap();
+    for length in 18..packed.len() {
+        assert!(
+            Prepared::decode(&packed.slice(..length)).is_err(),
+            "{length}"
+        );
+    }
+    let mut later = packed.to_vec();
+    later[16] += 1;
+    let error = Prepared::decode(&later.into()).unwrap_err();
+    assert!(error.to_string().contains("later release"), "{error}");
 }
