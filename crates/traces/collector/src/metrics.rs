@@ -56,6 +56,7 @@ pub(crate) struct Gauges {
     pub(crate) held_bytes: Gauge,
     pub(crate) store_buffer_bytes: Gauge,
     pub(crate) store_cache_bytes: Gauge,
+    pub(crate) query_cache_bytes: Gauge,
     pub(crate) store_names: Gauge,
     pub(crate) history_operations: Gauge,
     pub(crate) span_metrics_operations: Gauge,
@@ -227,6 +228,11 @@ impl Gauges {
                 "store_cache_bytes",
                 "Memory of the store's read cache",
                 &self.store_cache_bytes,
+            ),
+            (
+                "query_cache_bytes",
+                "Memory of the results that are kept for repeated metrics queries",
+                &self.query_cache_bytes,
             ),
             (
                 "store_names",

@@ -143,6 +143,9 @@ fn memory(pipeline: &Pipeline, store: &quorate_trace_store::Figures) {
     gauges.held_bytes.set(pipeline.requests.bytes() as i64);
     gauges.store_buffer_bytes.set(store.buffered_bytes as i64);
     gauges.store_cache_bytes.set(store.cached_bytes as i64);
+    gauges
+        .query_cache_bytes
+        .set(pipeline.metrics_cache.bytes() as i64);
     gauges.store_names.set(store.names as i64);
     let history = pipeline.history.read().operations();
     gauges.history_operations.set(history as i64);

@@ -14,6 +14,7 @@ use quorate_analysis::{History, Patterns};
 use quorate_assembly::Millis;
 use quorate_cluster::Cluster;
 use quorate_intake::{Refusal, Sink, Transport};
+use quorate_query::engine::MetricsCache;
 use quorate_query::{ServiceGraph, SpanMetrics};
 use quorate_storage::{GroupId, RecordLog};
 use quorate_trace::wire::{Batch, Limits, Span};
@@ -54,6 +55,9 @@ const BEHIND_MS: u64 = 500;
 
 /// Memory that requests may fill even while the sealers are behind: a quiet window of what one sealer can store.
 const BACKLOG_BYTES: u64 = 512 << 20;
+
+/// The cache of metrics queries gets the memory for open traces divided by this, in addition to it.
+const CACHE_SHARE: u64 = 16;
 
 /// The process's stage in its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +101,7 @@ pub(crate) struct Pipeline {
     pub(crate) history: RwLock<Arc<History>>,
     pub(crate) span_metrics: SpanMetrics,
     pub(crate) service_graph: ServiceGraph,
+    pub(crate) metrics_cache: MetricsCache,
     pub(crate) intake: Arc<quorate_intake::Stats>,
     pub(crate) tracer: Tracer,
     pub(crate) started: Instant,
@@ -148,6 +153,9 @@ impl Pipeline {
             history: RwLock::new(Arc::new(parts.history)),
             span_metrics: SpanMetrics::default(),
             service_graph,
+            metrics_cache: MetricsCache::new(
+                (config.assembly.memory.as_u64() / CACHE_SHARE) as usize,
+            ),
             intake: Arc::default(),
             tracer: Tracer::new(config.telemetry.traces_per_minute),
             runtime: Handle::current(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_analysis::{History, Patterns};
 use quorate_assembly::{Millis, Phase};
+use quorate_query::engine::MetricsCache;
 use quorate_query::{Live, OpenTrace, ServiceGraph, Source, SpanMetrics};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Refused, Span, encode};
@@ -87,6 +88,10 @@ impl Answers {
 impl Source for Answers {
     fn store(&self) -> &dyn TraceStore {
         &*self.pipeline.store
+    }
+
+    fn metrics_cache(&self) -> Option<&MetricsCache> {
+        Some(&self.pipeline.metrics_cache)
     }
 
     fn open(&self, trace: TraceId) -> Option<OpenTrace> {

@@ -33,6 +33,7 @@ use quorate_trace::TraceId;
 use quorate_trace_store::{StoreError, TraceFilter};
 use serde::{Deserialize, Serialize};
 
+pub use metrics::MetricsCache;
 pub(crate) use metrics::{Intervals, MetricsRequest, TimeSeries};
 pub(crate) use names::{operations, services};
 pub use partial::Partial;
@@ -94,6 +95,7 @@ pub enum EngineError {
 #[derive(Clone, Copy, Default)]
 pub struct Share<'a> {
     stored: Option<TraceFilter<'a>>,
+    stored_name: Option<&'a [u8]>,
     open: Option<TraceFilter<'a>>,
 }
 
@@ -101,8 +103,21 @@ impl<'a> Share<'a> {
     /// Leaves out the stored traces that the filter rejects.
     #[must_use]
     pub fn stored(self, filter: TraceFilter<'a>) -> Self {
-        let stored = Some(filter);
-        Share { stored, ..self }
+        Share {
+            stored: Some(filter),
+            stored_name: None,
+            ..self
+        }
+    }
+
+    /// Like [`Share::stored`], and lets metrics be cached. Filters with the same name must accept the same traces.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_as(self, name: &'a [u8], filter: TraceFilter<'a>) -> Self {
+        Share {
+            stored_name: Some(name),
+            ..self.stored(filter)
+        }
     }
 
     /// Leaves out the open traces that the filter rejects.

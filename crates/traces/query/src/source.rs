@@ -12,7 +12,7 @@ use quorate_trace_store::TraceStore;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
-use crate::engine::{self, EngineError, Partial, Request, Share};
+use crate::engine::{self, EngineError, MetricsCache, Partial, Request, Share};
 use crate::error::Error;
 use crate::metrics::{SavedServiceGraph, ServiceGraph, SpanMetrics, SpanMetricsSnapshot};
 
@@ -47,6 +47,12 @@ pub trait Source: Send + Sync + 'static {
     /// If there is no result at all. A result that lacks some traces has a [warning](Partial::warn) instead.
     fn evaluate(&self, request: &Request) -> Result<Partial, EngineError> {
         engine::evaluate(self, request, Share::default())
+    }
+
+    /// The cache in which metrics queries keep their results for parts of the store. By default there is none.
+    #[doc(hidden)]
+    fn metrics_cache(&self) -> Option<&MetricsCache> {
+        None
     }
 
     /// The time after which a query returns what it has found so far, as a partial answer. The default is 20 seconds,

@@ -104,6 +104,8 @@ const FLUSH_POLL: Duration = Duration::from_millis(5);
 
 /// The store as it is open. Once a write has failed it takes no more of them.
 struct Tree {
+    /// Differs for each time that this process opens a store.
+    id: u64,
     db: Database,
     heads: Keyspace,
     names_keyspace: Keyspace,
@@ -171,7 +173,9 @@ impl Tree {
         let numbered = partitions
             .into_iter()
             .map(|part| (part.number, Arc::new(part)));
+        static OPENED: AtomicU64 = AtomicU64::new(0);
         Ok(Tree {
+            id: OPENED.fetch_add(1, Ordering::Relaxed),
             heads,
             names_keyspace,
             partitions: RwLock::new(numbered.collect()),

@@ -6,7 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use quorate_trace::TraceId;
 
-use crate::{Condition, StoreError, Summary};
+use crate::{Condition, SegmentReuse, StoreError, Summary};
 
 /// Selects traces by their id. A cluster uses it to assign each trace to one of the nodes that hold a copy.
 pub type TraceFilter<'a> = &'a (dyn Fn(TraceId) -> bool + Sync);
@@ -33,6 +33,9 @@ pub struct Scan<'a> {
     /// The memory for the spans of one trace, in bytes. Of a larger trace only the first spans are read, and the scan
     /// reports [`Partial::Memory`].
     pub max_trace_bytes: usize,
+    /// Skips the segments for which the caller has a result. A store may ignore this.
+    #[doc(hidden)]
+    pub reuse: Option<&'a dyn SegmentReuse>,
 }
 
 impl Default for Scan<'_> {
@@ -44,6 +47,7 @@ impl Default for Scan<'_> {
             filter: None,
             deadline: None,
             max_trace_bytes: 256 << 20,
+            reuse: None,
         }
     }
 }

@@ -148,7 +148,10 @@ fn evaluate(
     let serving = cluster.serving_slots(next);
     let is_stored = |trace| share.stored.contains(slot_of(trace));
     let is_open = |trace| share.open.contains(slot_of(trace));
-    let filters = engine::Share::default().stored(&is_stored).open(&is_open);
+    let name = encode(&share.stored);
+    let filters = engine::Share::default()
+        .stored_as(&name, &is_stored)
+        .open(&is_open);
     let partial: Partial =
         engine::evaluate(&Answers::new(Arc::clone(pipeline)), &request, filters)?;
     Ok(Reply::Evaluated {

@@ -4,18 +4,21 @@
 //! counts, sums and extremes, so they can be merged. The node that was asked then [finishes](finish) the merged tables:
 //! it computes rates, averages and quantiles, and applies the operators that follow.
 
+mod cache;
 mod finish;
 mod observe;
+mod reuse;
 mod table;
 
 use serde::{Deserialize, Serialize};
 
+pub use cache::MetricsCache;
 pub(crate) use finish::TimeSeries;
 pub(super) use table::Table;
 
 use super::partial::Data;
 use super::scan::Node;
-use super::{Answer, EngineError, Kind, ask};
+use super::{Answer, EngineError, Kind, Share, ask};
 use crate::error::Error;
 use crate::parameters::now_ns;
 use crate::source::Source;
@@ -119,11 +122,25 @@ impl MetricsRequest {
         let (metrics, hints) = self.parse()?;
         let aggregations = metrics.aggregations();
         let max_bytes = TABLE_BYTES_MAX / aggregations.len().max(1);
-        let tables = aggregations.into_iter().map(|aggregation| {
-            let (function, exemplars) = (&aggregation.function, self.exemplars(hints));
-            let builder = table::Builder::new(function, self.intervals, exemplars, max_bytes);
-            observe::table(node, aggregation, hints, builder)
-        });
+        let tables = aggregations
+            .into_iter()
+            .enumerate()
+            .map(|(at, aggregation)| {
+                let (function, exemplars) = (&aggregation.function, self.exemplars(hints));
+                let builder = table::Builder::new(function, self.intervals, exemplars, max_bytes);
+                let Share {
+                    stored,
+                    stored_name,
+                    ..
+                } = node.share;
+                let query = (stored.is_none() || stored_name.is_some()).then(|| cache::Query {
+                    traceql: self.traceql.clone(),
+                    aggregation: at,
+                    share: stored_name.map(<[u8]>::to_vec),
+                    has_exemplars: builder.has_exemplars(),
+                });
+                observe::table(node, aggregation, hints, builder, query)
+            });
         tables.collect()
     }
 }

@@ -12,7 +12,7 @@ use quorate_trace_store::{
     Condition, Next, Partial as Limit, Scan, Scanned, StoreError, Summary, TraceStore,
 };
 
-use super::{EngineError, Report, Share};
+use super::{EngineError, MetricsCache, Report, Share};
 use crate::parameters::now_ns;
 use crate::source::{OpenTrace, Source};
 use crate::summary::of_open;
@@ -28,6 +28,7 @@ const TRACE_BYTES_MAX: usize = 64 << 20;
 /// The methods of [`Source`] that the engine uses. A `Source` of unknown size cannot become a trait object itself.
 pub(super) trait Local {
     fn store(&self) -> &dyn TraceStore;
+    fn metrics_cache(&self) -> Option<&MetricsCache>;
     fn open(&self, trace: TraceId) -> Option<OpenTrace>;
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool;
     fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool;
@@ -37,6 +38,10 @@ pub(super) trait Local {
 impl<S: Source + ?Sized> Local for &S {
     fn store(&self) -> &dyn TraceStore {
         S::store(self)
+    }
+
+    fn metrics_cache(&self) -> Option<&MetricsCache> {
+        S::metrics_cache(self)
     }
 
     fn open(&self, trace: TraceId) -> Option<OpenTrace> {

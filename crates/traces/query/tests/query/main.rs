@@ -20,5 +20,6 @@ mod open;
 mod own;
 mod page;
 mod partial;
+mod repeated;
 mod tempo;
 mod traceql;

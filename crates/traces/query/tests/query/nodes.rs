@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::Request;
 use bytes::Bytes;
 use quorate_analysis::{Faults, History, Patterns};
-use quorate_query::engine::{self, EngineError, Partial, Share};
+use quorate_query::engine::{self, EngineError, MetricsCache, Partial, Share};
 use quorate_query::{Limits, Live, OpenTrace, ServiceGraph, Source, SpanMetrics};
 use quorate_trace::wire::{Batch, Span, encode};
 use quorate_trace::{Completeness, TraceId, Verdict};
@@ -23,6 +23,7 @@ pub(crate) struct Node {
     store: EmbeddedStore,
     open: Vec<Batch>,
     pub(crate) time_limit: Duration,
+    pub(crate) cache: Option<MetricsCache>,
     metrics: SpanMetrics,
     graph: ServiceGraph,
     _directory: TempDir,
@@ -62,6 +63,7 @@ impl Node {
             store: EmbeddedStore::open(directory.path()).unwrap(),
             open: Vec::new(),
             time_limit: Duration::from_secs(3_600),
+            cache: Some(MetricsCache::new(16 << 20)),
             metrics: SpanMetrics::default(),
             graph: ServiceGraph::default(),
             _directory: directory,
@@ -121,6 +123,10 @@ impl Source for Node {
         &self.store
     }
 
+    fn metrics_cache(&self) -> Option<&MetricsCache> {
+        self.cache.as_ref()
+    }
+
     fn open(&self, trace: TraceId) -> Option<OpenTrace> {
         let batch = self.open.iter().find(|one| one.span(0).trace_id == trace)?;
         Some(OpenTrace {
@@ -172,9 +178,10 @@ impl Source for Cluster {
             }
             let request = engine::Request::from_bytes(&request.to_bytes())?;
             let is_assigned = |trace| (self.assignment)(trace) == number;
+            let name = number.to_be_bytes();
             // Only sums need shares that do not overlap.
             let share = match request.is_additive() {
-                true => Share::default().stored(&is_assigned),
+                true => Share::default().stored_as(&name, &is_assigned),
                 false => Share::default(),
             };
             let part = engine::evaluate(node, &request, share)?;

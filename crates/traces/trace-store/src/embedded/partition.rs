@@ -6,6 +6,7 @@
 use fjall::config::CompressionPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, OwnedWriteBatch};
 use parking_lot::RwLock;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -37,6 +38,8 @@ pub(crate) struct Partition {
     pub(crate) entries: RwLock<Vec<Entry>>,
     /// The headers of the search index, in the order of their blocks.
     pub(crate) segments: RwLock<Vec<Segment>>,
+    /// For each block whose traces were amended since the store was opened, the block of the latest such amendment.
+    pub(crate) amended_by: RwLock<BTreeMap<u64, u64>>,
 }
 
 impl Partition {
@@ -96,6 +99,7 @@ impl Partition {
             keyspace,
             begun,
             first_position: 0,
+            amended_by: RwLock::default(),
             entries: RwLock::default(),
             segments: RwLock::default(),
         })
@@ -128,6 +132,7 @@ impl Partition {
         Ok(Partition {
             number,
             first_position: position.unwrap_or(0),
+            amended_by: RwLock::default(),
             segments: RwLock::new(Segment::open_all(&keyspace)?),
             keyspace,
             // A crash between creation and the first write leaves none.

@@ -76,6 +76,8 @@ struct Put<'s, 'f> {
     finished_segments: Vec<(Arc<Partition>, Segment)>,
     /// The spans of this put by block and row, which cannot be read from the tree yet.
     spans: HashMap<(u64, u32), Bytes>,
+    /// For each amendment, the block of the row that it supersedes, and its own block.
+    amendments: Vec<(Arc<Partition>, u64, u64)>,
     names: names::News,
     batch: fjall::OwnedWriteBatch,
 }
@@ -92,6 +94,7 @@ impl<'s, 'f> Put<'s, 'f> {
             heads: HashMap::default(),
             open: HashMap::default(),
             finished: Vec::new(),
+            amendments: Vec::new(),
             names: names::News::default(),
             batch: store.db.batch().durability(Some(PersistMode::SyncData)),
         }
@@ -177,6 +180,7 @@ impl<'s, 'f> Put<'s, 'f> {
         let partition = partition.ok_or_else(|| StoreError::damaged("a partition is missing"))?;
         if !head.has(fragment.revision) {
             self.note_names(fragment, &partition);
+            let superseded = head.revisions.last().map(|last| last.block);
             let mut earlier = Earlier::default();
             if is_stored && !is_first {
                 earlier = self.amend(&partition, &mut head, fragment)?;
@@ -184,6 +188,8 @@ impl<'s, 'f> Put<'s, 'f> {
             let (block, compressor) = self.block(Arc::clone(&partition), 1)?;
             let location = block.add(fragment, &earlier, is_first, compressor)?;
             head.revisions.push(location);
+            self.amendments
+                .extend(superseded.map(|block| (Arc::clone(&partition), block, location.block)));
             let parsed = parsed.filter(|_| is_first);
             self.index(&partition, &head, location, fragment, earlier.spans, parsed);
             self.heads.insert(trace, head);
@@ -347,6 +353,10 @@ impl<'s, 'f> Put<'s, 'f> {
         let has_blocks = last.is_some();
         if let Some((partition, entry)) = last {
             self.writer.mark.set(partition.number, entry.block);
+        }
+        // Before the blocks are published: a scan that sees an amendment must also see the new version of its segment.
+        for (partition, superseded, block) in self.amendments {
+            partition.amended_by.write().insert(superseded, block);
         }
         for (partition, entry) in self.finished {
             partition.entries.write().push(entry);

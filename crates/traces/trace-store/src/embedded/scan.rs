@@ -22,8 +22,8 @@ use super::partition::Partition;
 use super::reader::{Part, part};
 use super::{Tree, block};
 use crate::{
-    Candidate, Columns, Next, Partial, Scan, Scanned, Scopes, StoreError, Summary, TraceVisitor,
-    plain,
+    Candidate, Columns, Next, Partial, Scan, Scanned, Scopes, SegmentId, StoreError, Summary,
+    TraceVisitor, WholeSegment, plain,
 };
 use prune::{Plan, Subject};
 use snapshot::{PartitionView, Role, Snapshot};
@@ -253,7 +253,6 @@ impl Walk<'_, '_> {
     ) -> Result<(), StoreError> {
         let (reader, condition) = (&self.tree.reader, &self.scan.condition);
         let partition = Arc::clone(&view.partition);
-        let read = |section| segment.read(section, reader, &partition.keyspace);
         if segment.has_unindexed {
             for note in segment.notes(reader, &partition.keyspace)?.iter().rev() {
                 if note.state == State::Unindexed
@@ -267,6 +266,53 @@ impl Walk<'_, '_> {
         if self.has_ended || !prune::header_may_meet(segment, condition) {
             return Ok(());
         }
+        let Some((reuse, whole)) = self.scan.reuse.zip(self.whole(&partition, segment)) else {
+            return self.indexed_traces(view, segment, columns);
+        };
+        if reuse.skips(&whole) {
+            return Ok(());
+        }
+        let (earlier_limit, unindexed_rows) = (self.scanned.partial.take(), view.unindexed_rows);
+        let result = self.indexed_traces(view, segment, columns);
+        let is_complete = result.is_ok()
+            && self.scanned.partial.is_none()
+            && !self.has_ended
+            && !self.scan.is_overdue();
+        reuse.end(is_complete && self.not_before == 0 && view.unindexed_rows == unindexed_rows);
+        self.scanned.partial = self.scanned.partial.or(earlier_limit);
+        result
+    }
+
+    /// Describes a segment, unless it reaches beyond the time range or has changed since the caller's position.
+    fn whole(&self, partition: &Partition, segment: &Segment) -> Option<WholeSegment> {
+        let position = self.scan.reuse?.position();
+        let amended_by = partition.amended_by.read();
+        let amendments = amended_by.range(segment.first_block..=segment.last_block);
+        let version = amendments
+            .map(|(_, block)| *block)
+            .fold(segment.last_block, u64::max);
+        let is_within =
+            self.scan.start_ns <= segment.min_start && segment.max_end <= self.scan.end_ns;
+        (is_within && version < position).then_some(WholeSegment {
+            id: SegmentId {
+                store: self.tree.id,
+                first_block: segment.first_block,
+            },
+            version,
+            range_ns: segment.min_start..=segment.max_end,
+        })
+    }
+
+    /// Visits the traces in the table of a segment.
+    fn indexed_traces(
+        &mut self,
+        view: &mut PartitionView,
+        segment: &Segment,
+        columns: &mut Columns,
+    ) -> Result<(), StoreError> {
+        let (reader, condition) = (&self.tree.reader, &self.scan.condition);
+        let partition = Arc::clone(&view.partition);
+        let read = |section| segment.read(section, reader, &partition.keyspace);
         let lists_attributes = matches!(self.visitor, Visitor::Keys(_) | Visitor::Values(..));
         let needs_filter = lists_attributes || prune::needs_filter(condition);
         let bytes = needs_filter.then(|| read(Section::Filter)).transpose()?;

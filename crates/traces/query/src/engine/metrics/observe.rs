@@ -2,13 +2,16 @@
 
 use std::collections::HashMap;
 
+use parking_lot::Mutex;
 use quorate_analysis::times;
 use quorate_trace::TraceId;
-use quorate_trace_store::{Columns, Next};
+use quorate_trace_store::{Columns, Next, Scan, SegmentReuse};
 
+use super::cache::Query;
+use super::reuse::{Reading, Reuse};
 use super::table::{Builder, Observation, Table};
 use crate::engine::columns::{ColumnFilter, ColumnRow, is_column, is_of_class};
-use crate::engine::scan::{Node, OpenVisitor};
+use crate::engine::scan::{Node, OpenVisitor, with_trace};
 use crate::engine::{EngineError, pushdown};
 use crate::traceql::{
     Aggregation, Compare, Expr, Field, Function, Hints, Label, Matched, Row, Scope, Trace, Value,
@@ -30,12 +33,14 @@ const COMPARED_FIELDS: [(&str, Field); 9] = [
     ("instrumentation:version", Field::ScopeVersion),
 ];
 
-/// Aggregates the node's spans, from columns if the query reads nothing else.
+/// Aggregates the node's spans, from columns if the query reads nothing else. `query` names the results in the cache, if
+/// they may be cached.
 pub(super) fn table(
     node: &mut Node<'_>,
     aggregation: &Aggregation,
     hints: Hints,
     builder: Builder,
+    query: Option<Query>,
 ) -> Result<Table, EngineError> {
     let intervals = builder.intervals;
     let range = intervals.start_ns.saturating_add(1)..=intervals.end_ns(intervals.count - 1);
@@ -51,23 +56,44 @@ pub(super) fn table(
         builder,
         key: vec![Label::Nil; if is_compare { 3 } else { aggregation.by.len() }],
         compared_values: HashMap::new(),
+        reading: None,
     };
+    let source = node.source;
+    // The scan leaves out the open traces that are visited next. If they are stored meanwhile, that is after this position.
+    let position = source.store().position();
     node.visit_open(&range, &mut observer)?;
     let by = aggregation.by.iter().map(|named| &named.field);
     let has_columns = !is_compare && by.chain(aggregation.function.field()).all(is_column);
     let condition = pushdown::of_spans(&aggregation.spans);
-    match ColumnFilter::new(&aggregation.spans).filter(|_| has_columns) {
-        Some(filter) => node.scan(&range, condition, |store, scan| {
-            store.scan_columns(scan, &mut |columns| {
-                observer.add_columns(&filter, columns);
+    let filter = ColumnFilter::new(&aggregation.spans).filter(|_| has_columns);
+    let observer = Mutex::new(observer);
+    // The values that `compare` counts in one segment depend on those in the others.
+    let cache = source.metrics_cache().filter(|_| !is_compare);
+    let reuse = cache.zip(query).map(|(cache, query)| Reuse {
+        observer: &observer,
+        cache,
+        query,
+        position,
+    });
+    node.scan(&range, condition, |store, scan| {
+        let mut scan: Scan<'_> = scan.clone();
+        scan.reuse = reuse.as_ref().map(|it| it as &dyn SegmentReuse);
+        match &filter {
+            Some(filter) => store.scan_columns(&scan, &mut |columns| {
+                observer.lock().add_columns(filter, columns);
                 Next::Continue
-            })
-        })?,
-        None => node.visit_stored(&range, condition, &mut |id, trace| {
-            observer.add(id, trace);
-            Next::Continue
-        })?,
-    }
+            }),
+            None => store.scan_traces(&scan, &mut |candidate| {
+                let (spans, summary) = (candidate.spans()?, candidate.summary());
+                with_trace(spans, summary, &scan, |trace| {
+                    observer.lock().add(summary.trace_id, trace)
+                })?;
+                Ok(Next::Continue)
+            }),
+        }
+    })?;
+    drop(reuse);
+    let observer = observer.into_inner();
     if observer.builder.is_full {
         node.report.warn(
             "The memory limit was reached, so some series are missing or too low. Group by fewer values, or choose a longer step.",
@@ -83,12 +109,13 @@ pub(super) fn table(
     Ok(observer.builder.build())
 }
 
-struct Observer<'a> {
+pub(super) struct Observer<'a> {
     aggregation: &'a Aggregation,
     /// The filters that choose among a span's events and links.
     filters: &'a [&'a Expr],
     extrapolate: bool,
-    builder: Builder,
+    pub(super) builder: Builder,
+    pub(super) reading: Option<Reading>,
     /// The key of the current span's group. For `compare` it is whether the span is selected, the name of an attribute,
     /// and its value.
     key: Vec<Label>,
@@ -107,6 +134,16 @@ enum Class {
 }
 
 impl Observer<'_> {
+    /// Gives up the table of the current segment if a span begins outside the segment's time range. A span that ends
+    /// before it begins can do so.
+    fn check_segment_range(&mut self, mut starts_ns: impl Iterator<Item = u64>) {
+        if let Some(Reading { segment, .. }) = &self.reading
+            && starts_ns.any(|start_ns| start_ns > 0 && !segment.range_ns.contains(&start_ns))
+        {
+            self.end_segment(|_, _, _| {});
+        }
+    }
+
     fn group<'r>(&mut self, row: &impl Row<'r>) -> Option<usize> {
         for (label, named) in self.key.iter_mut().zip(&self.aggregation.by) {
             label.assign(&row.first(&named.field));
@@ -124,6 +161,7 @@ impl Observer<'_> {
 
     /// This is the hot loop of metrics. Strings are compared and hashed once for each class, not for each span.
     fn add_columns(&mut self, filter: &ColumnFilter<'_>, columns: &Columns) {
+        self.check_segment_range(columns.start_ns.iter().copied());
         let Aggregation { function, by, .. } = self.aggregation;
         let is_grouped_by_class = by.iter().all(|named| is_of_class(&named.field));
         let field = function.field();
@@ -261,6 +299,7 @@ impl OpenVisitor for Observer<'_> {
     }
 
     fn add(&mut self, id: TraceId, trace: &Trace<'_>) {
+        self.check_segment_range(trace.spans.iter().map(times::begin));
         let (aggregation, filters) = (self.aggregation, self.filters);
         for at in aggregation.spans.matching(trace) {
             let row = trace.row(at);

@@ -140,6 +140,7 @@ pub(super) struct Builder {
     exemplar_of: Vec<u32>,
     positions: HashMap<Vec<Label>, usize, ahash::RandomState>,
     groups: Vec<Group>,
+    bytes_max: usize,
     bytes_left: usize,
     /// The memory that the quantiles of one group will need. Other results are no larger than their lanes.
     quantile_bytes: usize,
@@ -171,12 +172,55 @@ impl Builder {
             exemplar_of: exemplar_of.collect(),
             positions: HashMap::default(),
             groups: Vec::new(),
+            bytes_max: max_bytes,
             bytes_left: max_bytes,
             quantile_bytes: match function {
                 Function::Quantiles(_, all) => all.len() * intervals.count * size_of::<f64>(),
                 _ => 0,
             },
             is_full: false,
+        }
+    }
+
+    /// An empty builder for `count` of these intervals, of which the first begins at `start_ns`. If exemplars are wanted,
+    /// it keeps one for each interval.
+    pub(super) fn part(&self, start_ns: u64, count: usize) -> Builder {
+        Builder {
+            fold: self.fold,
+            intervals: Intervals {
+                start_ns,
+                count,
+                ..self.intervals
+            },
+            exemplar_of: (0..count as u32).filter(|_| self.has_exemplars()).collect(),
+            positions: HashMap::default(),
+            groups: Vec::new(),
+            bytes_max: self.bytes_max,
+            bytes_left: self.bytes_max,
+            quantile_bytes: 0,
+            is_full: false,
+        }
+    }
+
+    pub(super) fn has_exemplars(&self) -> bool {
+        !self.exemplar_of.is_empty()
+    }
+
+    /// Adds the table of a [part](Builder::part) that begins with the interval `first`.
+    pub(super) fn add_table(&mut self, part: &Table, first: usize) {
+        for (key, more) in &part.groups {
+            let Some(group) = self.group(key) else {
+                continue;
+            };
+            for (lane, cells) in more.lanes.iter().enumerate() {
+                for (interval, value) in (first..).zip(cells) {
+                    self.update(group, lane, interval, *value);
+                }
+            }
+            for (interval, span) in (first..).zip(&more.exemplars) {
+                span.iter()
+                    .for_each(|span| self.offer_exemplar(group, interval, span));
+            }
         }
     }
 
@@ -220,6 +264,11 @@ impl Builder {
                 self.update(group, 1, interval, weight * span.value);
             }
         }
+        self.offer_exemplar(group, interval, span);
+    }
+
+    #[inline]
+    fn offer_exemplar(&mut self, group: usize, interval: usize, span: &Observation) {
         if let Some(part) = self.exemplar_of.get(interval) {
             let kept = &mut self.groups[group].exemplars[*part as usize];
             if span.is_better_than(kept) {

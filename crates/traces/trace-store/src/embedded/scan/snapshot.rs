@@ -38,6 +38,8 @@ pub(super) struct PartitionView {
     amending_blocks: Vec<u64>,
     /// The last row of each amended trace. Loaded on demand, and freed after the partition's last unit.
     amended: Option<HashMap<TraceId, LastRow>>,
+    /// The rows met so far whose trace is not indexed. Their roles depend on the order of the scan.
+    pub(super) unindexed_rows: u64,
     units_left: usize,
 }
 
@@ -116,6 +118,7 @@ impl PartitionView {
             segments,
             amending_blocks,
             amended: None,
+            unindexed_rows: 0,
             units_left: units.len() - before,
         }
     }
@@ -134,6 +137,7 @@ impl PartitionView {
         let Some(last) = amended.get_mut(&trace) else {
             return Ok(Role::Only);
         };
+        self.unindexed_rows += u64::from(last.state == State::Unindexed);
         Ok(match last.state {
             State::Indexed if last.position == position => Role::Last,
             State::Unindexed if !last.is_visited => {
