@@ -4,14 +4,15 @@
 //! still acts does no harm.
 
 use crate::Shared;
+use crate::cadence::{self, BEAT};
 use crate::impairment::Impairment;
 use quorate::{MembersChange, NodeId, RoleName};
 use quorate_ownership::{Command, Health, Member, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
 
+/// The period of the planner while the cluster changes. Otherwise it runs once for each round of probes.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node that has got an id and has not come up within this time is deleted from the table.
@@ -26,10 +27,19 @@ impl Shared {
 /// Keeps the table's health and ledgers in line with this node's observations.
 pub(crate) async fn arrange(shared: Arc<Shared>) {
     let mut planned = None;
+    let mut tables = shared.table.subscribe();
+    let is_fit = |node| shared.monitor.is_fit(node);
     loop {
-        sleep(INTERVAL).await;
-        let table = shared.table();
-        let is_fit = |node| shared.monitor.is_fit(node);
+        if shared.table().members().keys().all(|node| is_fit(*node)) {
+            tokio::select! {
+                () = cadence::next(BEAT) => {}
+                _ = tables.changed() => cadence::next(INTERVAL).await,
+                () = shared.monitor.fitness_changed() => {}
+            }
+        } else {
+            cadence::next(INTERVAL).await;
+        }
+        let table = Arc::clone(&tables.borrow_and_update());
         shared.suspensions.lock().follow(&table, is_fit);
         if !shared.leads() {
             continue;
@@ -73,7 +83,7 @@ fn health(shared: &Shared, node: NodeId, member: &Member, left_out: Option<Impai
 /// Passes the leadership on while this node's disk is slow, because every change of the table waits for the leader's syncs.
 pub(crate) async fn step_down_if_slow(shared: Arc<Shared>) {
     for round in 0usize.. {
-        sleep(INTERVAL * 4).await;
+        cadence::next(BEAT).await;
         if !shared.leads() || shared.syncs.slow().is_none() {
             continue;
         }
@@ -98,7 +108,7 @@ pub(crate) async fn change_members(shared: Arc<Shared>) {
     let mut joining = BTreeMap::<NodeId, Instant>::new();
     let mut last_error = None;
     loop {
-        sleep(INTERVAL * 2).await;
+        cadence::next(INTERVAL * 2).await;
         if !shared.leads() {
             continue;
         }

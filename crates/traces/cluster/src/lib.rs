@@ -29,6 +29,7 @@
 //! | `reads.rs`, `archive.rs` | what queries and the shared archive need from the cluster |
 //! | `status.rs`, `warnings.rs`, `admin.rs` | what an operator sees and asks for |
 //! | `recover.rs`, `contact.rs` | a new cluster from the survivors of a lost majority |
+//! | `cadence.rs` | the common beat of periodic work |
 //! | `zone.rs` | recording the node's zone |
 //! | `hand_over_trace.rs` | traces of the cluster's own hand-overs |
 //! | `recording.rs` | the event log of the ledger machine |
@@ -40,6 +41,7 @@ mod admission;
 mod announce;
 mod archive;
 mod backfill;
+mod cadence;
 mod call;
 mod compare;
 mod contact;

@@ -9,6 +9,7 @@
 
 use crate::Shared;
 use crate::backfill::Progress;
+use crate::cadence::{self, BEAT};
 use crate::call::Request;
 use crate::details::{Details, Received};
 use crate::serve::CALLER_IS_REMOVED;
@@ -18,13 +19,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// The group of SWIM, in the log of the Raft node.
 pub(crate) const DETECTOR: GroupId = GroupId(7);
-
-const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A node that does not answer for so long is down. A process that has ended refuses at once.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -98,21 +98,27 @@ impl Observation {
 
 /// This node's observations, including those of itself.
 #[derive(Default)]
-pub(crate) struct Monitor(Mutex<BTreeMap<NodeId, Observation>>);
+pub(crate) struct Monitor {
+    observations: Mutex<BTreeMap<NodeId, Observation>>,
+    fitness_changed: Notify,
+}
 
 impl Monitor {
     /// `None` before the first probe has ended.
     pub(crate) fn observation(&self, node: NodeId) -> Option<Observation> {
-        self.0.lock().get(&node).cloned()
+        self.observations.lock().get(&node).cloned()
     }
 
     /// Whether the latest probe of the node has succeeded.
     pub(crate) fn answers(&self, node: NodeId) -> bool {
-        self.0.lock().get(&node).is_some_and(|it| it.answer.is_ok())
+        self.observations
+            .lock()
+            .get(&node)
+            .is_some_and(|it| it.answer.is_ok())
     }
 
     pub(crate) fn received(&self, node: NodeId) -> Option<Received> {
-        self.0.lock().get(&node)?.received.clone()
+        self.observations.lock().get(&node)?.received.clone()
     }
 
     /// The latest details of a node, even if it no longer answers.
@@ -122,7 +128,7 @@ impl Monitor {
 
     /// The nodes whose probes keep failing.
     pub(crate) fn silent_nodes(&self) -> Vec<NodeId> {
-        let observations = self.0.lock();
+        let observations = self.observations.lock();
         let is_long = |since: Instant| since.elapsed() >= SILENCE_MIN;
         let silent = observations
             .iter()
@@ -132,7 +138,7 @@ impl Monitor {
 
     /// Whether the node answers requests for its data.
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
-        let observations = self.0.lock();
+        let observations = self.observations.lock();
         let report = observations
             .get(&node)
             .and_then(|it| it.answer.as_ref().ok());
@@ -141,10 +147,15 @@ impl Monitor {
 
     /// Whether the node can hold ledgers.
     pub(crate) fn is_fit(&self, node: NodeId) -> bool {
-        let observations = self.0.lock();
+        let observations = self.observations.lock();
         observations
             .get(&node)
             .is_some_and(|it| it.unfit_since.is_none())
+    }
+
+    /// Returns when a node has become fit or unfit since the previous call. Only one task may call this.
+    pub(crate) async fn fitness_changed(&self) {
+        self.fitness_changed.notified().await;
     }
 
     fn record(
@@ -164,8 +175,11 @@ impl Monitor {
         // SWIM shares its connections with Raft, so a dead node that answers probes would not learn of its ledgers.
         let is_fit = state != Some(PeerState::Dead)
             && matches!(&answer, Ok(it) if it.stage == Stage::Running && !it.load.is_disk_full);
-        let mut observations = self.0.lock();
+        let mut observations = self.observations.lock();
         let earlier = observations.get(&node);
+        if earlier.is_some_and(|it| it.unfit_since.is_none()) != is_fit {
+            self.fitness_changed.notify_one();
+        }
         let unfit_since = (!is_fit).then(|| earlier.and_then(|it| it.unfit_since).unwrap_or(now));
         let silent_since = earlier.and_then(|it| it.silent_since).unwrap_or(now);
         let silent_since = answer.is_err().then_some(silent_since);
@@ -214,14 +228,14 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let peers = shared.peers.refresh();
         for (node, task) in probing.extract_if(.., |node, _| !peers.contains(node)) {
             task.abort();
-            shared.monitor.0.lock().remove(&node);
+            shared.monitor.observations.lock().remove(&node);
         }
         for node in peers {
             let start = || tasks.spawn(keep_probing(Arc::clone(&shared), node));
             probing.entry(node).or_insert_with(start);
         }
         while tasks.try_join_next().is_some() {}
-        sleep(PROBE_INTERVAL).await;
+        cadence::next(BEAT).await;
     }
 }
 
@@ -252,6 +266,6 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
         shared.monitor.record(node, answer, state);
         // The borrow keeps a newer table from being published meanwhile.
         shared.choose_entry_form(&shared.table.borrow());
-        sleep(PROBE_INTERVAL).await;
+        cadence::next(BEAT).await;
     }
 }

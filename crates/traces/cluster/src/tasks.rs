@@ -3,14 +3,14 @@
 use crate::deliver::deliver;
 use crate::engine::{Revisions, TICK, Task};
 use crate::peers::CallError;
-use crate::{Shared, blocking};
+use crate::{Shared, blocking, cadence};
 use quorate_ledger::{Command, LedgerId, Position, Report};
 use quorate_trace_store::Prepared;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 
 /// The pause before a failed report or write to the store is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -21,8 +21,7 @@ const UPKEEP_TICKS: u32 = 10;
 /// Runs the machine's tasks and timers until the node stops.
 pub(crate) async fn run(shared: Arc<Shared>, mut queue: UnboundedReceiver<Task>) {
     let mut running = JoinSet::new();
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = Box::pin(cadence::next(TICK));
     let mut count = 0u32;
     loop {
         tokio::select! {
@@ -30,7 +29,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: UnboundedReceiver<Task>)
             Some(Err(error)) = running.join_next(), if !running.is_empty() => {
                 return tracing::error!(%error, "a task of the ledgers has failed");
             }
-            _ = ticks.tick() => {
+            () = &mut tick => {
+                tick.set(cadence::next(TICK));
                 shared.engine.tick();
                 count = count.wrapping_add(1);
                 if count.is_multiple_of(UPKEEP_TICKS) {

@@ -1,12 +1,9 @@
 //! Records this node's zone in the table, once all members can apply that command.
 
+use crate::cadence::{self, BEAT};
 use crate::{Shared, Table};
 use quorate_ownership::Command;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::sleep;
-
-const INTERVAL: Duration = Duration::from_millis(200);
 
 impl Shared {
     /// Whether no member runs release 0.3, as far as the latest answers to probes show.
@@ -28,7 +25,7 @@ impl Shared {
 
 pub(crate) async fn run(shared: Arc<Shared>) {
     loop {
-        sleep(INTERVAL).await;
+        cadence::next(BEAT).await;
         let (table, zone) = (shared.table(), &shared.options.zone);
         if table.members().contains_key(&shared.id)
             && table.zone(shared.id) != zone.as_deref()

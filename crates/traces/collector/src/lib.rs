@@ -49,6 +49,7 @@ mod duration;
 mod export;
 mod held;
 mod http_port;
+mod idle;
 mod lane;
 mod listen;
 mod memory;

@@ -29,6 +29,7 @@ use crate::config::{Acknowledge, Config};
 use crate::disk::DiskSpace;
 use crate::export::Exports;
 use crate::held::{Held, memory_of};
+use crate::idle::Idle;
 use crate::lane::{Lane, Lanes};
 use crate::metrics::{Metrics, count};
 use crate::monitoring;
@@ -76,6 +77,7 @@ pub(crate) struct Pipeline {
     pub(crate) config: Config,
     pub(crate) log: RecordLog,
     pub(crate) assembly: Lanes,
+    pub(crate) idle: Idle,
     /// Set before any port is served, if the collector is a node of a cluster.
     pub(crate) cluster: OnceLock<Cluster>,
     /// Set if the node is in AP mode, or was.
@@ -134,6 +136,7 @@ impl Pipeline {
         let service_graph = calls::restored(&config.data.dir, &*parts.store);
         Arc::new(Pipeline {
             assembly,
+            idle: Idle::default(),
             log: parts.log,
             store: parts.store,
             cluster: OnceLock::new(),
@@ -195,6 +198,7 @@ impl Pipeline {
             self.requests.remember(now, &held);
         }
         let inserted = lane.assembly.insert(now, arrivals);
+        self.idle.wake();
         self.metrics
             .spans_duplicate
             .inc_by(inserted.duplicates as u64);

@@ -50,7 +50,14 @@ const FAILURE_REST: Duration = Duration::from_millis(500);
 pub(crate) fn run(pipeline: &Arc<Pipeline>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         match round(pipeline) {
-            Ok(0) => std::thread::sleep(REST),
+            Ok(0) => {
+                pipeline.idle.sleep_while(|| {
+                    pipeline.assembly.bytes() == 0 && !stop.load(Ordering::Relaxed)
+                });
+                // The time without traces must not count as a backlog.
+                pipeline.note_caught_up();
+                std::thread::sleep(REST);
+            }
             Ok(_) => {}
             Err(error) => {
                 pipeline.metrics.store_failures.inc();

@@ -335,11 +335,11 @@ impl Collector {
         let Collector {
             pipeline,
             history,
-            sealers,
+            mut sealers,
             ..
         } = self;
         let closing = tokio::task::spawn_blocking(move || {
-            sealers.stop();
+            sealers.stop(&pipeline);
             save_history(&pipeline, &history);
             pipeline
                 .assembly
@@ -648,9 +648,10 @@ impl Sealers {
         })
     }
 
-    fn stop(self) {
+    fn stop(&mut self, pipeline: &Pipeline) {
         self.stop.store(true, Ordering::Relaxed);
-        for thread in self.threads {
+        pipeline.idle.wake();
+        for thread in self.threads.drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a sealer has panicked; its traces are in the log");
             }

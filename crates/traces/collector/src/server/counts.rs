@@ -10,7 +10,6 @@ mod meter;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -63,10 +62,7 @@ impl Nodes {
                 seeds.push(peer);
             }
             let mut collector = runtime.block_on(Collector::start_with(settings)).unwrap();
-            collector.sealers.stop.store(true, Ordering::Relaxed);
-            for sealer in collector.sealers.threads.drain(..) {
-                sealer.join().unwrap();
-            }
+            collector.sealers.stop(&collector.pipeline);
             collectors.push(collector);
         }
         let is_settled = || {
