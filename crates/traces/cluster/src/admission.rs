@@ -327,6 +327,16 @@ impl node_server::Node for Newcomer {
         ))
     }
 
+    type ExchangeStream = futures_util::stream::Empty<Result<Envelope, tonic::Status>>;
+
+    /// The caller repeats its probe as a plain call.
+    async fn exchange(
+        &self,
+        _: tonic::Request<tonic::Streaming<Envelope>>,
+    ) -> Result<tonic::Response<Self::ExchangeStream>, tonic::Status> {
+        Err(tonic::Status::unimplemented("the node has not joined"))
+    }
+
     async fn deliver(
         &self,
         _: tonic::Request<tonic::Streaming<Envelope>>,

@@ -38,6 +38,8 @@ pub(crate) struct Details {
     pub(crate) settings: BTreeMap<String, u64>,
     /// Whether the node reads entries of revisions in the packed form.
     pub(crate) reads_packed: bool,
+    /// Whether the node answers calls on a lasting stream.
+    pub(crate) has_exchange: bool,
 }
 
 /// The latest details of a node. They are kept while it does not answer.
@@ -70,20 +72,21 @@ impl Shared {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             settings: settings.map(digest).collect(),
             reads_packed: true,
+            has_exchange: true,
             ..self.inventory.details(self.options.max_age)
         }
     }
 
-    /// Uses packed entries only while all members of `table` have announced that they read them. Call this before the
+    /// Uses each feature that release 0.3 lacks only while all members of `table` have announced it. Call this before the
     /// ledger machine learns of a new table, and whenever details arrive.
-    pub(crate) fn choose_entry_form(&self, table: &Table) {
-        let reads_packed = |node: &NodeId| {
-            self.monitor
-                .details(*node)
-                .is_some_and(|it| it.reads_packed)
+    pub(crate) fn choose_features(&self, table: &Table) {
+        let all_have = |feature: fn(&Details) -> bool| {
+            let mut members = table.members().keys();
+            table.is_founded()
+                && members.all(|node| self.monitor.details(*node).is_some_and(|it| feature(&it)))
         };
-        self.engine
-            .allow_packing(table.members().keys().all(reads_packed));
+        self.engine.allow_packing(all_have(|it| it.reads_packed));
+        self.peers.allow_exchange(all_have(|it| it.has_exchange));
     }
 
     fn write_error(&self) -> Option<String> {

@@ -18,7 +18,7 @@
 //! |---|---|
 //! | `start.rs`, `directory.rs` | starting and stopping, and the files that bind a data directory to its cluster |
 //! | `admission.rs`, `seeds.rs`, `announce.rs` | founding or joining a cluster, and finding it again |
-//! | `call.rs`, `peers.rs`, `serve.rs` | calls between nodes |
+//! | `call.rs`, `peers.rs`, `exchange.rs`, `serve.rs` | calls between nodes |
 //! | `route.rs` | splitting a request by owner |
 //! | `engine.rs`, `journal.rs`, `writer.rs` | the ledger machine with its log, and the owner's handle |
 //! | `tasks.rs`, `takeover.rs` | the machine's outputs that take time; reading closed ledgers |
@@ -50,6 +50,7 @@ mod details;
 mod directory;
 mod engine;
 mod epochs;
+mod exchange;
 mod failures;
 mod hand_over_trace;
 mod impairment;
@@ -85,7 +86,7 @@ pub use directory::is_member;
 pub use journal::RECORD_BYTES_MIN;
 pub use monitor::Load;
 pub use options::{Options, StartError};
-pub use peers::CallError;
+pub use peers::{CALLS_OPENED, CallError};
 pub use quorate::NodeId;
 pub use quorate_ledger::{Kind, LedgerId, Phase, Slot, Slots};
 #[doc(hidden)]
@@ -197,6 +198,8 @@ struct Shared {
     has_left: AtomicBool,
     /// Whether the answer to a probe has said that this node is removed. The Raft transport's own notice can get lost.
     is_removed: watch::Sender<bool>,
+    /// Ends the lasting streams of other nodes, for which the server would otherwise wait.
+    has_stopped: watch::Sender<bool>,
     /// A member of the cluster that this node should have joined instead of founding one.
     superseded_by: watch::Sender<Option<String>>,
     /// The other clusters with this one's name to which the seeds lead.
@@ -259,7 +262,7 @@ impl Shared {
         self.table.send_if_modified(|current| {
             let is_newer = table.view().version > current.view().version;
             if is_newer {
-                self.choose_entry_form(&table);
+                self.choose_features(&table);
                 let view = table.view().clone();
                 self.engine.command(quorate_ledger::Command::Observe(view));
                 *current = Arc::new(table);

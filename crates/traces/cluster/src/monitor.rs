@@ -265,7 +265,7 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
         let state = shared.replica.node().peer_states().remove(&node);
         shared.monitor.record(node, answer, state);
         // The borrow keeps a newer table from being published meanwhile.
-        shared.choose_entry_form(&shared.table.borrow());
+        shared.choose_features(&shared.table.borrow());
         cadence::next(BEAT).await;
     }
 }

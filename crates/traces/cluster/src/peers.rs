@@ -5,6 +5,7 @@
 
 use crate::Options;
 use crate::call::{ENVELOPE_BYTES_MAX, Request};
+use crate::exchange::Exchange;
 use crate::hand_over_trace::Clock;
 use crate::proto::Envelope;
 use crate::proto::node_client::NodeClient;
@@ -17,6 +18,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,6 +28,14 @@ use tonic::transport::Channel;
 
 /// The longest that any call may take. A peer that has vanished is noticed sooner, by the pings of its connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The number of gRPC calls that this process has opened to other nodes. Tests assert that spans cause none.
+#[doc(hidden)]
+pub static CALLS_OPENED: AtomicU64 = AtomicU64::new(0);
+
+pub(crate) fn note_opened_call() {
+    CALLS_OPENED.fetch_add(1, Ordering::Relaxed);
+}
 
 /// Why a call to another node failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -35,6 +46,7 @@ pub struct CallError {
     pub(crate) is_lasting: bool,
     /// Whether the node could not decode the request.
     pub(crate) is_unknown_request: bool,
+    is_unknown_method: bool,
 }
 
 impl CallError {
@@ -43,6 +55,7 @@ impl CallError {
             reason: reason.to_string(),
             is_lasting: false,
             is_unknown_request: false,
+            is_unknown_method: false,
         }
     }
 }
@@ -59,6 +72,7 @@ impl From<tonic::Status> for CallError {
         CallError {
             is_lasting: is_refused || handshake.map_or(tls.is_some(), HandshakeError::is_lasting),
             is_unknown_request: status.code() == Code::InvalidArgument,
+            is_unknown_method: status.code() == Code::Unimplemented,
             reason: match (tls, root, status.code()) {
                 (Some(reason), ..) => reason,
                 (_, _, Code::Unimplemented) => {
@@ -73,7 +87,7 @@ impl From<tonic::Status> for CallError {
 
 /// A connection to a peer port.
 #[derive(Clone)]
-pub(crate) struct Connection(NodeClient<Channel>);
+pub(crate) struct Connection(NodeClient<Channel>, Arc<Exchange>);
 
 impl Connection {
     pub(crate) fn new(address: &str, tls: Option<&Tls>) -> Result<Self, CallError> {
@@ -81,17 +95,26 @@ impl Connection {
         let channel =
             channel.map_err(|_| CallError::new(format!("{address:?} is not host:port")))?;
         let client = NodeClient::new(channel).max_decoding_message_size(ENVELOPE_BYTES_MAX);
-        Ok(Connection(client))
+        Ok(Connection(client, Arc::default()))
     }
 
     pub(crate) async fn call(&mut self, envelope: Envelope) -> Result<Envelope, CallError> {
         reply_to(self.0.call(envelope)).await
+    }
+
+    /// Like [`Connection::call`], on the connection's lasting stream.
+    async fn exchange(&self, envelope: Envelope) -> Result<Envelope, CallError> {
+        let reply = tokio::time::timeout(CALL_TIMEOUT, self.1.call(&self.0, envelope));
+        reply
+            .await
+            .unwrap_or_else(|_| Err(CallError::new("the node does not answer")))
     }
 }
 
 async fn reply_to(
     call: impl Future<Output = Result<tonic::Response<Envelope>, tonic::Status>>,
 ) -> Result<Envelope, CallError> {
+    note_opened_call();
     match tokio::time::timeout(CALL_TIMEOUT, call).await {
         Ok(reply) => Ok(reply?.into_inner()),
         Err(_) => Err(CallError::new("the node does not answer")),
@@ -128,6 +151,7 @@ pub(crate) struct Peers {
     node: Node,
     tls: Option<Tls>,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
+    may_exchange: AtomicBool,
     pub(crate) clock: Clock,
 }
 
@@ -138,7 +162,13 @@ impl Peers {
             node,
             tls: options.tls.clone(),
             peers: Mutex::default(),
+            may_exchange: AtomicBool::new(false),
         }
+    }
+
+    /// Sets whether spans and probes travel on lasting streams.
+    pub(crate) fn allow_exchange(&self, is_allowed: bool) {
+        self.may_exchange.store(is_allowed, Ordering::Relaxed);
     }
 
     /// The peer address of every member, as it has last announced it.
@@ -200,7 +230,7 @@ impl Peers {
         node: NodeId,
         envelopes: Receiver<Envelope>,
     ) -> Result<(), CallError> {
-        let Connection(mut client) = self.known_peer(node)?.data;
+        let Connection(mut client, _) = self.known_peer(node)?.data;
         reply_to(client.deliver(ReceiverStream::new(envelopes))).await?;
         Ok(())
     }
@@ -214,6 +244,7 @@ impl Peers {
             body,
             attachments,
             clock: self.clock.read(),
+            call: 0,
         }
     }
 
@@ -230,7 +261,16 @@ impl Peers {
             _ => peer.data,
         };
         let envelope = self.envelope(node, encode(request), attachments);
-        let reply = connection.call(envelope).await?;
+        let is_frequent = matches!(request, Request::Probe { .. } | Request::Spans(_));
+        let reply = if is_frequent && self.may_exchange.load(Ordering::Relaxed) {
+            match connection.exchange(envelope.clone()).await {
+                // The address may have passed to a node without such streams. Its answer to a plain call tells who it is.
+                Err(error) if error.is_unknown_method => connection.call(envelope).await?,
+                reply => reply?,
+            }
+        } else {
+            connection.call(envelope).await?
+        };
         self.clock.merge(&reply.clock);
         Ok((decode(&reply.body)?, reply.attachments))
     }

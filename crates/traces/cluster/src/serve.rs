@@ -6,8 +6,10 @@ use crate::peers::{decode, encode};
 use crate::proto::Envelope;
 use crate::proto::node_server::{Node, NodeServer};
 use crate::seeds::{self, Prober};
-use crate::{Shared, blocking};
+use crate::{Shared, blocking, exchange};
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
 use quorate::NodeId;
 use quorate_ledger::Message;
 use quorate_ownership::copies::Claim;
@@ -29,6 +31,7 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
     Routes::new(server.max_decoding_message_size(ENVELOPE_BYTES_MAX))
 }
 
+#[derive(Clone)]
 struct Service(Weak<Shared>);
 
 #[tonic::async_trait]
@@ -40,39 +43,35 @@ impl Node for Service {
         let shared = self.shared()?;
         let certificates = request.peer_certs();
         let envelope = request.into_inner();
-        let from = NodeId(envelope.from);
-        let request: Request = decode(&envelope.body).map_err(invalid)?;
-        let cluster = &shared.replica.node().options().cluster;
-        let is_foreign = envelope.cluster != *cluster;
-        let address = match &request {
-            Request::Introduce => {
-                let (cluster, node) = (cluster.clone(), shared.id);
-                let body = encode(&Introduction::Member { cluster, node });
-                let reply = shared.peers.envelope(from, body, Vec::new());
-                return Ok(tonic::Response::new(reply));
+        let reply = reply_to(
+            &shared,
+            envelope,
+            certificates.as_deref().map(Vec::as_slice),
+        );
+        Ok(tonic::Response::new(reply.await?))
+    }
+
+    type ExchangeStream = BoxStream<'static, Result<Envelope, Status>>;
+
+    async fn exchange(
+        &self,
+        request: tonic::Request<Streaming<Envelope>>,
+    ) -> Result<tonic::Response<Self::ExchangeStream>, Status> {
+        let mut has_stopped = self.shared()?.has_stopped.subscribe();
+        let stopped = async move { drop(has_stopped.wait_for(|it| *it).await) };
+        let (service, certificates) = (self.clone(), request.peer_certs());
+        let replies = exchange::replies(request.into_inner(), move |envelope| {
+            let (shared, certificates) = (service.shared(), certificates.clone());
+            async move {
+                reply_to(
+                    &shared?,
+                    envelope,
+                    certificates.as_deref().map(Vec::as_slice),
+                )
+                .await
             }
-            Request::Join { address, .. } => address.clone(),
-            Request::Probe { address } if is_foreign && shared.should_yield_to(&envelope) => {
-                address.clone()
-            }
-            Request::Probe { .. } => shared.check_caller(&envelope, true)?,
-            _ => shared.check_caller(&envelope, false)?,
-        };
-        if shared.options.tls.is_some() {
-            check_certificate(certificates.as_deref().map(Vec::as_slice), &address)?;
-        }
-        shared.peers.clock.merge(&envelope.clock);
-        let (body, attachments) = match request {
-            Request::Join { token, .. } => shared.join(&envelope, token, &address).await?,
-            Request::Probe { .. } if is_foreign => {
-                shared.set_stage(Stage::Stopping);
-                shared.superseded_by.send_replace(Some(address));
-                return Err(still_starting());
-            }
-            request => answer(&shared, request, envelope.attachments).await?,
-        };
-        let reply = shared.peers.envelope(from, body, attachments);
-        Ok(tonic::Response::new(reply))
+        });
+        Ok(tonic::Response::new(replies.take_until(stopped).boxed()))
     }
 
     async fn deliver(
@@ -101,6 +100,47 @@ impl Service {
         let shared = self.0.upgrade();
         shared.ok_or_else(|| Status::unavailable("the node has stopped"))
     }
+}
+
+/// Checks the caller of a request, and answers it.
+async fn reply_to(
+    shared: &Arc<Shared>,
+    envelope: Envelope,
+    certificates: Option<&[CertificateDer<'_>]>,
+) -> Result<Envelope, Status> {
+    let from = NodeId(envelope.from);
+    let request: Request = decode(&envelope.body).map_err(invalid)?;
+    let cluster = &shared.replica.node().options().cluster;
+    let is_foreign = envelope.cluster != *cluster;
+    let address = match &request {
+        Request::Introduce => {
+            let (cluster, node) = (cluster.clone(), shared.id);
+            let body = encode(&Introduction::Member { cluster, node });
+            let reply = shared.peers.envelope(from, body, Vec::new());
+            return Ok(reply);
+        }
+        Request::Join { address, .. } => address.clone(),
+        Request::Probe { address } if is_foreign && shared.should_yield_to(&envelope) => {
+            address.clone()
+        }
+        Request::Probe { .. } => shared.check_caller(&envelope, true)?,
+        _ => shared.check_caller(&envelope, false)?,
+    };
+    if shared.options.tls.is_some() {
+        check_certificate(certificates, &address)?;
+    }
+    shared.peers.clock.merge(&envelope.clock);
+    let (body, attachments) = match request {
+        Request::Join { token, .. } => shared.join(&envelope, token, &address).await?,
+        Request::Probe { .. } if is_foreign => {
+            shared.set_stage(Stage::Stopping);
+            shared.superseded_by.send_replace(Some(address));
+            return Err(still_starting());
+        }
+        request => answer(shared, request, envelope.attachments).await?,
+    };
+    let reply = shared.peers.envelope(from, body, attachments);
+    Ok(reply)
 }
 
 /// Checks that the caller's certificate names the host of its peer address.

@@ -126,6 +126,7 @@ impl Cluster {
             replaces: identity.replaces,
             has_left: Default::default(),
             is_removed: Default::default(),
+            has_stopped: Default::default(),
             superseded_by: Default::default(),
             rivals: Default::default(),
             copying: Default::default(),
@@ -217,6 +218,7 @@ impl Cluster {
     /// If the disk has failed.
     pub async fn stop(&self) -> Result<(), StorageError> {
         self.0.engine.stop();
+        self.0.has_stopped.send_replace(true);
         self.0.tasks.lock().await.shutdown().await;
         self.0.replica.node().clone().shutdown().await?;
         let superseded_by = self.0.superseded_by.borrow().clone();

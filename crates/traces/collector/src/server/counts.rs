@@ -228,5 +228,11 @@ fn work_of_three_nodes_with_two_copies() {
             counts.sent_bytes / load.bytes,
             2.2,
         ),
+        // No request opens a call. A few of the periodic ones may be due at the moment at which the clock is paused.
+        (
+            "gRPC calls between nodes per request",
+            counts.opened_calls / load.requests.len() as f64,
+            0.3,
+        ),
     ]);
 }

@@ -20,6 +20,8 @@ const DEADLINE: Duration = Duration::from_secs(300);
 pub(super) struct Counts {
     pub(super) parsed_spans: f64,
     pub(super) span_indexes: f64,
+    /// gRPC calls between nodes.
+    pub(super) opened_calls: f64,
     /// Without reallocations.
     pub(super) allocations: f64,
     /// From one buffer on the heap to another, without those that `realloc` and the kernel copy.
@@ -88,8 +90,18 @@ impl Meter {
         let read = || {
             let parsed = quorate_trace::wire::SPANS_PARSED.load(Ordering::Relaxed);
             let indexes = quorate_analysis::INDEXES_BUILT.load(Ordering::Relaxed);
+            let calls = quorate_cluster::CALLS_OPENED.load(Ordering::Relaxed);
             let [_, allocations, copied, empty, logged, sent] = self.fields();
-            [parsed, indexes, allocations, copied, empty, logged, sent]
+            [
+                parsed,
+                indexes,
+                calls,
+                allocations,
+                copied,
+                empty,
+                logged,
+                sent,
+            ]
         };
         let before = read();
         work();
@@ -97,6 +109,7 @@ impl Meter {
         let [
             parsed_spans,
             span_indexes,
+            opened_calls,
             allocations,
             copied_bytes,
             empty_comparisons,
@@ -106,6 +119,7 @@ impl Meter {
         Counts {
             parsed_spans,
             span_indexes,
+            opened_calls,
             allocations,
             copied_bytes,
             empty_comparisons,
