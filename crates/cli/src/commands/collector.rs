@@ -171,8 +171,12 @@ impl CollectorArgs {
             None => {}
         }
         let settings = self.settings().map_err(usage)?;
+        quorate_allocator::keep_freed_memory();
         let runtime = Runtime::on_all_cores()?;
-        runtime.block_on(serve(settings))
+        runtime.block_on(async {
+            tokio::spawn(quorate_allocator::release_unused_memory());
+            serve(settings).await
+        })
     }
 
     fn settings(self) -> Result<Settings, ConfigError> {
