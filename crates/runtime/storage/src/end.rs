@@ -2,14 +2,18 @@
 //!
 //! The log's own files cannot show that their end is missing: a shortened log looks like one whose last write was torn.
 //! A round is therefore recorded outside them: the last but one while the log runs, and the last one when it is opened
-//! or closed. The file is synced only at the close, so after a power failure it may name an earlier round, which is still a
-//! lower bound.
+//! or closed. The file is written at most every [`INTERVAL`] and synced only at the close, so after a crash it may name an
+//! earlier round, which is still a lower bound.
 
 use crate::directory::Directory;
 use crate::log::LogId;
 use crate::{HintFile, OpenError};
 use std::io;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// The least time between two writes while the log runs. A write after every round would double the log's writes.
+const INTERVAL: Duration = Duration::from_millis(100);
 
 fn path(directory: &Directory) -> PathBuf {
     directory.path().join("log-end")
@@ -30,6 +34,9 @@ pub(crate) struct End {
     id: LogId,
     file: Option<HintFile<2>>,
     has_warned: bool,
+    /// A durable round that the file does not have yet.
+    unrecorded: Option<u64>,
+    next_write: Instant,
 }
 
 impl End {
@@ -39,6 +46,8 @@ impl End {
             id,
             file: None,
             has_warned: false,
+            unrecorded: None,
+            next_write: Instant::now(),
         }
     }
 
@@ -46,6 +55,22 @@ impl End {
     pub(crate) fn record(&mut self, round: u64) {
         let numbers = [u64::from_le_bytes(self.id.0), round];
         self.with_file(|file| file.write(numbers));
+    }
+
+    /// Leaves `round`, which is durable, to [`End::record_if_due`].
+    pub(crate) fn record_soon(&mut self, round: u64) {
+        self.unrecorded = Some(round);
+    }
+
+    /// Records the round that waits, or returns the time until that is due.
+    pub(crate) fn record_if_due(&mut self) -> Option<Duration> {
+        let (round, now) = (self.unrecorded?, Instant::now());
+        if now < self.next_write {
+            return Some(self.next_write - now);
+        }
+        (self.unrecorded, self.next_write) = (None, now + INTERVAL);
+        self.record(round);
+        None
     }
 
     /// Makes the recorded round survive a power failure.

@@ -21,8 +21,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 /// A round is not made longer once it has this many bytes, so that its buffer stays small and the
 /// first batch in it does not wait for long.
@@ -46,7 +46,10 @@ pub(crate) struct Job {
 #[derive(Default)]
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
+    /// Notified after the lock is released on the path of a write, so that the writer does not wake up only to wait for it.
     changed: Condvar,
+    /// Of the jobs that wait and of those that the writer holds. Drivers read it in every turn, without the lock.
+    bytes: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -54,8 +57,6 @@ struct Waiting {
     jobs: VecDeque<Job>,
     /// Whether any of them is waited for: the others go with whatever comes next.
     urgent: bool,
-    /// Of the jobs here and of those that the writer holds.
-    bytes: usize,
     closed: bool,
     retention: Retention,
 }
@@ -69,6 +70,7 @@ impl Queue {
         Queue {
             waiting: Mutex::new(waiting),
             changed: Condvar::new(),
+            bytes: AtomicUsize::new(0),
         }
     }
 
@@ -81,15 +83,16 @@ impl Queue {
         waiting.retention.set_used(job.group, true);
         let batch = waiting.retention.queue(job.group);
         job.batch = batch;
-        let before = waiting.bytes;
-        waiting.bytes += job.bytes;
+        let before = self.bytes.fetch_add(job.bytes, Ordering::Relaxed);
+        let after = before + job.bytes;
         waiting.jobs.push_back(job);
         // Later ones find the writer awake already, or busy: it looks again before it sleeps. One that waits
         // for others to come is woken when there is enough for a round.
-        let is_enough = before < ROUND_BYTES && waiting.bytes >= ROUND_BYTES;
+        let is_enough = before < ROUND_BYTES && after >= ROUND_BYTES;
         let was_urgent = waiting.urgent;
         waiting.urgent |= urgent || is_enough;
         if waiting.urgent && (!was_urgent || is_enough) {
+            drop(waiting);
             self.changed.notify_one();
         }
         Ok(batch)
@@ -104,7 +107,7 @@ impl Queue {
         }
         for mut job in copies {
             job.batch = waiting.retention.queue(group);
-            waiting.bytes += job.bytes;
+            self.bytes.fetch_add(job.bytes, Ordering::Relaxed);
             waiting.jobs.push_back(job);
         }
         waiting.urgent = true;
@@ -116,6 +119,7 @@ impl Queue {
         let mut waiting = self.waiting.lock();
         if !waiting.jobs.is_empty() && !waiting.urgent {
             waiting.urgent = true;
+            drop(waiting);
             self.changed.notify_one();
         }
     }
@@ -135,7 +139,7 @@ impl Queue {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.waiting.lock().bytes
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Takes no more batches; those that wait are still written.
@@ -145,17 +149,17 @@ impl Queue {
     }
 
     /// Moves all that waits into `jobs`, which is empty; waits until there is an urgent job, files are to be deleted,
-    /// or [`LOOK_EVERY`] is over. Before `earliest` it waits for more jobs, unless there is enough for a round. False at the
+    /// or `timeout` is over. Before `earliest` it waits for more jobs, unless there is enough for a round. False at the
     /// end.
-    fn take(&self, jobs: &mut VecDeque<Job>, earliest: Option<Instant>) -> bool {
+    fn take(&self, jobs: &mut VecDeque<Job>, earliest: Option<Instant>, timeout: Duration) -> bool {
         let mut waiting = self.waiting.lock();
         while !waiting.urgent && !waiting.closed && !waiting.retention.is_due() {
-            if self.changed.wait_for(&mut waiting, LOOK_EVERY).timed_out() {
+            if self.changed.wait_for(&mut waiting, timeout).timed_out() {
                 return true;
             }
         }
         if let Some(earliest) = earliest {
-            while waiting.bytes < ROUND_BYTES && !waiting.closed {
+            while self.bytes() < ROUND_BYTES && !waiting.closed {
                 if self.changed.wait_until(&mut waiting, earliest).timed_out() {
                     break;
                 }
@@ -167,7 +171,7 @@ impl Queue {
     }
 
     fn written(&self, bytes: usize) {
-        self.waiting.lock().bytes -= bytes;
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Closes, and forgets what waits.
@@ -226,15 +230,19 @@ impl Writer {
         let interval = self.shared.options.commit_interval;
         let mut earliest = None;
         let mut looked = Instant::now();
-        while self.shared.queue.take(&mut jobs, earliest) {
+        let mut timeout = LOOK_EVERY;
+        while self.shared.queue.take(&mut jobs, earliest, timeout) {
             if looked.elapsed() >= LOOK_EVERY {
                 self.shared.space.look();
                 looked = Instant::now();
             }
-            earliest = (!interval.is_zero()).then(|| Instant::now() + interval);
+            if !jobs.is_empty() && !interval.is_zero() {
+                earliest = Some(Instant::now() + interval);
+            }
             while !jobs.is_empty() {
                 self.write_some(&mut jobs)?;
             }
+            timeout = self.end.record_if_due().unwrap_or(LOOK_EVERY);
             if self.shared.queue.retention(|retention| retention.is_due()) {
                 self.delete_files()?;
             }
@@ -284,7 +292,7 @@ impl Writer {
         self.commit(bytes as u64, batches)?;
         if self.shared.options.sync {
             // The round before this one: after a crash, damage in the last round counts as a torn write.
-            self.end.record(self.next_round - 2);
+            self.end.record_soon(self.next_round - 2);
         }
         self.shared.queue.written(bytes);
         for job in jobs.drain(..count) {

@@ -1,8 +1,10 @@
 //! A log that is not what was acknowledged is refused, never shortened.
 
 use crate::support::*;
+use quorate_storage::HintFile;
 use quorate_storage::{Faults, GroupId, OpenError, Options};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// A log of five rounds, over three groups.
 fn five_rounds(dir: &Path) -> (Probe, Vec<Batch>) {
@@ -101,6 +103,13 @@ fn a_log_that_was_cut_short_is_refused() {
                 probe.append_all(&[batch(1, "in the last round, which may be torn")]);
                 // Dropping the probe closes the log, which a crash does not.
                 let end = temp.path().join("log-end");
+                // The idle writer records the last round but one.
+                let recorded = probe.log.rounds() - 1;
+                let began = Instant::now();
+                while HintFile::read(&end).unwrap().map(|[_, round]| round) != Some(recorded) {
+                    assert!(began.elapsed() < Duration::from_secs(60), "never recorded");
+                    std::thread::sleep(Duration::from_millis(10));
+                }
                 let at_crash = std::fs::read(&end).unwrap();
                 drop(probe);
                 std::fs::write(end, at_crash).unwrap();

@@ -24,6 +24,34 @@ fn batches_that_arrive_during_a_sync_share_the_next_one() {
     assert!(holds(&reopen(temp.path()).unwrap(), &batches));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_lone_batch_takes_one_write_and_one_sync() {
+    const BATCHES: u64 = 200;
+    let temp = tempfile::tempdir().unwrap();
+    let probe = Probe::open(temp.path());
+    // Returns the number of write calls that the log's thread has made, to any file.
+    let append = || -> u64 {
+        let (sender, counters) = std::sync::mpsc::channel();
+        let done =
+            Box::new(move || drop(sender.send(std::fs::read_to_string("/proc/thread-self/io"))));
+        let (group, records) = (quorate_storage::GroupId(1), vec!["record".into()]);
+        probe.log.append(group, records, done).unwrap();
+        let counters = counters.recv().unwrap().unwrap();
+        let writes = counters
+            .lines()
+            .find_map(|line| line.strip_prefix("syscw: "));
+        writes.unwrap().parse().unwrap()
+    };
+    let began = std::time::Instant::now();
+    let (before, syncs) = (append(), probe.faults.syncs());
+    let writes = (0..BATCHES).map(|_| append()).max().unwrap() - before;
+    // The file `log-end` is written by the clock.
+    let ends = 1 + began.elapsed().as_millis() as u64 / 100;
+    assert!((BATCHES..=BATCHES + ends).contains(&writes), "{writes}");
+    assert_eq!(probe.faults.syncs() - syncs, BATCHES);
+}
+
 #[test]
 fn a_log_is_congested_until_the_disk_has_caught_up() {
     let temp = tempfile::tempdir().unwrap();
