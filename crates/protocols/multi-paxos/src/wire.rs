@@ -3,8 +3,8 @@
 use crate::{Accept, Accepted, Ballot, Message, Promise, Record, Run, Timer};
 use bytes::{BufMut, Bytes, BytesMut};
 use format::{Mark, MessageKind, RecordKind};
-use quorate_replicated::wire::{decode_entry, decode_part, encode_entry, encode_part};
-use quorate_replicated::{Entry, Index, Payload, Term};
+use quorate_replicated::wire::{decode_entry, decode_part, encode_part, encode_payloads};
+use quorate_replicated::{Index, Term};
 use quorate_wire::protobuf::{missing, read, write};
 use quorate_wire::{Malformed, Wire};
 
@@ -16,14 +16,10 @@ fn mark(ballot: Ballot, slot: Index) -> Mark {
 }
 
 fn encode_run<C: Clone + Wire>(run: &Run<C>) -> format::Run {
-    let encode = |value: &Payload<C>| {
-        let (term, payload) = (Term(0), value.clone());
-        encode_entry(&Entry { term, payload })
-    };
     format::Run {
         ballot: run.ballot.0,
         after: run.after.0,
-        values: run.values.iter().map(encode).collect(),
+        values: encode_payloads(run.values.iter().map(|value| (Term(0), value))),
     }
 }
 
@@ -80,6 +76,17 @@ impl<C: Clone + Wire> Wire for Message<C> {
             }
         };
         write(&format::Message { kind: Some(kind) }, out);
+    }
+
+    fn repeats(&self, previous: &Self) -> bool {
+        // A leader proposes one value for each slot in a ballot, so the values need not be compared.
+        let outline = |message: &Self| match message {
+            Message::Accept(Accept { run, chosen, round }) => {
+                Some((run.ballot, run.after, run.values.len(), *chosen, *round))
+            }
+            _ => None,
+        };
+        outline(self).is_some_and(|ours| Some(ours) == outline(previous))
     }
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {

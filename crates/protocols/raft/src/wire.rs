@@ -6,11 +6,12 @@
 
 use crate::{Index, Message, Position, Record, Term, Timer};
 use bytes::{Bytes, BytesMut};
+use prost::Message as _;
 use quorate_machine::NodeId;
 use quorate_replicated::wire::{
-    decode_entries, decode_part, decode_position, encode_entries, encode_part,
+    decode_entries, decode_part, decode_position, encode_part, write_entries,
 };
-use quorate_wire::protobuf::{missing, read, write};
+use quorate_wire::protobuf::{missing, read, write, write_nested};
 use quorate_wire::{Malformed, Wire};
 
 mod format;
@@ -43,13 +44,17 @@ impl<C: Wire> Wire for Message<C> {
                 entries,
                 commit,
                 round,
-            } => Kind::Append(format::Append {
-                term: term.0,
-                prev: Some((*prev).into()),
-                entries: encode_entries(entries),
-                commit: commit.0,
-                round: *round,
-            }),
+            } => {
+                // `Kind::Append`, with its entries written in place.
+                let (mut head, mut tail) = <(format::Append, format::Append)>::default();
+                (head.term, head.prev) = (term.0, Some((*prev).into()));
+                (tail.commit, tail.round) = (commit.0, *round);
+                return write_nested(5, out, |out| {
+                    head.encode_raw(out);
+                    write_entries(3, entries, out);
+                    tail.encode_raw(out);
+                });
+            }
             Message::Appended {
                 term,
                 matched,
@@ -87,6 +92,21 @@ impl<C: Wire> Wire for Message<C> {
             Message::Promised { term, number } => Kind::Promised(lease(term, number)),
         };
         write(&format::Message { kind: Some(kind) }, out);
+    }
+
+    fn repeats(&self, previous: &Self) -> bool {
+        // A leader never changes its own log within a term, so the entries need not be compared.
+        let outline = |message: &Self| match message {
+            Message::Append {
+                term,
+                prev,
+                entries,
+                commit,
+                round,
+            } => Some((*term, *prev, entries.len(), *commit, *round)),
+            _ => None,
+        };
+        outline(self).is_some_and(|ours| Some(ours) == outline(previous))
     }
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
@@ -162,10 +182,17 @@ impl<C: Wire> Wire for Record<C> {
                 term: term.0,
                 vote: vote.map(|node| node.0),
             }),
-            Record::Append { after, entries } => RecordKind::Append(format::Splice {
-                after: after.0,
-                entries: encode_entries(entries),
-            }),
+            Record::Append { after, entries } => {
+                // `RecordKind::Append`, with its entries written in place.
+                let head = format::Splice {
+                    after: after.0,
+                    entries: Vec::new(),
+                };
+                return write_nested(2, out, |out| {
+                    head.encode_raw(out);
+                    write_entries(2, entries, out);
+                });
+            }
             Record::SnapshotBegun {
                 at,
                 own,
@@ -246,8 +273,14 @@ mod tests {
     use super::*;
     use crate::{Entry, Members, Part, Payload, SessionId};
     use proptest::prelude::*;
+    use quorate_replicated::wire::encode_entries;
     use quorate_wire::protobuf::encode;
     use std::sync::Arc;
+
+    /// Of every encoded length, and often zero, which protobuf leaves out.
+    fn numbers() -> impl Strategy<Value = u64> {
+        (any::<u64>(), 0..80_u32).prop_map(|(number, shift)| number.checked_shr(shift).unwrap_or(0))
+    }
 
     fn positions() -> impl Strategy<Value = Position> {
         (any::<u64>(), any::<u64>()).prop_map(|(term, index)| Position {
@@ -271,19 +304,22 @@ mod tests {
     }
 
     fn entries() -> impl Strategy<Value = Vec<Entry<Bytes>>> {
+        let lengths = prop_oneof![0..2_usize, 0..300_usize];
+        let command =
+            lengths.prop_flat_map(|length| proptest::collection::vec(any::<u8>(), length));
         let payload = prop_oneof![
             Just(Payload::Noop),
             (any::<u64>(), any::<u32>()).prop_map(|(nonce, limit)| Payload::Open { nonce, limit }),
-            (any::<u64>(), any::<u64>(), any::<Vec<u8>>()).prop_map(
-                |(session, sequence, command)| Payload::Write {
+            (numbers(), numbers(), command).prop_map(|(session, sequence, command)| {
+                Payload::Write {
                     session: SessionId(session),
                     sequence,
                     command: command.into(),
                 }
-            ),
+            }),
             members().prop_map(|members| Payload::Members(Arc::new(members))),
         ];
-        let entry = (any::<u64>(), payload).prop_map(|(term, payload)| Entry {
+        let entry = (numbers(), payload).prop_map(|(term, payload)| Entry {
             term: Term(term),
             payload,
         });
@@ -354,6 +390,36 @@ mod tests {
         #[test]
         fn messages_come_back(message in messages()) {
             prop_assert_eq!(Message::decode(encode(&message)), Ok(message));
+        }
+
+        #[test]
+        fn entries_that_are_written_in_place_have_the_bytes_that_prost_writes(
+            term in numbers(), prev in positions(), entries in entries(), commit in numbers(), round in numbers(),
+        ) {
+            let (mut expected, wired) = (BytesMut::new(), encode_entries(&entries));
+            let append = format::Append { term, prev: Some(prev.into()), entries: wired.clone(), commit, round };
+            write(&format::Message { kind: Some(Kind::Append(append)) }, &mut expected);
+            let (term, after) = (Term(term), Index(commit));
+            let message = Message::Append { term, prev, entries: entries.clone(), commit: after, round };
+            prop_assert_eq!(encode(&message), expected.split());
+
+            let splice = format::Splice { after: commit, entries: wired };
+            write(&format::Record { kind: Some(RecordKind::Append(splice)) }, &mut expected);
+            prop_assert_eq!(encode(&Record::Append { after, entries }), expected);
+        }
+
+        #[test]
+        fn only_an_append_of_the_same_entries_repeats_another(one in messages(), other in messages()) {
+            prop_assert_eq!(one.repeats(&one), matches!(one, Message::Append { .. }));
+            prop_assert!(!one.repeats(&other) || one == other);
+            if let Message::Append { term, prev, entries, commit, round } = one.clone() {
+                let longer = [entries.clone(), vec![Entry { term, payload: Payload::Noop }]].concat();
+                let later = Position { index: Index(prev.index.0 ^ 1), ..prev };
+                for (prev, entries) in [(prev, longer), (later, entries)] {
+                    let changed = Message::Append { term, prev, entries, commit, round };
+                    prop_assert!(!changed.repeats(&one));
+                }
+            }
         }
 
         #[test]

@@ -3,11 +3,17 @@
 use crate::{Entry, Index, Members, Part, Payload, Position, SessionId, StateMachine, Term};
 use bytes::{Bytes, BytesMut};
 use quorate_machine::NodeId;
-use quorate_wire::protobuf::{encode, missing, read, write};
+use quorate_wire::protobuf::{Fields, encode, missing, read, write};
 use quorate_wire::{Malformed, Wire};
 use std::sync::Arc;
 
 pub mod format;
+
+/// The room that a buffer has for a command before it must grow.
+const COMMAND_BYTES: usize = 512;
+
+/// The most bytes that are reserved for entries before their lengths are known.
+const RESERVED_BYTES_MAX: usize = 1 << 20;
 
 impl From<Position> for format::Position {
     fn from(position: Position) -> Self {
@@ -78,8 +84,17 @@ fn decode_members(members: format::Members) -> Result<Members, Malformed> {
 
 /// Encodes an entry.
 pub fn encode_entry<C: Wire>(entry: &Entry<C>) -> format::Entry {
+    encode_payload(entry.term, &entry.payload, &mut BytesMut::new())
+}
+
+/// The command becomes a slice of the empty `buffer`.
+fn encode_payload<C: Wire>(
+    term: Term,
+    payload: &Payload<C>,
+    buffer: &mut BytesMut,
+) -> format::Entry {
     use format::entry::Payload as Wired;
-    let payload = match &entry.payload {
+    let payload = match payload {
         Payload::Noop => Wired::Noop(format::Noop {}),
         Payload::Open { nonce, limit } => Wired::Open(format::Open {
             nonce: *nonce,
@@ -89,15 +104,18 @@ pub fn encode_entry<C: Wire>(entry: &Entry<C>) -> format::Entry {
             session,
             sequence,
             command,
-        } => Wired::Write(format::Write {
-            session: session.0,
-            sequence: *sequence,
-            command: encode(command),
-        }),
+        } => {
+            command.encode(buffer);
+            Wired::Write(format::Write {
+                session: session.0,
+                sequence: *sequence,
+                command: buffer.split().freeze(),
+            })
+        }
         Payload::Members(members) => Wired::Members(encode_members(members)),
     };
     format::Entry {
-        term: entry.term.0,
+        term: term.0,
         payload: Some(payload),
     }
 }
@@ -123,12 +141,66 @@ pub fn decode_entry<C: Wire>(entry: format::Entry) -> Result<Entry<C>, Malformed
 
 /// Encodes a list of entries.
 pub fn encode_entries<C: Wire>(entries: &[Entry<C>]) -> Vec<format::Entry> {
-    entries.iter().map(encode_entry).collect()
+    encode_payloads(entries.iter().map(|entry| (entry.term, &entry.payload)))
+}
+
+/// Like [`encode_entries`], for payloads that are kept apart from their terms. The commands share their buffers.
+#[doc(hidden)]
+pub fn encode_payloads<'a, C: Wire + 'a>(
+    entries: impl ExactSizeIterator<Item = (Term, &'a Payload<C>)>,
+) -> Vec<format::Entry> {
+    let mut buffer = BytesMut::with_capacity(entries.len().min(64) * COMMAND_BYTES);
+    let encode = |(term, payload)| encode_payload(term, payload, &mut buffer);
+    entries.map(encode).collect()
+}
+
+/// Appends `entries` as the repeated field `tag`, with the bytes of [`encode_entries`] but without building its values.
+#[doc(hidden)]
+pub fn write_entries<C: Wire>(tag: u8, entries: &[Entry<C>], out: &mut BytesMut) {
+    // An application's `encode` may rely on getting an empty buffer.
+    let mut encoded = BytesMut::with_capacity(entries.len().min(1) * COMMAND_BYTES);
+    for (number, entry) in entries.iter().enumerate() {
+        let Payload::Write {
+            session: SessionId(session),
+            sequence,
+            ref command,
+        } = entry.payload
+        else {
+            prost::encoding::message::encode(tag.into(), &encode_entry(entry), out);
+            continue;
+        };
+        encoded.clear();
+        command.encode(&mut encoded);
+        let write = Fields::number_bytes(session)
+            + Fields::number_bytes(sequence)
+            + Fields::opaque_bytes(encoded.len());
+        let whole =
+            Fields::number_bytes(entry.term.0) + 1 + prost::length_delimiter_len(write) + write;
+        if number == 0 {
+            // The other entries are probably like this one.
+            out.reserve(
+                (whole + 8)
+                    .saturating_mul(entries.len())
+                    .min(RESERVED_BYTES_MAX),
+            );
+        }
+        let mut fields = Fields::default();
+        fields.nested(tag, whole).number(1, entry.term.0);
+        fields
+            .nested(4, write)
+            .number(1, session)
+            .number(2, sequence);
+        fields.write_with(3, &encoded, out);
+    }
 }
 
 /// Decodes a list of entries; one malformed entry makes the list malformed.
 pub fn decode_entries<C: Wire>(entries: Vec<format::Entry>) -> Result<Vec<Entry<C>>, Malformed> {
-    entries.into_iter().map(decode_entry).collect()
+    let mut decoded = Vec::with_capacity(entries.len());
+    for entry in entries {
+        decoded.push(decode_entry(entry)?);
+    }
+    Ok(decoded)
 }
 
 /// For event logs only: commands travel inside entries.

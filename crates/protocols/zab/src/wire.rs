@@ -76,6 +76,21 @@ impl<C: Wire> Wire for Message<C> {
         write(&packet, out);
     }
 
+    fn repeats(&self, previous: &Self) -> bool {
+        // A leader never changes its own history within an epoch, so the entries need not be compared.
+        let outline = |message: &Self| match message {
+            Message::Propose {
+                epoch,
+                prev,
+                entries,
+                commit,
+                round,
+            } => Some((*epoch, *prev, entries.len(), *commit, *round)),
+            _ => None,
+        };
+        outline(self).is_some_and(|ours| Some(ours) == outline(previous))
+    }
+
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
         let packet: format::Packet = read(bytes)?;
         let epoch = Term(packet.epoch);

@@ -113,6 +113,8 @@ struct Collected<M: DrivenMachine> {
     completes: [bool; 2],
     /// Each message with its receiver, and its key if copies of it are limited.
     messages: Vec<(NodeId, Bytes, Option<u64>)>,
+    /// The last of them before it was encoded.
+    last_message: Option<M::Message>,
     message_bytes_max: usize,
     told: Vec<M::Output>,
     block: BytesMut,
@@ -159,6 +161,14 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
     }
 
     fn send(&mut self, to: NodeId, message: M::Message) {
+        if self
+            .last_message
+            .as_ref()
+            .is_some_and(|last| message.repeats(last))
+            && let Some((_, payload, key)) = self.messages.last()
+        {
+            return self.messages.push((to, payload.clone(), *key));
+        }
         message.encode(&mut self.block);
         if self.block.len() > self.message_bytes_max
             && let Some(parts) = M::split(&message)
@@ -168,6 +178,7 @@ impl<M: DrivenMachine> Environment<M> for Collected<M> {
         }
         let key = Retransmissions::key::<M>(&message, self.block.len());
         self.messages.push((to, self.block.split().freeze(), key));
+        self.last_message = Some(message);
     }
 
     fn output(&mut self, output: M::Output) {
@@ -211,6 +222,7 @@ where
             begins: None,
             completes: [false; 2],
             messages: Vec::new(),
+            last_message: None,
             message_bytes_max: network.message_bytes_max(),
             told: Vec::new(),
             block: BytesMut::new(),
@@ -261,10 +273,12 @@ where
             if taken >= self.config.tick * STALL_TICKS {
                 self.discount_stall();
             }
-            if taken > LONG_TURN {
-                // The tasks that carry the turn's messages may be waiting for this thread.
+            if taken > LONG_TURN || !self.turn.records.is_empty() {
+                // The tasks that carry the turn's messages may be waiting for this thread. They go before the log's
+                // thread is woken, which may take this core: the peers then sync at the same time as this node.
                 tokio::task::yield_now().await;
             }
+            self.append();
             self.wait(sleep.as_mut()).await;
         }
         self.network.unregister(self.config.group);
@@ -273,6 +287,7 @@ where
             self.synced(records);
         }
         self.leave();
+        self.append();
         tracing::debug!(group = %self.config.group, "stopped");
     }
 
@@ -539,9 +554,14 @@ where
         }
     }
 
-    /// Lets out what the turn has collected.
+    /// Lets out what the turn has collected. If it has messages, its records are left for [`Driver::append`]. No message
+    /// or output here depends on them: those wait in the gate.
     fn leave(&mut self) {
-        self.append();
+        match self.turn.messages.is_empty() {
+            true => self.append(),
+            false => self.flush_events(),
+        }
+        self.turn.last_message = None;
         let now = self.turn.now - self.started;
         self.turn.messages.retain(|(to, payload, key)| {
             key.is_none_or(|key| {
@@ -561,12 +581,16 @@ where
         }
     }
 
-    /// Gives the log the records that it does not have yet, the event log before it: whatever others
-    /// see of a turn, its events survive the process.
-    fn append(&mut self) {
+    /// Comes before anything that others can see of a turn, so that its events survive the process.
+    fn flush_events(&mut self) {
         if let Some(recorder) = &mut self.turn.recorder {
             recorder.flush();
         }
+    }
+
+    /// Gives the log the records that it does not have yet.
+    fn append(&mut self) {
+        self.flush_events();
         if self.turn.records.is_empty() {
             return;
         }

@@ -5,6 +5,7 @@ mod formats;
 mod network;
 mod replaying;
 mod resting;
+mod sending;
 mod storing;
 mod toy;
 mod turns;

@@ -26,6 +26,13 @@ pub trait Wire: Sized {
 
     /// Decodes a value from all of `bytes`. The value may keep slices of them instead of copies.
     fn decode(bytes: Bytes) -> Result<Self, Malformed>;
+
+    /// Whether this message has the bytes of `previous`, which the same node has sent just before it. A leader then
+    /// encodes its entries once for all followers.
+    #[doc(hidden)]
+    fn repeats(&self, _previous: &Self) -> bool {
+        false
+    }
 }
 
 /// Bytes that are not the encoding of a value: the fault of the side that sent or stored them.
