@@ -23,6 +23,10 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// How often the roster and the peers' versions are read.
 const ROSTER_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Once the roster has not changed for [`SETTLED_AFTER`], they are read less often, so that an idle node sleeps longer.
+const SETTLED_INTERVAL: Duration = Duration::from_millis(500);
+const SETTLED_AFTER: Duration = Duration::from_secs(5);
+
 /// The time that a peer has to connect and announce its version. After it, the peer is assumed to run SWIM.
 const VERSION_WAIT: Duration = Duration::from_secs(2);
 
@@ -137,9 +141,14 @@ fn record(verdicts: &Mutex<Verdicts>, change: Changed) {
 async fn follow_roster(node: Weak<Inner>, handle: Handle<Swim>, verdicts: Arc<Mutex<Verdicts>>) {
     let mut roster = BTreeSet::new();
     let mut listed_since = BTreeMap::new();
+    let mut changed = Instant::now();
     loop {
+        let interval = match changed.elapsed() < SETTLED_AFTER {
+            true => ROSTER_INTERVAL,
+            false => SETTLED_INTERVAL,
+        };
         tokio::select! {
-            () = sleep(ROSTER_INTERVAL) => {}
+            () = sleep(interval) => {}
             () = handle.stopped() => return,
         }
         let Some(node) = node.upgrade().map(Node) else {
@@ -147,7 +156,7 @@ async fn follow_roster(node: Weak<Inner>, handle: Handle<Swim>, verdicts: Arc<Mu
         };
         let next = participants(&node, &mut listed_since, &verdicts);
         if next != roster {
-            roster = next;
+            (roster, changed) = (next, Instant::now());
             if handle
                 .submit(Command::Roster(roster.clone()))
                 .await

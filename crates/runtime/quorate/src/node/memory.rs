@@ -19,6 +19,9 @@ use tokio::time::interval;
 /// The time between two looks at the memory.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// Reading the limit takes a dozen files, so it is done only at every tenth look while memory is plentiful.
+const LOOKS_PER_LIMIT: u64 = 10;
+
 /// Steps of which the limit has sixteen: a warning above the first, writes are refused above the second, and accepted again
 /// below the third.
 const FILLS: u64 = 6;
@@ -65,15 +68,21 @@ impl Memory {
     /// Looks at the process once a second, as long as its node is there.
     pub(super) async fn watch(memory: Weak<Memory>) {
         let mut looks = interval(LOOK_EVERY);
+        let (mut system_limit, mut number) = (None, 0_u64);
         while let Some(memory) = memory.upgrade() {
-            memory.look();
+            let fills = memory.latest.lock().is_some_and(|latest| latest.fills());
+            if fills || number.is_multiple_of(LOOKS_PER_LIMIT) {
+                system_limit = memory::limit_bytes();
+            }
+            memory.look(system_limit);
             drop(memory);
+            number += 1;
             looks.tick().await;
         }
     }
 
-    fn look(&self) {
-        let limit = self.set_bytes.lock().or_else(memory::limit_bytes);
+    fn look(&self, system_limit: Option<u64>) {
+        let limit = self.set_bytes.lock().or(system_limit);
         if let (Some(used), Some(limit)) = (memory::anonymous_bytes(), limit) {
             self.update(used, limit);
         }
