@@ -21,7 +21,7 @@ pub struct Pending<R, A> {
 
 #[derive(Debug)]
 struct Waiting<R, A> {
-    requests: HashMap<R, (oneshot::Sender<A>, usize)>,
+    requests: HashMap<R, (oneshot::Sender<A>, usize), ahash::RandomState>,
     bytes: usize,
     stopped: bool,
     /// See [`Pending::set_congested`].
@@ -58,7 +58,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
             limit,
             limit_bytes,
             waiting: Mutex::new(Waiting {
-                requests: HashMap::new(),
+                requests: HashMap::default(),
                 bytes: 0,
                 stopped: false,
                 is_congested: false,

@@ -118,6 +118,7 @@
 
 mod anywhere;
 mod balance;
+mod batches;
 mod compared;
 mod data_loss;
 mod engine;
@@ -145,6 +146,8 @@ mod snapshots;
 mod start;
 pub(crate) mod stored;
 
+#[doc(hidden)]
+pub use batches::ChangeBatches;
 pub use error::{
     ConsensusError, HandOverError, Lagged, RequestError, StartError, SubmitError, Unsupported,
     WriteError,
@@ -286,6 +289,22 @@ where
         sequence: u64,
         command: S::Command,
     ) -> Result<Outcome<S::Response>, WriteError> {
+        Ok(self.begin_write(session, sequence, command)?.await?)
+    }
+
+    /// [`Replica::try_write`] in two steps: submits the command at once, and returns a small future for its outcome.
+    ///
+    /// # Errors
+    ///
+    /// See [`WriteError`].
+    #[doc(hidden)]
+    pub fn begin_write(
+        &self,
+        session: SessionId,
+        sequence: u64,
+        command: S::Command,
+    ) -> Result<impl Future<Output = Result<Outcome<S::Response>, SubmitError>> + use<S>, WriteError>
+    {
         let (bytes, most) = (length::<_, S>(&command), self.command_bytes_max());
         if bytes > most {
             return Err(WriteError::TooLong { bytes, most });
@@ -295,10 +314,13 @@ where
             sequence,
             command,
         };
-        match self.submit(command, bytes).await? {
-            Answer::Written(outcome) => Ok(outcome),
-            _ => Err(SubmitError::Unknown.into()),
-        }
+        let answer = self.0.relay.request(command, bytes)?;
+        Ok(async move {
+            match answer.await.unwrap_or(Err(SubmitError::Unknown))? {
+                Answer::Written(outcome) => Ok(outcome),
+                _ => Err(SubmitError::Unknown),
+            }
+        })
     }
 
     /// Answers `query` from a state that reflects every write that was answered before this call. Only the leader
@@ -436,6 +458,13 @@ impl<S: StateMachine> Replica<S> {
     /// from its leader; the stream then has [`Lagged`] in place of the changes.
     pub fn subscribe(&self) -> Changes<S> {
         self.0.shared.subscribe()
+    }
+
+    /// Like [`Replica::subscribe`], for a subscriber that takes all waiting changes at once and costs no allocation for
+    /// each.
+    #[doc(hidden)]
+    pub fn subscribe_in_batches(&self) -> ChangeBatches<S> {
+        self.0.shared.batches.subscribe()
     }
 
     /// The node that this replica runs on.

@@ -3,12 +3,14 @@
 //! A page packs neighbouring items in the [bytes of a snapshot](crate::item). So a small item takes little more memory than its
 //! key and value, and a snapshot is saved and loaded by copying pages, without an allocation or a search for each key.
 
+mod directory;
+
 use crate::item::{Head, Item};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use imbl::OrdMap;
+use directory::{Directory, Position};
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A page of several items is split beyond this length: it is searched from its beginning.
@@ -21,7 +23,7 @@ const INLINE_BYTES_MAX: usize = PAGE_BYTES / 4;
 #[derive(Clone, Default)]
 pub(crate) struct Pages {
     /// No page is empty. Each is filed under a lower bound of its keys, above all keys of the page before.
-    pages: OrdMap<Arc<[u8]>, Arc<Page>>,
+    pages: Directory<Arc<Page>>,
     len: usize,
 }
 
@@ -141,29 +143,26 @@ impl Pages {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Item> {
-        let (_, page) = self.pages.get_prev(key)?;
+        let page = self.pages.get(self.pages.find(key)?);
         Some(page.item(page.search(key).ok()?))
     }
 
     /// The items from `start` on.
     pub(crate) fn from<'a>(&'a self, start: &'a [u8]) -> impl Iterator<Item = Item> + 'a {
-        let first = self.pages.get_prev(start).map_or(start, |(bound, _)| bound);
-        let rest = (Bound::Included(first), Bound::Unbounded);
-        self.pages
-            .range::<_, [u8]>(rest)
-            .flat_map(move |(_, page)| {
-                let slots = page.slots().skip_while(move |slot| slot.key < start);
-                slots.map(|slot| page.item(slot))
-            })
+        let first = self.pages.find(start).unwrap_or_default();
+        self.pages.values(first).flat_map(move |page| {
+            let slots = page.slots().skip_while(move |slot| slot.key < start);
+            slots.map(|slot| page.item(slot))
+        })
     }
 
     /// Returns whether the key existed.
     pub(crate) fn insert(&mut self, key: &[u8], value: &Bytes, revision: u64) -> bool {
-        let page = match self.pages.get_prev_mut(key) {
-            Some((_, page)) => page,
-            None => self.pages.entry(Arc::default()).or_default(),
-        };
-        let page = Arc::make_mut(page);
+        let position = self.pages.find(key).unwrap_or_else(|| {
+            self.pages.insert(&[], Arc::default());
+            Position::default()
+        });
+        let page = Arc::make_mut(self.pages.get_mut(position));
         let found = page.search(key).map(|slot| slot.place);
         let existed = found.is_ok();
         let (Ok(place) | Err(place)) = found;
@@ -177,17 +176,17 @@ impl Pages {
 
     /// Returns whether the key existed.
     pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
-        let Some((bound, page)) = self.pages.get_prev_mut(key) else {
+        let Some(position) = self.pages.find(key) else {
             return false;
         };
+        let page = self.pages.get(position);
         let Ok(Slot { place, .. }) = page.search(key) else {
             return false;
         };
         if place.packed.len() == page.packed.len() {
-            let bound = bound.clone();
-            self.pages.remove(&bound);
+            self.pages.remove(position);
         } else {
-            let page = Arc::make_mut(page);
+            let page = Arc::make_mut(self.pages.get_mut(position));
             page.resize(place.packed, 0);
             page.long.drain(place.long);
         }
@@ -197,22 +196,26 @@ impl Pages {
 
     /// Files a page under its first key, unless it is empty.
     fn add(&mut self, page: Page) {
-        let first = page.slots().next().map(|slot| slot.key.into());
-        if let Some(first) = first {
-            self.pages.insert(first, Arc::new(page));
+        let page = Arc::new(page);
+        if let Some(first) = page.slots().next() {
+            self.pages.insert(first.key, page.clone());
         }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Page> {
+        self.pages.values(Position::default()).map(Arc::as_ref)
     }
 
     pub(crate) fn save(&self, out: &mut BytesMut) {
         let bytes =
             |page: &Page| page.packed.len() + page.long.iter().map(Bytes::len).sum::<usize>();
-        out.reserve(self.pages.values().map(|page| bytes(page)).sum());
+        out.reserve(self.all().map(bytes).sum());
         self.write_saved(|bytes| out.put_slice(bytes));
     }
 
     /// Passes the bytes of [`Pages::save`] to `write`, in pieces whose boundaries differ between replicas.
     pub(crate) fn write_saved(&self, mut write: impl FnMut(&[u8])) {
-        for page in self.pages.values() {
+        for page in self.all() {
             let mut saved = 0;
             let long = page.slots().filter(|slot| is_long(slot.head));
             for (value, Slot { place, .. }) in page.long.iter().zip(long) {

@@ -11,13 +11,13 @@ use crate::state::{Command, Map, Response};
 use crate::waiters::Waiters;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::{Change, Changes, Index, Lagged, Replica};
+use quorate::replica::ChangeBatches;
+use quorate::{Change, Index, Replica};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
-use tokio_stream::StreamExt;
 
 /// At most so many changes are kept ...
 pub(crate) const CHANGES_MAX: usize = 16 << 10;
@@ -77,7 +77,7 @@ impl Recent {
     /// Keeps the changes of `replica` from now on. Must be called within a tokio runtime.
     pub(crate) fn follow(replica: Replica<Map>, revisions: Revisions) -> Self {
         let (sender, news) = watch::channel(Ok(()));
-        let changes = replica.subscribe();
+        let changes = replica.subscribe_in_batches();
         // Read after the subscription: what it misses was applied before.
         let start = replica.status().applied;
         let kept = Arc::new(Mutex::new(Kept::after(0)));
@@ -117,7 +117,7 @@ impl Recent {
 /// Follows the replica until it stops.
 async fn keep(
     replica: Replica<Map>,
-    mut changes: Changes<Map>,
+    mut changes: ChangeBatches<Map>,
     kept: Arc<Mutex<Kept>>,
     news: watch::Sender<Result<(), Duration>>,
     waiters: Waiters,
@@ -127,11 +127,25 @@ async fn keep(
     let mut look = interval(LOOK);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leader_known = Instant::now();
-    let mut has_gap = false;
+    let (mut has_gap, mut batch) = (false, Vec::new());
     loop {
         tokio::select! {
-            change = changes.next() => match change {
-                Some(Ok(change)) => {
+            is_running = changes.next(&mut batch) => {
+                if !is_running {
+                    return;
+                }
+                let mut changed = false;
+                for change in batch.drain(..) {
+                    let Ok(change) = change else {
+                        // The next change tells where the gap ends; until then no watcher may take it for silence.
+                        (has_gap, changed) = (true, true);
+                        waiters.tell_all();
+                        let Ok(applied) = revisions.at(replica.status().applied).await else {
+                            return;
+                        };
+                        *kept.lock() = Kept::after(applied);
+                        continue;
+                    };
                     if let Response::Claimed(applied) = &change.response {
                         waiters.tell(&applied.notices);
                     }
@@ -143,23 +157,12 @@ async fn keep(
                         return;
                     };
                     let after_gap = std::mem::take(&mut has_gap);
-                    let changed = kept.lock().record(&change, revision, after_gap);
-                    if changed {
-                        news.send_modify(|_| {});
-                    }
+                    changed |= kept.lock().record(&change, revision, after_gap);
                 }
-                // The next change tells where the gap ends; until then no watcher may take it for silence.
-                Some(Err(Lagged { .. })) => {
-                    has_gap = true;
-                    waiters.tell_all();
-                    let Ok(applied) = revisions.at(replica.status().applied).await else {
-                        return;
-                    };
-                    *kept.lock() = Kept::after(applied);
+                if changed {
                     news.send_modify(|_| {});
                 }
-                None => return,
-            },
+            }
             _ = look.tick() => {
                 if replica.status().leader.is_some() {
                     leader_known = Instant::now();
@@ -189,9 +192,11 @@ impl Kept {
             *self = Kept::after(revision);
             return true;
         }
-        let events = events(change, revision);
-        let changed = !events.is_empty();
-        events.into_iter().for_each(|event| self.add(event));
+        let mut changed = false;
+        events(change, revision, |event| {
+            changed = true;
+            self.add(event);
+        });
         changed
     }
 

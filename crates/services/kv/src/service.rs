@@ -7,6 +7,7 @@ mod members;
 mod owners;
 mod pipeline;
 mod spaces;
+mod writes;
 
 use crate::extension::deleted;
 use crate::item::{Item, save_item};
@@ -16,12 +17,12 @@ use crate::revisions::Revisions;
 use crate::spaces::{Spaces, refused};
 use crate::state::{Command, Map, Query, RANGE_BYTES_MAX, Response as Answer};
 use crate::transaction::{Done, Step};
-use crate::wire::{Invalid, bound, detach};
+use crate::wire::{Invalid, bound};
 use crate::{ANY_MEMBER, EXPIRING, MESSAGE_BYTES_MAX, NOT_HELD, TOKEN, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
 pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
-use quorate::{Change, Index, NodeId, Outcome, Replica, RoleName, SessionId, SubmitError};
+use quorate::{Change, Index, NodeId, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
 use quorate_client::{cluster_id, elsewhere};
 use std::iter::Peekable;
@@ -117,59 +118,6 @@ impl KvService {
 
     fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
         cluster_id::check(request, self.cluster_id())
-    }
-
-    async fn write_for(
-        &self,
-        client: Option<&crate::owners::Identify>,
-        request: proto::WriteRequest,
-    ) -> Result<proto::WriteResponse, Status> {
-        let command = request.command.ok_or(Invalid::Missing("a command"));
-        let mut command = command.and_then(Command::try_from).map_err(invalid)?;
-        self.check_known(&command)?;
-        self.check_room(&command)?;
-        if let Command::Claim(quorate_claims::Command::Open { ttl_ms }) = command {
-            command = Box::pin(self.open_lease(client, ttl_ms)).await?;
-        }
-        let answer = self.submit(request.session, request.sequence, detach(command));
-        written(answer.await?)
-    }
-
-    /// Applies a command once in a client's session, with the quorum and the timeout of its key spaces.
-    async fn submit(
-        &self,
-        session: u64,
-        sequence: u64,
-        command: Command,
-    ) -> Result<Answer, Status> {
-        // The answer to a write comes from this member's copy too.
-        self.check_agrees()?;
-        let demands = self.spaces.as_ref().and_then(|it| it.demands(&command));
-        let applied = self.apply(session, sequence, command);
-        unless_refused(match demands {
-            Some(demands) => Box::pin(demands.meet(applied)).await?,
-            None => applied.await?,
-        })
-    }
-
-    async fn apply(&self, session: u64, sequence: u64, command: Command) -> Result<Answer, Status> {
-        let outcome = self
-            .replica
-            .try_write(SessionId(session), sequence, command)
-            .await
-            .map_err(|error| match error {
-                quorate::WriteError::Submit(error) => self.refusal(error),
-                error => Status::invalid_argument(error.to_string()),
-            })?;
-        match outcome {
-            Outcome::Applied(answer) | Outcome::Repeated(answer) => Ok(answer),
-            Outcome::Expired => Err(Status::not_found(format!(
-                "session {session} does not exist or has expired"
-            ))),
-            Outcome::Superseded => Err(Status::failed_precondition(format!(
-                "session {session} has gone on to a later sequence than {sequence}"
-            ))),
-        }
     }
 
     async fn item(
@@ -635,20 +583,21 @@ fn to_status(ended: Ended) -> Status {
     }
 }
 
-/// The watch events for a command's changes, whose entry has the revision `entry`.
-pub(crate) fn events(change: &Change<Map>, entry: u64) -> Vec<proto::WatchResponse> {
-    let event = |revision, key: &Bytes, value: Option<&Bytes>| proto::WatchResponse {
-        key: key.clone(),
-        value: value.cloned(),
-        revision,
-        ..proto::WatchResponse::default()
+/// Passes the watch events for a command's changes to `emit`. The command's entry has the revision `entry`.
+pub(crate) fn events(change: &Change<Map>, entry: u64, mut emit: impl FnMut(proto::WatchResponse)) {
+    let mut event = |revision, key: &Bytes, value: Option<&Bytes>| {
+        emit(proto::WatchResponse {
+            key: key.clone(),
+            value: value.cloned(),
+            revision,
+            ..proto::WatchResponse::default()
+        });
     };
     if let Some((revision, deleted)) = deleted(&change.response) {
         return deleted
             .keys
             .iter()
-            .map(|key| event(revision, key, None))
-            .collect();
+            .for_each(|key| event(revision, key, None));
     }
     let command = match &change.command {
         Command::On(_, command) => command,
@@ -656,8 +605,7 @@ pub(crate) fn events(change: &Change<Map>, entry: u64) -> Vec<proto::WatchRespon
     };
     let revision = match &change.response {
         Answer::Claimed(applied) => {
-            let ended = applied.keys.iter();
-            return ended.map(|key| event(entry, key, None)).collect();
+            return applied.keys.iter().for_each(|key| event(entry, key, None));
         }
         Answer::Written { revision, .. } => *revision,
         Answer::Swapped { revision, .. } => revision.unwrap_or(0),
@@ -669,24 +617,28 @@ pub(crate) fn events(change: &Change<Map>, entry: u64) -> Vec<proto::WatchRespon
         | Answer::Items { .. } => 0,
     };
     if revision == 0 {
-        return Vec::new();
+        return;
     }
     match (command, &change.response) {
-        (Command::Put { key, value }, _) => vec![event(revision, key, Some(value))],
-        (Command::Delete { key }, _) => vec![event(revision, key, None)],
-        (Command::CompareAndSwap { key, new, .. }, _) => vec![event(revision, key, Some(new))],
+        (Command::Put { key, value }, _) => event(revision, key, Some(value)),
+        (Command::Delete { key }, _) => event(revision, key, None),
+        (Command::CompareAndSwap { key, new, .. }, _) => event(revision, key, Some(new)),
         (Command::Transaction(transaction), Answer::Decided(decided)) => {
-            let steps = transaction.steps(decided.matched).iter();
-            let events = steps.zip(&decided.steps).filter_map(|step| match step {
-                (Step::Put { key, value }, _) => Some(event(revision, key, Some(value))),
-                (Step::Delete { key }, Done::Changed { existed: true }) => {
-                    Some(event(revision, key, None))
+            for step in transaction
+                .steps(decided.matched)
+                .iter()
+                .zip(&decided.steps)
+            {
+                match step {
+                    (Step::Put { key, value }, _) => event(revision, key, Some(value)),
+                    (Step::Delete { key }, Done::Changed { existed: true }) => {
+                        event(revision, key, None)
+                    }
+                    _ => {}
                 }
-                _ => None,
-            });
-            events.collect()
+            }
         }
-        _ => Vec::new(),
+        _ => {}
     }
 }
 
@@ -701,7 +653,9 @@ mod tests {
     }
 
     fn events(change: &Change<Map>) -> Vec<proto::WatchResponse> {
-        super::events(change, change.index.0)
+        let mut all = Vec::new();
+        super::events(change, change.index.0, |event| all.push(event));
+        all
     }
 
     fn change(map: &mut Map, index: u64, command: Command) -> Change<Map> {

@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use quorate::{Malformed, Wire};
 use quorate_claims::{LeaseId, NAME_BYTES_MAX, VALUE_BYTES_MAX as SAYING_BYTES_MAX};
+use quorate_wire::protobuf::Fields;
 use std::collections::BTreeSet;
 
 /// The reason why a request is invalid.
@@ -370,7 +371,13 @@ fn read<T: Message + Default>(bytes: Bytes) -> Result<T, Malformed> {
 /// In messages, in records and in event logs. Keys and values are slices of what was read.
 impl Wire for Command {
     fn encode(&self, out: &mut BytesMut) {
-        write(&proto::Command::from(self.clone()), out);
+        let Command::Put { key, value } = self else {
+            return write(&proto::Command::from(self.clone()), out);
+        };
+        // The most frequent command, without building its message first.
+        let put = Fields::opaque_bytes(key.len()) + Fields::opaque_bytes(value.len());
+        Fields::default().nested(1, put).write_with(1, key, out);
+        Fields::default().write_with(2, value, out);
     }
 
     fn decode(bytes: Bytes) -> Result<Self, Malformed> {
@@ -542,6 +549,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_put_has_the_bytes_that_prost_writes(key in 0..3_usize, value in prop_oneof![0..2_usize, 0..20_000_usize]) {
+            let (key, value) = (vec![b'k'; key * 70].into(), vec![b'v'; value].into());
+            let put = Command::Put { key, value };
+            prop_assert_eq!(encoded(&put), proto::Command::from(put).encode_to_vec());
+        }
+
         #[test]
         fn commands_come_back(command in commands()) {
             prop_assert_eq!(Command::decode(encoded(&command)), Ok(command));

@@ -3,6 +3,7 @@
 //! Outputs arrive in order on the driver's task, tens of thousands a second, so each must be cheap: one map lookup, and
 //! no work for absent subscribers.
 
+use crate::replica::batches::BatchSubscribers;
 use crate::replica::members::Known;
 use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
@@ -97,6 +98,7 @@ pub(crate) struct Shared<S: StateMachine> {
     next: AtomicU64,
     leadership: watch::Receiver<Leadership>,
     subscribers: Mutex<Subscribers<S>>,
+    pub(super) batches: BatchSubscribers<S>,
     applied: AtomicU64,
     members: watch::Receiver<Known>,
 }
@@ -217,6 +219,7 @@ impl<S: StateMachine> Outputs<S> {
             next: AtomicU64::new(rand::random()),
             leadership: watched,
             subscribers: Mutex::new(Subscribers::None),
+            batches: BatchSubscribers::new(),
             applied: AtomicU64::new(0),
             members: watched_members,
         };
@@ -289,6 +292,7 @@ impl<S: StateMachine> Outputs<S> {
                 let before = shared.applied.swap(applied.0, Ordering::Relaxed);
                 let skipped = applied.0.saturating_sub(before);
                 shared.notify(|| News::Skipped(skipped));
+                shared.batches.publish(|| Err(Lagged { missed: skipped }));
             }
             Output::Refused { request, refusal } => {
                 shared.waiting.answer(&request, Err(refusal.into()));
@@ -325,13 +329,14 @@ impl<S: StateMachine> Outputs<S> {
 
     fn publish(&self, index: Index, command: S::Command, outcome: &Outcome<S::Response>) {
         if let Outcome::Applied(response) = outcome {
-            self.shared.notify(|| {
-                News::Change(Arc::new(Change {
-                    index,
-                    command,
-                    response: response.clone(),
-                }))
-            });
+            let change = |command| Change {
+                index,
+                command,
+                response: response.clone(),
+            };
+            let shared = &self.shared;
+            shared.notify(|| News::Change(Arc::new(change(command.clone()))));
+            shared.batches.publish(|| Ok(change(command)));
         }
     }
 }
@@ -339,6 +344,7 @@ impl<S: StateMachine> Outputs<S> {
 impl<S: StateMachine> Drop for Outputs<S> {
     fn drop(&mut self) {
         *self.shared.subscribers.lock() = Subscribers::Ended;
+        self.shared.batches.end();
         self.shared.waiting.stop();
     }
 }

@@ -212,12 +212,15 @@ where
             // A read has no effect, so its outcome is never unknown.
             *taken = !matches!(place.request, Request::Read { .. });
             place.is_held = own;
-            let verdict = tokio::select! {
-                biased;
-                verdict = receiver => verdict,
-                _ = leadership.changed(), if !own => continue,
-                // The request or its answer may have got lost.
-                () = sleep(self.0.attempt_timeout), if !own => continue,
+            let verdict = match own {
+                true => receiver.await,
+                false => tokio::select! {
+                    biased;
+                    verdict = receiver => verdict,
+                    _ = leadership.changed() => continue,
+                    // The request or its answer may have got lost.
+                    () = sleep(self.0.attempt_timeout) => continue,
+                },
             };
             place.is_held = false;
             answer = None;

@@ -63,12 +63,12 @@ fn pages_stay_short_and_go_with_their_last_item() {
     let mut pages = Pages::default();
     let keys = || (0..5000_u32).map(|number| (number * 7919 % 5000).to_be_bytes());
     assert!(keys().all(|key| !pages.insert(&key, &Bytes::new(), 1)));
-    let is_short = |page: &Arc<Page>| page.packed.capacity() <= PAGE_BYTES;
-    assert!(pages.pages.values().all(is_short));
+    let is_short = |page: &Page| page.packed.capacity() <= PAGE_BYTES;
+    assert!(pages.all().all(is_short));
     assert!(
         keys().all(|key| pages.from(&key).next().unwrap().key == key[..] && pages.remove(&key))
     );
-    assert!(pages.pages.is_empty());
+    assert_eq!(pages.all().count(), 0);
 }
 
 #[test]

@@ -15,7 +15,8 @@ use crate::wire::Invalid;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use std::future::ready;
 use std::sync::Arc;
 use tonic::{Request, Status, Streaming};
 
@@ -111,18 +112,31 @@ impl KvService {
     ) -> Responses {
         let (service, replica) = (Arc::new(self.clone()), self.replica.clone());
         let respond = move |request: PipelineRequest| {
-            let (service, client) = (service.clone(), client.clone());
+            let (id, service) = (request.id, service.clone());
             let admission = filter.as_ref().and_then(|filter| (filter.0)(&request));
-            async move {
-                let id = request.id;
-                let kind = Some(
-                    service
-                        .answer(request, admission, client, cluster)
-                        .await
-                        .unwrap_or_else(|status| Answered::Failure(failure(&status))),
-                );
+            // Every future is moved several times, so the large ones are boxed.
+            let answer = match request.kind {
+                Some(Asked::Write(write)) if admission.is_none() => {
+                    let begun = quorate_client::cluster_id::compare(cluster, service.cluster_id())
+                        .and_then(|()| service.check_write(write))
+                        .and_then(|write| service.begin_write(client.as_ref(), write));
+                    ready(begun)
+                        .try_flatten()
+                        .map_ok(Answered::Write)
+                        .left_future()
+                }
+                _ => {
+                    let client = client.clone();
+                    let answer =
+                        async move { service.answer(request, admission, client, cluster).await };
+                    Box::pin(answer).right_future()
+                }
+            };
+            answer.map(move |answer| {
+                let kind =
+                    Some(answer.unwrap_or_else(|status| Answered::Failure(failure(&status))));
                 Ok(PipelineResponse { id, kind })
-            }
+            })
         };
         requests
             .take_until(async move { replica.stopped().await })

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod counts;
 mod levels;
 mod pipeline;
 mod snapshots;

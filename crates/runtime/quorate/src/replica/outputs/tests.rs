@@ -218,3 +218,27 @@ async fn a_subscriber_is_told_of_changes_that_a_snapshot_has_skipped() {
     assert_eq!(changes.next().await.unwrap().unwrap().index, Index(21));
     assert_eq!(outputs.shared.status().applied, Index(21));
 }
+
+#[tokio::test]
+async fn batches_have_every_change_or_the_number_of_those_that_were_missed() {
+    let mut outputs = outputs();
+    let mut quick = outputs.shared.batches.subscribe();
+    let mut slow = outputs.shared.batches.subscribe();
+    let mut batch = Vec::new();
+    let count = 2 * CHANGES_BEHIND as u64 + 10;
+    for sequence in 1..=count {
+        outputs.take(applied(sequence, Outcome::Applied(0)));
+        outputs.take(applied(sequence, Outcome::Repeated(0)));
+        assert!(quick.next(&mut batch).await);
+        assert!(matches!(&batch[..], [Ok(change)] if change.index.0 == sequence + 10));
+    }
+    drop(outputs);
+    assert!(!quick.next(&mut batch).await);
+    assert!(slow.next(&mut batch).await);
+    let missed = batch[0].as_ref().unwrap_err().missed;
+    let kept = batch[1..]
+        .iter()
+        .map(|it| it.as_ref().unwrap().index.0 - 10);
+    assert!(kept.eq(missed + 1..=count));
+    assert!(!slow.next(&mut batch).await);
+}
