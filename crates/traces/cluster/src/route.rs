@@ -56,7 +56,7 @@ enum Part {
 impl Shared {
     /// Sends parts until all are committed. `refusal` is kept at the latest reason for waiting.
     async fn route(&self, batch: &Batch, refusal: &mut Refusal) {
-        let slots: Vec<Slot> = batch.spans().map(|span| slot_of(span.trace_id)).collect();
+        let slots: Vec<Slot> = batch.trace_ids().map(slot_of).collect();
         let mut pending: Slots = slots.iter().copied().collect();
         let mut tables = self.table.subscribe();
         let mut pause = PAUSE_MIN;

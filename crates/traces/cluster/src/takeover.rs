@@ -111,6 +111,6 @@ fn wanted_part(excerpt: &Excerpt, entry: Bytes) -> Result<Option<Bytes>, CallErr
         return Ok((!fragments.is_empty()).then(|| encode_fragments(&fragments)));
     }
     let batch = Batch::scan(entry, &Limits::NONE).map_err(CallError::new)?;
-    let slots: Vec<Slot> = batch.spans().map(|span| slot_of(span.trace_id)).collect();
+    let slots: Vec<Slot> = batch.trace_ids().map(slot_of).collect();
     Ok(select(&batch, &slots, excerpt.slots))
 }

@@ -91,7 +91,7 @@ impl Traces {
         epoch: LedgerId,
         stored_at: Option<SystemTime>,
     ) -> Result<(), StoreError> {
-        let fragments = prepared.fragments();
+        let fragments = &prepared.fragments()[..];
         let mut epochs = self.epochs.lock();
         let mut new = Vec::with_capacity(fragments.len());
         let (mut amended, mut earliest) = (HashMap::new(), self.store.position());

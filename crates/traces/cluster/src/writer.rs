@@ -75,8 +75,7 @@ impl Writer {
     ///
     /// If the ledger is closed first, or is still in the phase [`Phase::Adopting`].
     pub async fn seal(&self, fragments: Arc<[Fragment]>) -> Result<(), Closed> {
-        self.seal_prepared(Prepared::new(fragments, Vec::new()))
-            .await
+        self.seal_prepared(Prepared::new(fragments)).await
     }
 
     /// Like [`Writer::seal`], with the results of work that this node's store would otherwise repeat.

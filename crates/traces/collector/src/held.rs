@@ -72,7 +72,7 @@ impl Held {
 
     /// The trace of each span.
     pub(crate) fn traces(&self) -> impl Iterator<Item = TraceId> {
-        self.batch.spans().map(|span| span.trace_id)
+        self.batch.trace_ids()
     }
 
     /// Its spans, as assembly takes them.

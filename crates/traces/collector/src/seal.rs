@@ -20,7 +20,7 @@ use quorate_cluster::{Closed, Phase, slot_of};
 use quorate_trace::probability::Adjustment;
 use quorate_trace::wire::{Batch, Limits, encode_adjusted};
 use quorate_trace::{SpanKey, TraceId, Verdict};
-use quorate_trace_store::{Decision, Fragment, Known, Parsed, Prepared, StoreError, Summary};
+use quorate_trace_store::{Decision, Fragment, Known, Preparer, StoreError, Summary};
 
 use crate::held::{Part, copied_out};
 use crate::lane::{Lane, SpanLog};
@@ -191,7 +191,7 @@ fn portions(mut all: Vec<ToSeal>) -> Vec<Vec<ToSeal>> {
     // them, because a cluster compresses them apart from first revisions.
     all.sort_by_cached_key(|one| {
         (
-            one.bytes() / SMALL_BYTES,
+            one.bytes / SMALL_BYTES,
             one.sealing.revision > 1,
             one.sealing.began(),
         )
@@ -199,11 +199,11 @@ fn portions(mut all: Vec<ToSeal>) -> Vec<Vec<ToSeal>> {
     let mut portions: Vec<Vec<ToSeal>> = Vec::new();
     let mut bytes = PORTION_BYTES;
     for to_seal in all {
-        bytes += to_seal.bytes();
+        bytes += to_seal.bytes;
         match portions.last_mut() {
             Some(portion) if bytes <= PORTION_BYTES => portion.push(to_seal),
             _ => {
-                bytes = to_seal.bytes();
+                bytes = to_seal.bytes;
                 portions.push(vec![to_seal]);
             }
         }
@@ -240,6 +240,11 @@ fn judge(pipeline: &Pipeline, lane: &Lane, due: Due<Part>, known: Option<Known>)
     };
     match judgement {
         Judgement::Seal(sealing) => Some(ToSeal {
+            bytes: sealing
+                .spans()
+                .iter()
+                .map(|span| u64::from(span.bytes))
+                .sum(),
             sealing,
             earlier,
             large,
@@ -301,13 +306,8 @@ struct ToSeal {
     earlier: Option<Decision>,
     /// The summary of earlier revisions, if they are too large to be read again.
     large: Option<Summary>,
-}
-
-impl ToSeal {
-    fn bytes(&self) -> u64 {
-        let spans = self.sealing.spans().iter();
-        spans.map(|span| u64::from(span.bytes)).sum()
-    }
+    /// The memory of the new spans.
+    bytes: u64,
 }
 
 /// Brings revisions to the exports and to the store.
@@ -322,8 +322,9 @@ fn store(
         .iter()
         .map(|one| stored_spans(pipeline, &one.sealing));
     let stored: Vec<Option<Batch>> = stored.collect::<Result<_, _>>()?;
-    let mut fragments = Vec::with_capacity(sealings.len());
-    let mut parsed = Vec::with_capacity(sealings.len());
+    let spans = sealings.iter().map(|one| one.sealing.spans().len()).sum();
+    let bytes: u64 = sealings.iter().map(|one| one.bytes).sum();
+    let mut preparer = Preparer::with_capacity(sealings.len(), spans, bytes as usize);
     let mut traces = Vec::with_capacity(sealings.len());
     for (to_seal, stored) in sealings.iter().zip(&stored) {
         let new = to_seal.sealing.spans();
@@ -332,16 +333,15 @@ fn store(
         let spans = new.iter().map(|open| open.payload.span()).chain(stored);
         let trace = Trace::new(spans.collect(), new.len());
         observe::learn(pipeline, &trace);
-        let (fragment, spans) = fragment(pipeline, to_seal, &trace)?;
-        fragments.push(fragment);
-        parsed.push(spans);
+        add_fragment(pipeline, to_seal, &trace, &mut preparer)?;
         traces.push(trace);
     }
-    let fragments: Arc<[Fragment]> = fragments.into();
-    let prepared = Prepared::new(Arc::clone(&fragments), parsed);
+    let mut prepared = preparer.finish();
+    let fragments = Arc::clone(prepared.fragments());
     let analysed = unix_nanos();
     match &lane.log {
         SpanLog::Local(_) => {
+            prepared.compress_new_traces()?;
             let offered = pipeline.exports.offer(&fragments);
             pipeline.store.put_prepared(&prepared)?;
             offered.stored();
@@ -359,15 +359,14 @@ fn store(
     Ok(())
 }
 
-/// The fragment to store for a revision: the new spans, and the analysis of the whole trace. In a large trace only the
-/// new spans are analysed, and the findings are added to the earlier ones.
-///
-/// If the fragment has all spans of its trace unchanged, they are also returned in parsed form, for the store's index.
-fn fragment(
+/// Adds the fragment to store for a revision: the new spans, and the analysis of the whole trace. In a large trace only
+/// the new spans are analysed, and the findings are added to the earlier ones.
+fn add_fragment(
     pipeline: &Pipeline,
     to_seal: &ToSeal,
     trace: &Trace<'_>,
-) -> Result<(Fragment, Option<Parsed>), StoreError> {
+    preparer: &mut Preparer,
+) -> Result<(), StoreError> {
     let sealing = &to_seal.sealing;
     let (new, stored) = trace.new_and_earlier();
     let found = faults_of(&trace.spans, &pipeline.patterns, &pipeline.history.read());
@@ -386,15 +385,7 @@ fn fragment(
         &decision,
         received_ns,
     );
-    let (spans, parsed) = if !decision.is_kept() {
-        (Bytes::new(), None)
-    } else if sealing.revision == 1 && adjustment == Adjustment::Unchanged {
-        let batch = Batch::gather(new);
-        (batch.body().clone(), Some(Parsed::new(batch, &trace.index)))
-    } else {
-        (encode_adjusted(new, adjustment), None)
-    };
-    let fragment = Fragment {
+    let mut fragment = Fragment {
         trace_id: sealing.trace(),
         revision: sealing.revision,
         summary: match &to_seal.large {
@@ -407,10 +398,18 @@ fn fragment(
             .iter()
             .map(|open| (open.span, open.parent))
             .collect(),
-        spans,
+        spans: Bytes::new(),
         decision,
     };
-    Ok((fragment, parsed))
+    if !fragment.decision.is_kept() {
+        preparer.add(fragment);
+    } else if sealing.revision == 1 && adjustment == Adjustment::Unchanged {
+        preparer.add_with_spans(fragment, new, &trace.index);
+    } else {
+        fragment.spans = encode_adjusted(new, adjustment);
+        preparer.add(fragment);
+    }
+    Ok(())
 }
 
 /// The spans of earlier revisions, unless the trace is new or too large to read.

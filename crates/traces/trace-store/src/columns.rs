@@ -70,9 +70,10 @@ impl Columns {
     pub fn of_trace(summary: &Summary, spans: &[Span<'_>]) -> Columns {
         let mut builder = ColumnsBuilder::default();
         let index = SpanIndex::new(spans);
-        builder.add(summary.trace_id, summary, spans, Some(&index), |at| {
-            spans[at].adjusted_count()
-        });
+        for (at, span) in (0..).zip(spans) {
+            builder.add_indexed(spans, &index, at, span.adjusted_count());
+        }
+        builder.end_trace(summary.trace_id, summary);
         builder.columns
     }
 
@@ -100,26 +101,31 @@ pub(crate) struct ColumnsBuilder {
 }
 
 impl ColumnsBuilder {
-    /// Adds a trace. `index` may be `None` if all spans have different ids. `weight` returns the adjusted count of the
-    /// span at a position.
-    pub(crate) fn add(
+    /// Adds the span at position `at` to the current trace, unless it is a copy. `weight` is its adjusted count.
+    pub(crate) fn add_indexed(
         &mut self,
-        trace_id: TraceId,
-        summary: &Summary,
         spans: &[Span<'_>],
-        index: Option<&SpanIndex>,
-        weight: impl Fn(usize) -> f64,
+        index: &SpanIndex,
+        at: u32,
+        weight: f64,
     ) {
-        let first = self.columns.class.len();
-        let is_kept = |at: u32| index.is_none_or(|index| index.contains(at));
-        for (at, span) in (0..).zip(spans).filter(|(at, _)| is_kept(*at)) {
-            let is_root = span.parent.is_none()
-                && index.is_none_or(|index| index.parent(spans, at) == Parent::Root);
-            let class = self.class(span, is_root, weight(at as usize));
-            self.columns.class.push(class);
-            self.columns.start_ns.push(times::begin(span));
-            self.columns.duration_ns.push(span.duration());
+        let span = &spans[at as usize];
+        if index.contains(at) {
+            let is_root = span.parent.is_none() && index.parent(spans, at) == Parent::Root;
+            self.add_span(span, is_root, weight);
         }
+    }
+
+    pub(crate) fn add_span(&mut self, span: &Span<'_>, is_root: bool, weight: f64) {
+        let class = self.class(span, is_root, weight);
+        self.columns.class.push(class);
+        self.columns.start_ns.push(times::begin(span));
+        self.columns.duration_ns.push(span.duration());
+    }
+
+    /// Makes a trace of the spans that were added since the previous one.
+    pub(crate) fn end_trace(&mut self, trace_id: TraceId, summary: &Summary) {
+        let first = self.columns.traces.last().map_or(0, |last| last.spans.end);
         let root = self.root(&summary.root_service, &summary.root_name);
         self.columns.traces.push(ColumnTrace {
             trace_id,

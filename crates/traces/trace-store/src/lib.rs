@@ -47,7 +47,7 @@ pub use copy::{Changes, Listed};
 pub use embedded::{EmbeddedStore, decode_fragments, encode_fragments};
 pub use error::StoreError;
 pub use fragment::{Base, Decision, Fragment, Known, Outline, Stored};
-pub use prepared::{Parsed, Prepared};
+pub use prepared::{Prepared, Preparer};
 pub use query::{Found, Query, TagKeys};
 pub use quorate_analysis::Severity;
 pub use reuse::{SegmentId, SegmentReuse, WholeSegment};

@@ -40,5 +40,5 @@ pub use origin::encode_with_origin;
 pub use reader::Malformed;
 pub use refused::{Limits, Problem, Refused};
 pub use repair::Repaired;
-pub use scan::{Batch, SPANS_PARSED};
+pub use scan::{Batch, Gathered, Gatherer, SPANS_PARSED};
 pub use span::{Attributes, Event, Events, Link, Links, Span, SpanKind, StatusCode, Value, Values};

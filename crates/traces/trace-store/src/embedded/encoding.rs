@@ -56,22 +56,8 @@ impl Prepared {
     ///
     /// If the compression fails.
     pub fn pack(&mut self) -> Result<Bytes, StoreError> {
-        let mut compressor = Compressor::new()?;
-        let (mut chunks, mut plain) = (Vec::new(), Vec::with_capacity(CHUNK_BYTES));
-        let mut rest = &self.fragments[..];
-        while !rest.is_empty() {
-            let fragments;
-            (fragments, rest) = rest.split_at(chunk_length(rest));
-            plain.clear();
-            fragments
-                .iter()
-                .for_each(|it| plain.extend_from_slice(kept_spans(it)));
-            let (fragments, compressed) = (fragments.len(), compressor.compress(&plain)?);
-            chunks.push(Chunk {
-                fragments,
-                compressed,
-            });
-        }
+        self.compress(self.fragments.len())?;
+        let chunks = &self.chunks;
         let heads = self.fragments.iter().map(usual_head_bytes);
         let size: usize = heads
             .chain(chunks.iter().map(|it| it.compressed.len()))
@@ -80,7 +66,7 @@ impl Prepared {
         out.extend_from_slice(&PACKED);
         out.push(PACKED_FORMAT);
         let mut fragments = self.fragments.iter();
-        for chunk in &chunks {
+        for chunk in chunks {
             put(&mut out, &chunk.fragments);
             for fragment in fragments.by_ref().take(chunk.fragments) {
                 put_head(&mut out, fragment, kept_spans(fragment).len());
@@ -88,8 +74,45 @@ impl Prepared {
             put(&mut out, &chunk.compressed.len());
             out.extend_from_slice(&chunk.compressed);
         }
-        self.chunks = chunks;
         Ok(out.into())
+    }
+
+    /// Compresses the spans of the leading first revisions. The store then neither copies nor compresses them.
+    ///
+    /// # Errors
+    ///
+    /// If the compression fails.
+    pub fn compress_new_traces(&mut self) -> Result<(), StoreError> {
+        let new = self.fragments.iter().take_while(|it| it.revision == 1);
+        self.compress(new.count())
+    }
+
+    /// Compresses the spans of the first `count` fragments.
+    fn compress(&mut self, count: usize) -> Result<(), StoreError> {
+        let mut compressor = Compressor::new()?;
+        let (mut chunks, mut copy, mut next) = (Vec::new(), Vec::new(), 0);
+        while next < count {
+            let positions = next..next + chunk_length(&self.fragments[next..count]);
+            next = positions.end;
+            let fragments = &self.fragments[positions.clone()];
+            let plain = match (self.adjacent_spans(positions), fragments) {
+                (Some(adjacent), _) => adjacent,
+                (None, [only]) => kept_spans(only),
+                (None, several) => {
+                    copy.clear();
+                    several
+                        .iter()
+                        .for_each(|it| copy.extend_from_slice(kept_spans(it)));
+                    &copy
+                }
+            };
+            chunks.push(Chunk {
+                fragments: fragments.len(),
+                compressed: compressor.compress(plain)?,
+            });
+        }
+        self.chunks = chunks;
+        Ok(())
     }
 
     /// Decodes the result of [`Prepared::pack`] or of [`encode_fragments`].

@@ -18,7 +18,8 @@ use super::merge::Earlier;
 use super::partition::Partition;
 use super::row::verdict_number;
 use super::{BLOCK_FRAGMENTS, Tree, Writer, joined, names, room};
-use crate::{Fragment, Parsed, Prepared, StoreError};
+use crate::prepared::Parsed;
+use crate::{Fragment, Prepared, StoreError};
 
 impl Tree {
     /// Stores fragments. New traces go into the partition for `stored_at`, or into the latest one.
@@ -164,7 +165,11 @@ impl<'s, 'f> Put<'s, 'f> {
         }
     }
 
-    fn add(&mut self, fragment: &'f Fragment, parsed: Option<&Parsed>) -> Result<(), StoreError> {
+    fn add(
+        &mut self,
+        fragment: &'f Fragment,
+        parsed: Option<Parsed<'_>>,
+    ) -> Result<(), StoreError> {
         let trace = fragment.trace_id;
         let (known, is_stored) = match self.heads.get(&trace) {
             Some(head) => (Some(head.clone()), false),
@@ -206,7 +211,7 @@ impl<'s, 'f> Put<'s, 'f> {
         location: Location,
         fragment: &Fragment,
         mut merged: Vec<Bytes>,
-        parsed: Option<&Parsed>,
+        parsed: Option<Parsed<'_>>,
     ) {
         let is_kept = fragment.decision.is_kept();
         if is_kept {

@@ -5,7 +5,7 @@ use std::path::Path;
 use quorate_analysis::SpanIndex;
 use quorate_trace::wire::{Batch, Limits};
 use quorate_trace_store::{
-    EmbeddedStore, Fragment, Parsed, Prepared, Query, TraceStore, decode_fragments,
+    EmbeddedStore, Fragment, Prepared, Preparer, Query, TraceStore, decode_fragments,
     encode_fragments,
 };
 
@@ -28,17 +28,18 @@ fn first_revisions(numbers: std::ops::Range<u64>) -> Vec<Fragment> {
     numbers.map(fragment).collect()
 }
 
-/// Encodes the spans as the collector does.
-fn with_parsed_spans(mut fragments: Vec<Fragment>) -> Prepared {
-    let parse = |fragment: &mut Fragment| {
+/// Encodes the spans as the collector does. A few fragments keep their own, like those that sampling has changed.
+fn with_parsed_spans(fragments: Vec<Fragment>) -> Prepared {
+    let mut preparer = Preparer::default();
+    for (at, fragment) in fragments.into_iter().enumerate() {
         let received = Batch::scan(fragment.spans.clone(), &Limits::NONE).unwrap();
         let spans = Vec::from_iter(received.spans());
-        let batch = Batch::gather(&spans);
-        fragment.spans = batch.body().clone();
-        Some(Parsed::new(batch, &SpanIndex::new(&spans)))
-    };
-    let parsed = fragments.iter_mut().map(parse).collect();
-    Prepared::new(fragments.into(), parsed)
+        match at % 50 {
+            25 => preparer.add(fragment),
+            _ => preparer.add_with_spans(fragment, &spans, &SpanIndex::new(&spans)),
+        }
+    }
+    preparer.finish()
 }
 
 /// The blocks and the index of a closed store.
@@ -99,11 +100,13 @@ fn packed_fragments_are_stored_like_plain_ones() {
             amendment(131),
         ],
     ];
-    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let dirs = [(); 4].map(|()| tempfile::tempdir().unwrap());
     let open = |at: usize| EmbeddedStore::open(dirs[at].path()).unwrap();
-    let [plain, owner, holder] = [0, 1, 2].map(open);
+    let [plain, owner, holder, alone] = [0, 1, 2, 3].map(open);
     for fragments in puts {
         let mut prepared = with_parsed_spans(fragments);
+        prepared.compress_new_traces().unwrap();
+        alone.put_prepared(&prepared).unwrap();
         let packed = prepared.pack().unwrap();
         let unpacked = encode_fragments(&decode_fragments(packed.clone()).unwrap());
         assert!(unpacked == encode_fragments(prepared.fragments()));
@@ -143,6 +146,7 @@ fn packed_fragments_are_stored_like_plain_ones() {
     };
     let expected = describe(&plain);
     assert!(describe(&owner) == expected);
+    assert!(describe(&alone) == expected);
     drop(holder);
     let holder = open(2);
     assert!(describe(&holder) == expected);

@@ -7,14 +7,14 @@ use super::Span;
 /// A `TracesData` message of these spans. Spans whose resource and scope are the same bytes share them;
 /// each span's bytes are as they were received.
 pub fn encode(spans: &[Span<'_>]) -> Bytes {
-    Layout::new(spans).write(|_, _, _| {})
+    Layout::new(spans).to_bytes()
 }
 
 /// Like [`encode`], and adds `field` to each `ResourceSpans` that has none with its `tag`.
 pub(super) fn encode_with_field<'a>(spans: &[Span<'a>], tag: &'a [u8], field: &'a [u8]) -> Bytes {
     let mut layout = Layout::new(spans);
     layout.added = Some((tag, field));
-    layout.write(|_, _, _| {})
+    layout.to_bytes()
 }
 
 /// Size in bytes of the message that [`encode`] makes of these spans.
@@ -37,19 +37,35 @@ pub(super) enum Part {
     Span,
 }
 
+/// The memory of a [`Layout`], which the next one can use again.
+#[derive(Default)]
+pub(super) struct Scratch {
+    places: Vec<Place>,
+    scopes: Vec<Place>,
+}
+
 /// Spans in the order of their message.
 pub(super) struct Layout<'s, 'a> {
     spans: &'s [Span<'a>],
     /// Sorted.
     places: Vec<Place>,
+    /// The first span of each scope.
+    scopes: Vec<Place>,
     /// A tag, and the field for the resources that have none with that tag.
     added: Option<(&'a [u8], &'a [u8])>,
 }
 
 impl<'s, 'a> Layout<'s, 'a> {
     pub(super) fn new(spans: &'s [Span<'a>]) -> Self {
-        let mut places = Vec::<Place>::with_capacity(spans.len());
-        let mut scopes = Vec::<Place>::new();
+        Layout::reusing(spans, Scratch::default())
+    }
+
+    pub(super) fn reusing(spans: &'s [Span<'a>], scratch: Scratch) -> Self {
+        let Scratch {
+            mut places,
+            mut scopes,
+        } = scratch;
+        places.reserve(spans.len());
         for (at, span) in spans.iter().enumerate() {
             let has_resource = |other: &Place| {
                 are_equal(resource_fields(&spans[other.span]), resource_fields(span))
@@ -84,35 +100,52 @@ impl<'s, 'a> Layout<'s, 'a> {
         Layout {
             spans,
             places,
+            scopes,
             added: None,
         }
     }
 
-    /// Writes the message. `note` is called for each part, with a span that has it and with its offset in the message.
-    pub(super) fn write(&self, mut note: impl FnMut(Part, &Span<'a>, usize)) -> Bytes {
-        let size = self.size();
-        let mut out = Vec::with_capacity(size);
+    pub(super) fn into_scratch(self) -> Scratch {
+        let Layout {
+            mut places,
+            mut scopes,
+            ..
+        } = self;
+        places.clear();
+        scopes.clear();
+        Scratch { places, scopes }
+    }
+
+    fn to_bytes(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.write(&mut out, |_, _, _| {});
+        out.into()
+    }
+
+    /// Appends the message to `out`. `note` is called for each part, with a span that has it and with its offset in `out`.
+    pub(super) fn write(&self, out: &mut Vec<u8>, mut note: impl FnMut(Part, &Span<'a>, usize)) {
+        let (begin, size) = (out.len(), self.size());
+        out.reserve(size);
         for resource in self.resources() {
             let first = &self.spans[resource[0].span];
-            put_tag(&mut out, 1, self.resource_size(resource));
+            put_tag(out, 1, self.resource_size(resource));
             note(Part::Resource, first, out.len());
             resource_fields(first).for_each(|field| out.extend_from_slice(field));
             out.extend_from_slice(self.added_field(first));
             for scope in scopes(resource) {
                 let first = &self.spans[scope[0].span];
-                put_tag(&mut out, 2, self.scope_size(scope));
+                put_tag(out, 2, self.scope_size(scope));
                 note(Part::Scope, first, out.len());
                 scope_fields(first).for_each(|field| out.extend_from_slice(field));
                 for place in scope {
                     let span = &self.spans[place.span];
-                    put_tag(&mut out, 2, span.bytes.len());
+                    put_tag(out, 2, span.bytes.len());
                     note(Part::Span, span, out.len());
                     out.extend_from_slice(span.bytes);
                 }
             }
         }
-        debug_assert_eq!(out.len(), size);
-        out.into()
+        debug_assert_eq!(out.len(), begin + size);
     }
 
     fn resources(&self) -> impl Iterator<Item = &[Place]> {

@@ -14,6 +14,8 @@ use super::schema;
 use super::span::{Attributes, Span, SpanKind, StatusCode};
 use crate::{SpanId, SpanKey, TraceId};
 
+pub use gather::{Gathered, Gatherer};
+
 const TOO_LONG: Malformed = Malformed("the message is longer than 4 GiB");
 
 /// Most spans are longer, so that the list of them seldom has to grow.
@@ -99,6 +101,7 @@ impl Batch {
             spans: Vec::with_capacity(body.len() / SPAN_BYTES_USUAL + 1),
             sections: Vec::new(),
             headers: Vec::new(),
+            resource_headers: Vec::new(),
             refused: Refused::default(),
             is_repairable: false,
         };
@@ -222,6 +225,12 @@ impl Batch {
         }
     }
 
+    /// The trace of each span, which is cheaper to get than the span.
+    #[doc(hidden)]
+    pub fn trace_ids(&self) -> impl ExactSizeIterator<Item = TraceId> {
+        self.spans.iter().map(|entry| entry.trace_id)
+    }
+
     /// All spans, in the order of the message.
     pub fn spans(&self) -> impl ExactSizeIterator<Item = Span<'_>> {
         (0..self.spans.len()).map(|index| self.span(index))
@@ -252,6 +261,8 @@ struct Scan<'a> {
     spans: Vec<Entry>,
     sections: Vec<Section>,
     headers: Vec<Range>,
+    /// Those of the current resource. They may come before and after the headers of its scopes.
+    resource_headers: Vec<Range>,
     refused: Refused,
     /// Whether spans were refused that need not be.
     is_repairable: bool,
@@ -277,7 +288,6 @@ impl<'a> Scan<'a> {
         let (first_span, first_section) = (self.spans.len(), self.sections.len());
         let mut checker = Checker::new(self.limits);
         let (mut service, mut namespace) = ((0, 0), (0, 0));
-        let mut headers = Vec::new();
         let mut reader = Reader::within(self.body, from, to);
         while !reader.is_at_end() {
             let before = reader.position();
@@ -303,10 +313,12 @@ impl<'a> Scan<'a> {
                 }
                 _ => reader.skip(tag, PROST_DEPTH - 1)?,
             }
-            headers.push(range(before, reader.position()));
+            self.resource_headers.push(range(before, reader.position()));
         }
         // A resource may come after its spans; so it is added to them when all is read.
-        let resource = self.add_headers(&headers);
+        let first_header = self.headers.len();
+        self.headers.append(&mut self.resource_headers);
+        let resource = range(first_header, self.headers.len());
         for section in &mut self.sections[first_section..] {
             section.resource = resource;
             section.service = service;
@@ -333,12 +345,6 @@ impl<'a> Scan<'a> {
         }
     }
 
-    fn add_headers(&mut self, headers: &[Range]) -> Range {
-        let from = self.headers.len();
-        self.headers.extend_from_slice(headers);
-        range(from, self.headers.len())
-    }
-
     fn refuse_since(&mut self, first: usize, problem: Problem) {
         for _ in self.spans.drain(first..) {
             self.refused.count(problem);
@@ -351,7 +357,7 @@ impl<'a> Scan<'a> {
         let section = self.sections.len() as u32;
         self.sections.push(Section::default());
         let mut checker = Checker::new(self.limits);
-        let mut headers = Vec::new();
+        let first_header = self.headers.len();
         let mut reader = Reader::within(self.body, from, to);
         while !reader.is_at_end() {
             let before = reader.position();
@@ -379,9 +385,9 @@ impl<'a> Scan<'a> {
                 }
                 _ => reader.skip(tag, PROST_DEPTH - 2)?,
             }
-            headers.push(range(before, reader.position()));
+            self.headers.push(range(before, reader.position()));
         }
-        self.sections[section as usize].scope = self.add_headers(&headers);
+        self.sections[section as usize].scope = range(first_header, self.headers.len());
         if let Some(problem) = checker.problem {
             self.refuse_since(first_span, problem);
         }

@@ -59,6 +59,18 @@ pub(crate) fn check(bytes: &[u8]) {
         );
     }
 
+    let mut gatherer = wire::Gatherer::default();
+    let halves = <[_; 2]>::from(spans.split_at(spans.len() / 2));
+    let places = halves.map(|half| gatherer.add(half));
+    let joined = gatherer.finish();
+    let both = TracesData::decode(joined.body().clone()).expect("joined messages decode");
+    assert_agree(&joined, &both);
+    for (half, place) in halves.into_iter().zip(places) {
+        let spans = Vec::from_iter(place.spans.map(|at| joined.span(at)));
+        assert_eq!(wire::encode(&spans), wire::encode(half));
+        assert_eq!(joined.body().slice(place.bytes), wire::encode(half));
+    }
+
     if let Ok(message) = decoded {
         let refused = batch.refused();
         assert_eq!(refused.utf8, 0, "prost decodes UTF-8 only");

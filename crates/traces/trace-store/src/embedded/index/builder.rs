@@ -4,7 +4,7 @@ use bytes::Bytes;
 use fjall::{Keyspace, OwnedWriteBatch};
 use quorate_analysis::SpanIndex;
 use quorate_trace::TraceId;
-use quorate_trace::wire::{Batch, StatusCode};
+use quorate_trace::wire::{Batch, Span, StatusCode};
 
 use super::filter::FilterBuilder;
 use super::{Note, Outcome, Section, Segment, State, key, table};
@@ -12,7 +12,8 @@ use crate::columns::ColumnsBuilder;
 use crate::embedded::block::Compressor;
 use crate::embedded::head::{Head, Location};
 use crate::plain::parse;
-use crate::{Parsed, StoreError, Summary};
+use crate::prepared::Parsed;
+use crate::{StoreError, Summary};
 
 /// A segment ends with the block that takes it to this many spans or rows. Smaller segments repeat the common values more
 /// often. Larger ones make a scan read more spans for each hit.
@@ -41,8 +42,6 @@ pub(crate) struct SegmentBuilder {
     columns: ColumnsBuilder,
     places: Vec<(Location, Outcome)>,
     notes: Vec<Note>,
-    /// The adjusted counts of the current trace's spans. Kept to reuse the memory.
-    weights: Vec<f64>,
     rows: usize,
     is_urgent: bool,
 }
@@ -60,7 +59,6 @@ impl SegmentBuilder {
             columns: ColumnsBuilder::default(),
             places: Vec::new(),
             notes: Vec::new(),
-            weights: Vec::new(),
             rows: 0,
             is_urgent: false,
         }
@@ -98,9 +96,14 @@ impl SegmentBuilder {
         } else if row.is_kept {
             self.extend_times(summary.start_ns, summary.duration_ns);
             if let Some(parsed) = row.parsed {
-                self.index(row, location, &parsed.batch, parsed.has_distinct_ids)
+                match parsed.has_distinct_ids() {
+                    true => self.add_distinct_spans(parsed.spans()),
+                    false => self.add_spans(&Vec::from_iter(parsed.spans())),
+                }
+                self.end_trace(row, location)
             } else if let Some(batch) = row.spans.clone().and_then(parse_unchanged) {
-                self.index(row, location, &batch, false)
+                self.add_spans(&Vec::from_iter(batch.spans()));
+                self.end_trace(row, location)
             } else {
                 State::Unindexed
             }
@@ -127,28 +130,36 @@ impl SegmentBuilder {
         header.max_end = header.max_end.max(start_ns.saturating_add(duration_ns));
     }
 
-    fn index(
-        &mut self,
-        row: &NewRow<'_>,
-        location: Location,
-        batch: &Batch,
-        has_distinct_ids: bool,
-    ) -> State {
-        let spans: Vec<_> = batch.spans().collect();
-        let index = (!has_distinct_ids).then(|| SpanIndex::new(&spans));
-        let weights = &mut self.weights;
-        weights.clear();
+    /// Adds a span to the filter, and returns its adjusted count.
+    fn add_to_filter(&mut self, span: &Span<'_>, previous: Option<&Span<'_>>) -> f64 {
+        match self.filter.add(span, previous) {
+            true => span.adjusted_count(),
+            false => 1.0,
+        }
+    }
+
+    /// Adds the spans of a trace that all have different ids.
+    fn add_distinct_spans<'a>(&mut self, spans: impl Iterator<Item = Span<'a>>) {
         let mut previous = None;
-        for span in &spans {
-            weights.push(match self.filter.add(span, previous) {
-                true => span.adjusted_count(),
-                false => 1.0,
-            });
+        for span in spans {
+            let weight = self.add_to_filter(&span, previous.as_ref());
+            self.columns.add_span(&span, span.parent.is_none(), weight);
             previous = Some(span);
         }
+    }
+
+    fn add_spans(&mut self, spans: &[Span<'_>]) {
+        let (index, mut previous) = (SpanIndex::new(spans), None);
+        for (at, span) in (0..).zip(spans) {
+            let weight = self.add_to_filter(span, previous);
+            self.columns.add_indexed(spans, &index, at, weight);
+            previous = Some(span);
+        }
+    }
+
+    fn end_trace(&mut self, row: &NewRow<'_>, location: Location) -> State {
         let (summary, outcome) = (row.summary, row.outcome);
-        self.columns
-            .add(row.trace, summary, &spans, index.as_ref(), |at| weights[at]);
+        self.columns.end_trace(row.trace, summary);
         self.places.push((location, outcome));
         let header = &mut self.header;
         header.max_trace_duration = header.max_trace_duration.max(summary.duration_ns);
@@ -201,7 +212,7 @@ pub(crate) struct NewRow<'a> {
     /// The spans of all revisions, or `None` if they are not to be indexed.
     pub(crate) spans: Option<Bytes>,
     /// The same spans, if the caller of the put has parsed them.
-    pub(crate) parsed: Option<&'a Parsed>,
+    pub(crate) parsed: Option<Parsed<'a>>,
 }
 
 /// Parses spans for the index. Scans look for values in the stored bytes, so spans that need a repair are not indexed.

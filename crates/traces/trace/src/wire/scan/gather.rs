@@ -1,26 +1,75 @@
 //! A batch of spans from other batches, built without parsing them again.
 
+use std::ops;
+
 use super::{Batch, Entry, Range, Section, range};
-use crate::wire::encode::{Layout, Part, resource_fields, scope_fields};
+use crate::wire::encode::{Layout, Part, Scratch, resource_fields, scope_fields};
 use crate::wire::{Refused, Repaired, Span};
 
 impl Batch {
-    /// The batch that a scan of [`encode`](crate::wire::encode)`(spans)` would return.
-    ///
-    /// The fields of the spans must be as their batches returned them, and the message must be shorter than 4 GiB.
+    /// The batch that a scan of [`encode`](crate::wire::encode)`(spans)` would return. See [`Gatherer`] for the conditions.
     #[doc(hidden)]
     pub fn gather(spans: &[Span<'_>]) -> Batch {
-        let mut entries = Vec::with_capacity(spans.len());
-        let (mut sections, mut headers) = (Vec::new(), Vec::new());
+        let mut gatherer = Gatherer::with_capacity(spans.len(), 0);
+        gatherer.add(spans);
+        gatherer.finish()
+    }
+}
+
+/// Builds one batch from several messages, which follow each other in its body.
+///
+/// The fields of the spans must be as their batches returned them, and the body must stay shorter than 4 GiB.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Gatherer {
+    body: Vec<u8>,
+    entries: Vec<Entry>,
+    sections: Vec<Section>,
+    headers: Vec<Range>,
+    scratch: Scratch,
+}
+
+/// The place of one message in the batch of a [`Gatherer`].
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Gathered {
+    /// In [`Batch::body`].
+    pub bytes: ops::Range<usize>,
+    /// The indices for [`Batch::span`].
+    pub spans: ops::Range<usize>,
+}
+
+impl Gatherer {
+    /// Reserves memory for so many spans, and for a body of so many bytes.
+    pub fn with_capacity(spans: usize, bytes: usize) -> Gatherer {
+        Gatherer {
+            body: Vec::with_capacity(bytes),
+            entries: Vec::with_capacity(spans),
+            ..Gatherer::default()
+        }
+    }
+
+    /// Appends the message that [`encode`](crate::wire::encode) makes of `spans`.
+    pub fn add(&mut self, spans: &[Span<'_>]) -> Gathered {
+        let Gatherer {
+            body,
+            entries,
+            sections,
+            headers,
+            scratch,
+        } = self;
+        let (first_byte, first_span) = (body.len(), entries.len());
         let mut section = Section::default();
-        let body = Layout::new(spans).write(|part, span, at| match part {
+        let layout = Layout::reusing(spans, std::mem::take(scratch));
+        layout.write(body, |part, span, at| match part {
             Part::Resource => {
-                section.resource = add_headers(&mut headers, resource_fields(span), at);
+                section.resource = add_headers(headers, resource_fields(span), at);
                 section.service = moved(span.service.as_bytes(), resource_fields(span), at);
                 section.namespace = moved(span.namespace, resource_fields(span), at);
             }
             Part::Scope => {
-                section.scope = add_headers(&mut headers, scope_fields(span), at);
+                section.scope = add_headers(headers, scope_fields(span), at);
                 sections.push(section);
             }
             Part::Span => entries.push(Entry {
@@ -38,11 +87,20 @@ impl Batch {
                 has_trace_state: span.has_trace_state,
             }),
         });
+        *scratch = layout.into_scratch();
+        Gathered {
+            bytes: first_byte..body.len(),
+            spans: first_span..entries.len(),
+        }
+    }
+
+    /// The batch of all messages.
+    pub fn finish(self) -> Batch {
         Batch {
-            body,
-            spans: entries,
-            sections,
-            headers,
+            body: self.body.into(),
+            spans: self.entries,
+            sections: self.sections,
+            headers: self.headers,
             refused: Refused::default(),
             repaired: Repaired::default(),
         }
