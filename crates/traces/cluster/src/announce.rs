@@ -69,7 +69,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let asked = Instant::now();
         sleep(INTERVAL).await;
         while node.members().keys().all(is_connected) && asked.elapsed() < IDLE_INTERVAL {
-            sleep(INTERVAL).await;
+            shared.cadence.next(INTERVAL).await;
         }
     }
 }

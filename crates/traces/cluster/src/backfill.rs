@@ -3,7 +3,7 @@
 //! A node *pulls* single traces when it is about to amend them and may lack their earlier revisions. It *backfills*
 //! whole periods of the slots that it should have, in the background and at a limited rate.
 
-use crate::cadence::{self, BEAT};
+use crate::cadence::BEAT;
 use crate::call::{Fetched, Listing, Request, Revision};
 use crate::inventory::before_now;
 use crate::monitor::Stage;
@@ -249,7 +249,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     // A source that has failed is used again only if there is no other.
     let mut failed = None;
     loop {
-        cadence::next(BEAT).await;
+        shared.cadence.next(BEAT).await;
         if *shared.stage.borrow() != Stage::Running || shared.collector.load().is_disk_full {
             continue;
         }

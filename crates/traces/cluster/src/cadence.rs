@@ -1,15 +1,130 @@
-//! A common beat for periodic work, so that an idle node wakes up once for all of it.
+//! A common beat for periodic work, so that a node wakes up once for all of it. The beat is slower in an idle cluster.
 
-use std::sync::LazyLock;
+use crate::{Cluster, Health, Shared};
+use parking_lot::Mutex;
+use quorate::NodeId;
+use quorate_ownership::Member;
 use std::time::Duration;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 
 /// The period of the probes, and of the checks that use their results.
 pub(crate) const BEAT: Duration = Duration::from_millis(200);
 
-/// Sleeps until the next multiple of `period` since a moment that all tasks share.
-pub(crate) fn next(period: Duration) -> Sleep {
-    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let periods = ORIGIN.elapsed().as_nanos() / period.as_nanos() + 1;
-    sleep_until(*ORIGIN + Duration::from_nanos_u128(periods * period.as_nanos()))
+/// The shortest period in an idle cluster.
+const IDLE_BEAT: Duration = Duration::from_secs(1);
+
+/// The cluster is idle when nothing has happened for so long.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+pub(crate) struct Cadence {
+    origin: Instant,
+    active_at: Mutex<Instant>,
+    is_idle: watch::Sender<bool>,
+}
+
+impl Cadence {
+    pub(crate) fn new() -> Cadence {
+        Cadence {
+            origin: Instant::now(),
+            active_at: Mutex::new(Instant::now()),
+            is_idle: watch::Sender::new(false),
+        }
+    }
+
+    /// Sleeps until the next multiple of `period`. While the cluster is idle, sleeps until its next beat or until it becomes
+    /// active.
+    pub(crate) async fn next(&self, period: Duration) {
+        if !self.is_idle() || period >= IDLE_BEAT {
+            return sleep_until(self.multiple_of(period)).await;
+        }
+        let mut is_idle = self.is_idle.subscribe();
+        tokio::select! {
+            () = sleep_until(self.multiple_of(IDLE_BEAT)) => {}
+            _ = is_idle.wait_for(|is_idle| !is_idle) => {}
+        }
+    }
+
+    fn multiple_of(&self, period: Duration) -> Instant {
+        let periods = self.origin.elapsed().as_nanos() / period.as_nanos() + 1;
+        self.origin + Duration::from_nanos_u128(periods * period.as_nanos())
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        *self.is_idle.borrow()
+    }
+
+    /// Returns to the fast beat at once.
+    pub(crate) fn note_activity(&self) {
+        self.note(true);
+    }
+
+    fn note(&self, is_active: bool) {
+        let mut active_at = self.active_at.lock();
+        if is_active {
+            *active_at = Instant::now();
+        }
+        let is_idle = active_at.elapsed() >= IDLE_AFTER;
+        self.is_idle
+            .send_if_modified(|was_idle| std::mem::replace(was_idle, is_idle) != is_idle);
+    }
+}
+
+impl Shared {
+    /// Chooses the beat from the table and the latest probes. The slow one needs their lasting streams, whose end shows at
+    /// once that a process has ended.
+    pub(crate) fn choose_beat(&self) {
+        let is_at_rest = |(node, member): (&NodeId, &Member)| {
+            let observation = self.monitor.observation(*node);
+            let fit = observation.filter(|it| it.unfit_since.is_none());
+            let report = fit.and_then(|it| it.answer.ok());
+            member.health == Health::Up
+                && !member.is_leaving
+                && report.is_some_and(|it| {
+                    it.load.open_bytes == 0 && it.load.export_bytes == 0 && it.copying.is_none()
+                })
+        };
+        let is_at_rest = self.peers.may_exchange() && self.table().members().iter().all(is_at_rest);
+        self.cadence.note(!is_at_rest);
+    }
+}
+
+impl Cluster {
+    /// Sleeps for at most `period`, so that the caller wakes up together with the node's other periodic work. In an idle
+    /// cluster, a period below a second is extended to one.
+    ///
+    /// # Panics
+    ///
+    /// If `period` is zero.
+    #[doc(hidden)]
+    pub async fn next_beat(&self, period: Duration) {
+        self.0.cadence.next(period).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::sleep;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_beat_is_slow_from_a_long_rest_until_the_next_activity() {
+        let cadence = Cadence::new();
+        let beat = async || {
+            let begun = Instant::now();
+            cadence.note(false);
+            cadence.next(BEAT).await;
+            begun.elapsed()
+        };
+        while cadence.origin.elapsed() < IDLE_AFTER {
+            assert_eq!(beat().await, BEAT);
+        }
+        assert_eq!(beat().await, IDLE_BEAT);
+        let interrupt = async {
+            sleep(2 * BEAT).await;
+            cadence.note_activity();
+        };
+        assert_eq!(tokio::join!(beat(), interrupt).0, 2 * BEAT);
+        assert_eq!(beat().await, BEAT);
+    }
 }

@@ -89,7 +89,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 pub(crate) async fn repair(shared: Arc<Shared>) {
     let mut pause = POLL;
     loop {
-        sleep(pause).await;
+        match pause {
+            POLL => shared.cadence.next(POLL).await,
+            _ => sleep(pause).await,
+        }
         let own = Arc::clone(&shared);
         blocking(move || own.take_inventory()).await;
         pause = match shared.copy_deleted().await {

@@ -1,7 +1,7 @@
 //! Sending the messages of the ledger machine to a peer.
 //!
-//! Messages travel on a gRPC stream, which costs less CPU time than a call for each batch. A stream ends after a short
-//! time, and the next begins when the peer has confirmed it. This keeps the messages in order, and an idle node has no
+//! Messages travel on a gRPC stream, which costs less CPU time than a call for each batch. A stream ends when the messages
+//! pause, and the next begins when the peer has confirmed it. This keeps the messages in order, and an idle node has no
 //! stream whose failure would make it give up its ledgers.
 
 use crate::Shared;
@@ -10,12 +10,16 @@ use crate::peers::{CallError, encode};
 use bytes::Bytes;
 use quorate::NodeId;
 use quorate_ledger::{Command, Message};
+use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, channel};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep};
 
-/// How long a stream takes further messages.
-const STREAM_TIME: Duration = Duration::from_millis(250);
+/// A stream ends after a period of this length without messages.
+const PERIOD: Duration = Duration::from_millis(250);
+
+/// The longest life of a stream. Its buffers keep the size of its largest envelope.
+const STREAM_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The most messages in one envelope.
 const MESSAGES_MAX: usize = 4096;
@@ -34,7 +38,7 @@ pub(crate) async fn deliver(shared: &Shared, peer: NodeId, mut queue: Queue) {
     }
 }
 
-/// Sends `first` and the messages that follow within [`STREAM_TIME`], and returns when the peer has received them.
+/// Sends `first` and the messages that follow without a pause, and returns when the peer has received them.
 async fn stream(
     shared: &Shared,
     peer: NodeId,
@@ -42,19 +46,38 @@ async fn stream(
     queue: &mut Queue,
 ) -> Result<(), CallError> {
     let (sender, envelopes) = channel(1);
-    let end = Instant::now() + STREAM_TIME;
+    // A node of release 0.3 cannot stop while a stream to it is open.
+    let end = Instant::now()
+        + if shared.peers.may_exchange() {
+            STREAM_TIME_MAX
+        } else {
+            PERIOD
+        };
     let fill = async move {
-        let mut next = Some(first);
-        while let Some(first) = next.take() {
-            let room = sender.reserve().await;
-            let room = room.map_err(|_| CallError::new("the stream has ended"))?;
-            let (messages, entries) = batch(first, queue);
-            room.send(shared.peers.envelope(peer, encode(&messages), entries));
-            if Instant::now() < end {
-                next = timeout_at(end, queue.recv()).await.ok().flatten();
+        let mut period = pin!(sleep(PERIOD));
+        let (mut next, mut is_used) = (Some(first), false);
+        loop {
+            if let Some(first) = next.take() {
+                let room = sender.reserve().await;
+                let room = room.map_err(|_| CallError::new("the stream has ended"))?;
+                let (messages, entries) = batch(first, queue);
+                room.send(shared.peers.envelope(peer, encode(&messages), entries));
+            }
+            tokio::select! {
+                biased;
+                () = &mut period => {
+                    let now = Instant::now();
+                    if !std::mem::take(&mut is_used) || now >= end {
+                        return Ok(());
+                    }
+                    period.as_mut().reset(now + PERIOD);
+                }
+                message = queue.recv() => match message {
+                    Some(message) => (next, is_used) = (Some(message), true),
+                    None => return Ok(()),
+                },
             }
         }
-        Ok(())
     };
     tokio::try_join!(shared.peers.deliver(peer, envelopes), fill)?;
     Ok(())

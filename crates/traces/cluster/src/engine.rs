@@ -3,6 +3,7 @@
 //! The machine is stepped under one lock, by whichever thread has an event: a request, a peer's call, or the log's
 //! writer. Nothing blocks under the lock. Effects that take time become [tasks](Task).
 
+use crate::commits::Commits;
 use crate::journal::{Journal, Location};
 use crate::recording::Recording;
 use crate::writer::{Closed, Writer};
@@ -44,6 +45,8 @@ pub(crate) enum Task {
     Opened(Arc<Writer>),
     Read(Arc<Writer>, Excerpt),
     Report(Report),
+    /// Call [`Engine::sync`] at these deadlines.
+    Sync(watch::Receiver<Option<tokio::time::Instant>>),
 }
 
 /// What comes with an entry.
@@ -89,6 +92,7 @@ struct State {
 struct Shell {
     engine: Weak<Engine>,
     journal: Journal,
+    commits: Commits,
     recording: Option<Recording>,
     tasks: UnboundedSender<Task>,
     timers: BTreeMap<Timer, Instant>,
@@ -128,10 +132,12 @@ impl Engine {
     ) -> Result<(Arc<Engine>, UnboundedReceiver<Task>), ReadError> {
         let (journal, durable) = Journal::open(log.clone())?;
         let (tasks, queue) = unbounded_channel();
+        let (commits, deadlines) = Commits::new(id);
         let engine = Arc::new_cyclic(|engine| {
             let mut shell = Shell {
                 engine: engine.clone(),
                 journal,
+                commits,
                 recording,
                 tasks,
                 timers: BTreeMap::new(),
@@ -141,6 +147,7 @@ impl Engine {
                 owned: BTreeMap::new(),
                 held: BTreeMap::new(),
             };
+            shell.spawn(Task::Sync(deadlines));
             let config = Config::new(id);
             let host = Host::start(id, &config, &durable, &mut shell);
             shell.record(|recording| recording.recovered(&durable));
@@ -164,7 +171,12 @@ impl Engine {
     }
 
     pub(crate) fn command(&self, command: Command) {
-        self.with(|state| state.step(Event::Command(command)));
+        self.with(|state| {
+            if let Command::Observe(view) = &command {
+                state.shell.commits.observe(view);
+            }
+            state.step(Event::Command(command));
+        });
     }
 
     /// Steps the messages of a peer. `entries` has the bytes of each entry among them.
@@ -231,7 +243,12 @@ impl Engine {
         for ledger in owned.unwrap_or_default() {
             self.settle(ledger, 0);
         }
-        self.log.hurry();
+        self.sync();
+    }
+
+    /// Has the log sync all written records.
+    pub(crate) fn sync(&self) {
+        self.with(|state| state.shell.sync());
     }
 
     /// The handle of a ledger that this node writes.
@@ -300,7 +317,7 @@ impl State {
             .step(&self.config, event, &mut self.fx, &mut self.shell);
         if is_fence {
             // The answer waits for all earlier records.
-            self.shell.journal.hurry();
+            self.shell.sync();
         }
     }
 }
@@ -310,6 +327,11 @@ impl Shell {
         if let Some(recording) = &mut self.recording {
             note(recording);
         }
+    }
+
+    fn sync(&mut self) {
+        self.commits.clear();
+        self.journal.hurry();
     }
 
     fn spawn(&self, task: Task) {
@@ -397,6 +419,11 @@ impl Environment<Ledgers> for Shell {
             if let Err(error) = self.journal.write(record, &self.attachment.bytes, done) {
                 // The log has stopped, so nothing is acknowledged any more.
                 tracing::error!(%error, "cannot append to the log");
+            }
+            if let Record::Entry { kind, .. } = record
+                && !self.commits.delay(kind, tokio::time::Instant::now())
+            {
+                self.sync();
             }
         }
     }

@@ -32,6 +32,7 @@ struct Open {
 struct Calls {
     state: Mutex<State>,
     has_unsent: Notify,
+    ended: Notify,
 }
 
 #[derive(Default)]
@@ -68,6 +69,18 @@ impl Exchange {
             }
         };
         reply.await.unwrap_or_else(|_| Err(has_ended()))
+    }
+
+    /// Returns when the stream has ended. Never returns if none was opened.
+    pub(crate) async fn ended(&self) {
+        let calls = self.0.lock().as_ref().map(|open| Arc::clone(&open.calls));
+        let Some(calls) = calls else {
+            return std::future::pending().await;
+        };
+        let ended = calls.ended.notified();
+        if !calls.state.lock().has_ended {
+            ended.await;
+        }
     }
 
     fn open(&self, client: &NodeClient<Channel>) -> Arc<Calls> {
@@ -141,6 +154,7 @@ impl Calls {
             let _ = caller.send(Err(error.clone()));
         }
         self.has_unsent.notify_one();
+        self.ended.notify_waiters();
     }
 }
 

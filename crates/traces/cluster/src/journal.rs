@@ -76,7 +76,8 @@ impl Journal {
         Ok((journal, durable))
     }
 
-    /// Writes a record, with `bytes` if it is an entry. `done` runs when it is durable. Only an entry causes a sync.
+    /// Writes a record, with `bytes` if it is an entry. `done` runs when it is durable, which may take
+    /// until after the next [`Journal::hurry`].
     pub(crate) fn write(
         &mut self,
         record: Record,
@@ -101,7 +102,7 @@ impl Journal {
             self.log.append(GROUP, records, Box::new(|| {}))?;
         }
         let records = vec![header(parts - 1, parts), rest];
-        self.last_batch = self.log.append(GROUP, records, done)?;
+        self.last_batch = self.log.append_lazily(GROUP, records, done)?;
         self.index(&record, self.last_batch + 1 - parts..=self.last_batch);
         Ok(())
     }
@@ -122,7 +123,7 @@ impl Journal {
         }
     }
 
-    /// Syncs the records that did not cause a sync themselves.
+    /// Has the log sync all written records.
     pub(crate) fn hurry(&self) {
         self.log.hurry();
     }

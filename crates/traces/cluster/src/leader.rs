@@ -4,7 +4,7 @@
 //! still acts does no harm.
 
 use crate::Shared;
-use crate::cadence::{self, BEAT};
+use crate::cadence::BEAT;
 use crate::impairment::Impairment;
 use quorate::{MembersChange, NodeId, RoleName};
 use quorate_ownership::{Command, Health, Member, Table};
@@ -32,12 +32,12 @@ pub(crate) async fn arrange(shared: Arc<Shared>) {
     loop {
         if shared.table().members().keys().all(|node| is_fit(*node)) {
             tokio::select! {
-                () = cadence::next(BEAT) => {}
-                _ = tables.changed() => cadence::next(INTERVAL).await,
+                () = shared.cadence.next(BEAT) => {}
+                _ = tables.changed() => shared.cadence.next(INTERVAL).await,
                 () = shared.monitor.fitness_changed() => {}
             }
         } else {
-            cadence::next(INTERVAL).await;
+            shared.cadence.next(INTERVAL).await;
         }
         let table = Arc::clone(&tables.borrow_and_update());
         shared.suspensions.lock().follow(&table, is_fit);
@@ -83,7 +83,7 @@ fn health(shared: &Shared, node: NodeId, member: &Member, left_out: Option<Impai
 /// Passes the leadership on while this node's disk is slow, because every change of the table waits for the leader's syncs.
 pub(crate) async fn step_down_if_slow(shared: Arc<Shared>) {
     for round in 0usize.. {
-        cadence::next(BEAT).await;
+        shared.cadence.next(BEAT).await;
         if !shared.leads() || shared.syncs.slow().is_none() {
             continue;
         }
@@ -108,7 +108,7 @@ pub(crate) async fn change_members(shared: Arc<Shared>) {
     let mut joining = BTreeMap::<NodeId, Instant>::new();
     let mut last_error = None;
     loop {
-        cadence::next(INTERVAL * 2).await;
+        shared.cadence.next(INTERVAL * 2).await;
         if !shared.leads() {
             continue;
         }

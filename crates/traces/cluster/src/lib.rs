@@ -20,7 +20,7 @@
 //! | `admission.rs`, `seeds.rs`, `announce.rs` | founding or joining a cluster, and finding it again |
 //! | `call.rs`, `peers.rs`, `exchange.rs`, `serve.rs` | calls between nodes |
 //! | `route.rs` | splitting a request by owner |
-//! | `engine.rs`, `journal.rs`, `writer.rs` | the ledger machine with its log, and the owner's handle |
+//! | `engine.rs`, `journal.rs`, `commits.rs`, `writer.rs` | the ledger machine with its log, and the owner's handle |
 //! | `tasks.rs`, `takeover.rs` | the machine's outputs that take time; reading closed ledgers |
 //! | `traces.rs`, `epochs.rs`, `backfill.rs` | writing to the store; copying traces from other nodes |
 //! | `inventory.rs`, `compare.rs` | what the store really has; comparing it with other holders |
@@ -43,6 +43,7 @@ mod archive;
 mod backfill;
 mod cadence;
 mod call;
+mod commits;
 mod compare;
 mod contact;
 mod deliver;
@@ -189,6 +190,7 @@ struct Shared {
     traces: traces::Traces,
     peers: peers::Peers,
     monitor: monitor::Monitor,
+    cadence: cadence::Cadence,
     inventory: inventory::Inventory,
     syncs: syncs::Syncs,
     suspensions: Mutex<impairment::Suspensions>,
@@ -263,6 +265,7 @@ impl Shared {
             let is_newer = table.view().version > current.view().version;
             if is_newer {
                 self.choose_features(&table);
+                self.cadence.note_activity();
                 let view = table.view().clone();
                 self.engine.command(quorate_ledger::Command::Observe(view));
                 *current = Arc::new(table);

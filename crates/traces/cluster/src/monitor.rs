@@ -9,7 +9,7 @@
 
 use crate::Shared;
 use crate::backfill::Progress;
-use crate::cadence::{self, BEAT};
+use crate::cadence::BEAT;
 use crate::call::Request;
 use crate::details::{Details, Received};
 use crate::serve::CALLER_IS_REMOVED;
@@ -211,6 +211,7 @@ impl Shared {
     pub(crate) fn set_stage(&self, stage: Stage) {
         self.stage.send_replace(stage);
         self.observe_self();
+        self.cadence.note_activity();
     }
 
     fn observe_self(&self) {
@@ -225,6 +226,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut probing = BTreeMap::<NodeId, AbortHandle>::new();
     loop {
         shared.observe_self();
+        shared.choose_beat();
         let peers = shared.peers.refresh();
         for (node, task) in probing.extract_if(.., |node, _| !peers.contains(node)) {
             task.abort();
@@ -235,7 +237,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             probing.entry(node).or_insert_with(start);
         }
         while tasks.try_join_next().is_some() {}
-        cadence::next(BEAT).await;
+        shared.cadence.next(BEAT).await;
     }
 }
 
@@ -266,6 +268,12 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
         shared.monitor.record(node, answer, state);
         // The borrow keeps a newer table from being published meanwhile.
         shared.choose_features(&shared.table.borrow());
-        cadence::next(BEAT).await;
+        if shared.cadence.is_idle() {
+            shared.choose_beat();
+        }
+        tokio::select! {
+            () = shared.cadence.next(BEAT) => {}
+            () = shared.peers.probe_stream_ended(node), if shared.cadence.is_idle() => shared.cadence.note_activity(),
+        }
     }
 }

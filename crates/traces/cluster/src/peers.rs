@@ -4,7 +4,7 @@
 //! never waits behind spans.
 
 use crate::Options;
-use crate::call::{ENVELOPE_BYTES_MAX, Request};
+use crate::call::{ENVELOPE_BYTES_MAX, PAGE_BYTES, Request};
 use crate::exchange::Exchange;
 use crate::hand_over_trace::Clock;
 use crate::proto::Envelope;
@@ -171,6 +171,17 @@ impl Peers {
         self.may_exchange.store(is_allowed, Ordering::Relaxed);
     }
 
+    pub(crate) fn may_exchange(&self) -> bool {
+        self.may_exchange.load(Ordering::Relaxed)
+    }
+
+    /// Returns when the lasting stream of the probes to a node has ended, as it does when that node's process ends.
+    pub(crate) async fn probe_stream_ended(&self, node: NodeId) {
+        if let Some(peer) = self.peer(node) {
+            peer.probes.1.ended().await;
+        }
+    }
+
     /// The peer address of every member, as it has last announced it.
     ///
     /// [`Node::members`] alone would not do: until its next start, a node that has joined keeps the founder's address of
@@ -260,9 +271,11 @@ impl Peers {
             Request::Probe { .. } => peer.probes,
             _ => peer.data,
         };
+        // A long request would hold up those behind it, and the stream's buffers would keep its size.
+        let is_short = attachments.iter().map(Bytes::len).sum::<usize>() <= PAGE_BYTES;
         let envelope = self.envelope(node, encode(request), attachments);
         let is_frequent = matches!(request, Request::Probe { .. } | Request::Spans(_));
-        let reply = if is_frequent && self.may_exchange.load(Ordering::Relaxed) {
+        let reply = if is_frequent && is_short && self.may_exchange() {
             match connection.exchange(envelope.clone()).await {
                 // The address may have passed to a node without such streams. Its answer to a plain call tells who it is.
                 Err(error) if error.is_unknown_method => connection.call(envelope).await?,

@@ -16,6 +16,7 @@ use quorate_ownership::copies::Claim;
 use quorate_ownership::{Command, Response};
 use quorate_tls::{CertificateDer, check_name, host};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use tonic::service::Routes;
 use tonic::{Status, Streaming};
@@ -57,8 +58,7 @@ impl Node for Service {
         &self,
         request: tonic::Request<Streaming<Envelope>>,
     ) -> Result<tonic::Response<Self::ExchangeStream>, Status> {
-        let mut has_stopped = self.shared()?.has_stopped.subscribe();
-        let stopped = async move { drop(has_stopped.wait_for(|it| *it).await) };
+        let stopped = self.stopped()?;
         let (service, certificates) = (self.clone(), request.peer_certs());
         let replies = exchange::replies(request.into_inner(), move |envelope| {
             let (shared, certificates) = (service.shared(), certificates.clone());
@@ -82,7 +82,12 @@ impl Node for Service {
         let mut envelopes = request.into_inner();
         // The peer address that the certificate was found to name.
         let mut certified = None;
-        while let Some(envelope) = envelopes.message().await? {
+        let mut stopped = pin!(self.stopped()?);
+        while let Some(envelope) = tokio::select! {
+            biased;
+            () = &mut stopped => return Err(has_stopped()),
+            envelope = envelopes.message() => envelope?,
+        } {
             let shared = self.shared()?;
             let address = shared.check_caller(&envelope, false)?;
             if shared.options.tls.is_some() && certified.as_ref() != Some(&address) {
@@ -97,8 +102,13 @@ impl Node for Service {
 
 impl Service {
     fn shared(&self) -> Result<Arc<Shared>, Status> {
-        let shared = self.0.upgrade();
-        shared.ok_or_else(|| Status::unavailable("the node has stopped"))
+        self.0.upgrade().ok_or_else(has_stopped)
+    }
+
+    /// Ends when the node stops. Lasting streams must end then, because the server waits for them.
+    fn stopped(&self) -> Result<impl Future<Output = ()> + use<>, Status> {
+        let mut has_stopped = self.shared()?.has_stopped.subscribe();
+        Ok(async move { drop(has_stopped.wait_for(|it| *it).await) })
     }
 }
 
@@ -337,6 +347,10 @@ async fn answer(shared: &Arc<Shared>, request: Request, mut attachments: Vec<Byt
 
 pub(crate) fn still_starting() -> Status {
     Status::unavailable("the node is still starting")
+}
+
+fn has_stopped() -> Status {
+    Status::unavailable("the node has stopped")
 }
 
 fn invalid(error: impl ToString) -> Status {

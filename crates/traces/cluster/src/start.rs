@@ -1,6 +1,7 @@
 //! Starting a node, and handing over before its process ends.
 
 use crate::admission::identify;
+use crate::cadence::Cadence;
 use crate::directory::{Identity, MEMBER};
 use crate::engine::Engine;
 use crate::inventory::Inventory;
@@ -120,6 +121,7 @@ impl Cluster {
             traces,
             peers: Peers::new(node.clone(), &options),
             monitor: Default::default(),
+            cadence: Cadence::new(),
             inventory,
             syncs: Default::default(),
             suspensions: Default::default(),

@@ -10,7 +10,6 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
 
 const FILE: &str = "sync-probe";
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +70,6 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         })
         .await;
-        sleep(INTERVAL).await;
+        shared.cadence.next(INTERVAL).await;
     }
 }

@@ -1,9 +1,10 @@
 //! The effects of the ledger machine that take time: sending messages, storing revisions and reporting to the table.
 
+use crate::commits::keep_deadlines;
 use crate::deliver::deliver;
 use crate::engine::{Revisions, TICK, Task};
 use crate::peers::CallError;
-use crate::{Shared, blocking, cadence};
+use crate::{Shared, blocking};
 use quorate_ledger::{Command, LedgerId, Position, Report};
 use quorate_trace_store::Prepared;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const UPKEEP_TICKS: u32 = 10;
 /// Runs the machine's tasks and timers until the node stops.
 pub(crate) async fn run(shared: Arc<Shared>, mut queue: UnboundedReceiver<Task>) {
     let mut running = JoinSet::new();
-    let mut tick = Box::pin(cadence::next(TICK));
+    let mut tick = Box::pin(shared.cadence.next(TICK));
     let mut count = 0u32;
     loop {
         tokio::select! {
@@ -30,7 +31,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: UnboundedReceiver<Task>)
                 return tracing::error!(%error, "a task of the ledgers has failed");
             }
             () = &mut tick => {
-                tick.set(cadence::next(TICK));
+                tick.set(shared.cadence.next(TICK));
                 shared.engine.tick();
                 count = count.wrapping_add(1);
                 if count.is_multiple_of(UPKEEP_TICKS) {
@@ -59,6 +60,7 @@ async fn perform(shared: Arc<Shared>, task: Task) {
             () = shared.take_over(&writer, excerpt) => {}
         },
         Task::Report(report) => submit(&shared, report).await,
+        Task::Sync(deadlines) => keep_deadlines(deadlines, || shared.engine.sync()).await,
     }
 }
 

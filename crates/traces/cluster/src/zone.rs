@@ -1,6 +1,6 @@
 //! Records this node's zone in the table, once all members can apply that command.
 
-use crate::cadence::{self, BEAT};
+use crate::cadence::BEAT;
 use crate::{Shared, Table};
 use quorate_ownership::Command;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ impl Shared {
 
 pub(crate) async fn run(shared: Arc<Shared>) {
     loop {
-        cadence::next(BEAT).await;
+        shared.cadence.next(BEAT).await;
         let (table, zone) = (shared.table(), &shared.options.zone);
         if table.members().contains_key(&shared.id)
             && table.zone(shared.id) != zone.as_deref()

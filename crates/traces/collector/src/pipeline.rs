@@ -189,6 +189,14 @@ impl Pipeline {
         Millis(self.started.elapsed().as_millis() as u64)
     }
 
+    /// Pauses periodic work. In a cluster the pause ends with that of the node's other work: see [`Cluster::next_beat`].
+    pub(crate) async fn pause(&self, period: Duration) {
+        match self.cluster.get() {
+            Some(cluster) => cluster.next_beat(period).await,
+            None => tokio::time::sleep(period).await,
+        }
+    }
+
     /// Hands the spans of a durable request to assembly.
     pub(crate) fn assemble(&self, lane: &Lane, batch: Batch, ticket: Ticket) {
         let held = Held::new(batch, ticket, &self.requests);

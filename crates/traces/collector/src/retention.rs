@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use quorate_cluster::Cluster;
 use quorate_trace_store::Retention;
-use tokio::time::{MissedTickBehavior, interval};
 
 use crate::disk;
 use crate::pipeline::Pipeline;
@@ -24,26 +23,24 @@ const HISTORY: Duration = Duration::from_secs(60);
 /// Forgets old traces, and saves the history, for as long as the collector runs.
 pub(crate) async fn retain(pipeline: Arc<Pipeline>, history: PathBuf) {
     disk::compare(&pipeline.config);
-    let mut ticks = interval(RETENTION);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut saved = Instant::now();
     loop {
-        ticks.tick().await;
         let is_due = saved.elapsed() >= HISTORY;
         if is_due {
             saved = Instant::now();
         }
-        let (pipeline, history) = (Arc::clone(&pipeline), history.clone());
+        let (own, history) = (Arc::clone(&pipeline), history.clone());
         let work = tokio::task::spawn_blocking(move || {
-            forget(&pipeline);
-            build_index(&pipeline);
+            forget(&own);
+            build_index(&own);
             if is_due {
-                save_history(&pipeline, &history);
+                save_history(&own, &history);
             }
         });
         if let Err(error) = work.await {
             tracing::error!(%error, "the retention task has failed");
         }
+        pipeline.pause(RETENTION).await;
     }
 }
 

@@ -24,7 +24,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 
 use crate::access::{Settings, protect_queries};
 use crate::cluster::IntakeOutbox;
@@ -601,10 +601,8 @@ fn answer_bytes(config: &Config) -> usize {
 
 /// Lets the log forget what is in the store.
 async fn keep_up(pipeline: Arc<Pipeline>) {
-    let mut ticks = interval(UPKEEP);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        pipeline.pause(UPKEEP).await;
         let pipeline = Arc::clone(&pipeline);
         let compact = move || {
             for lane in pipeline.assembly.all() {

@@ -15,7 +15,7 @@ use crate::export::{Exports, hour_of};
 use crate::pipeline::Pipeline;
 
 /// The interval at which the clock and the table are consulted.
-const INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause after a report or a marker has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -32,13 +32,10 @@ pub(crate) async fn keep_barrier(pipeline: Arc<Pipeline>, cluster: Cluster) {
     let report = async {
         let mut reported_losses = 0;
         loop {
-            let result = member.report(&mut reported_losses).await;
-            sleep(if result.is_ok() {
-                INTERVAL
-            } else {
-                RETRY_PAUSE
-            })
-            .await;
+            match member.report(&mut reported_losses).await {
+                Ok(()) => member.cluster.next_beat(INTERVAL).await,
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
         }
     };
     let mark = async {
@@ -48,7 +45,10 @@ pub(crate) async fn keep_barrier(pipeline: Arc<Pipeline>, cluster: Cluster) {
             if let Some(problem) = problem.as_ref().filter(|_| problem != previous) {
                 tracing::warn!(problem, "cannot mark an hour of the archive; trying again");
             }
-            sleep(problem.as_ref().map_or(INTERVAL, |_| RETRY_PAUSE)).await;
+            match problem {
+                None => member.cluster.next_beat(INTERVAL).await,
+                Some(_) => sleep(RETRY_PAUSE).await,
+            }
             previous = problem;
         }
     };

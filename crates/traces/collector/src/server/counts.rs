@@ -10,6 +10,7 @@ mod meter;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -95,14 +96,27 @@ impl Nodes {
         let pipelines = || self.collectors.iter().map(|it| &it.pipeline);
         let stored = || pipelines().map(|it| it.store.figures().traces).sum::<u64>();
         let expected = stored() + load.traces * self.copies;
-        for request in &load.requests {
-            self.send(request);
-        }
-        wait();
-        for pipeline in pipelines() {
-            while seal::round(pipeline).unwrap() > 0 {}
-        }
-        until(|| stored() == expected);
+        let logs = Vec::from_iter(pipelines().map(|it| &it.log));
+        let running = Arc::new(());
+        let is_running = Arc::downgrade(&running);
+        std::thread::scope(|scope| {
+            let _running = running;
+            // The timers that end an entry's wait for a shared sync are paused too.
+            scope.spawn(|| {
+                while is_running.strong_count() > 0 {
+                    logs.iter().for_each(|log| log.hurry());
+                    std::thread::sleep(POLL / 10);
+                }
+            });
+            for request in &load.requests {
+                self.send(request);
+            }
+            wait();
+            for pipeline in pipelines() {
+                while seal::round(pipeline).unwrap() > 0 {}
+            }
+            until(|| stored() == expected);
+        });
     }
 
     fn send(&self, request: &[u8]) {
@@ -164,8 +178,8 @@ fn work_of_one_node() {
             counts.span_indexes / load.traces as f64,
             1.0,
         ),
-        // The goal is 3. About half of these are the names and lists that `Summary`, a released type, owns.
-        ("allocations per span", counts.allocations / load.spans, 3.6),
+        // More than half of these are the names and lists that a `Summary` owns.
+        ("allocations per span", counts.allocations / load.spans, 3.0),
         (
             "comparisons of empty strings per span",
             counts.empty_comparisons / load.spans,
@@ -191,7 +205,7 @@ fn work_of_a_sealer_that_is_behind() {
     };
     assert_at_most(&[
         ("parses per span", counts.parsed_spans / load.spans, 1.0),
-        ("allocations per span", counts.allocations / load.spans, 3.6),
+        ("allocations per span", counts.allocations / load.spans, 3.0),
         (
             "copied bytes per received byte",
             counts.copied_bytes / load.bytes,
@@ -211,8 +225,7 @@ fn work_of_three_nodes_with_two_copies() {
     );
     assert_at_most(&[
         ("parses per span", counts.parsed_spans / load.spans, 3.0),
-        // The count is 7.8, and the goal 7. The owner and the other holder each build the `Summary` of a trace.
-        ("allocations per span", counts.allocations / load.spans, 8.5),
+        ("allocations per span", counts.allocations / load.spans, 7.0),
         (
             "copied bytes per received byte",
             counts.copied_bytes / load.bytes,

@@ -1,0 +1,140 @@
+//! When the log is synced, so that entries of several ledgers share a sync.
+//!
+//! A request usually has spans for every ledger. A node gets those of its own ledger first, and those of the ledgers that it
+//! holds a hop later. A sync costs more CPU time than the spans in it, so the first entry waits for the others. This only
+//! delays the sync: no entry is acknowledged before it.
+
+use quorate::NodeId;
+use quorate_ledger::{Kind, View};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+/// How long spans wait for those of the node's other ledgers.
+const SPANS_DELAY: Duration = Duration::from_millis(2);
+
+/// How long sealed revisions wait for the sync of a request. No client waits for them.
+const REVISIONS_DELAY: Duration = Duration::from_millis(20);
+
+/// The entries that are written and wait for a sync.
+pub(crate) struct Commits {
+    node: NodeId,
+    /// The entries of spans that make a full round; 0 if no entry may wait.
+    expected: usize,
+    waiting: usize,
+    deadline: watch::Sender<Option<Instant>>,
+}
+
+impl Commits {
+    /// The receiver is for [`keep_deadlines`].
+    pub(crate) fn new(node: NodeId) -> (Commits, watch::Receiver<Option<Instant>>) {
+        let (deadline, deadlines) = watch::channel(None);
+        let commits = Commits {
+            node,
+            expected: 0,
+            waiting: 0,
+            deadline,
+        };
+        (commits, deadlines)
+    }
+
+    /// Follows the node's ledgers. A hand-over copies entries one at a time, so none waits until it has ended.
+    pub(crate) fn observe(&mut self, view: &View) {
+        let ledgers = || view.ledgers.values();
+        let own = ledgers().filter(|ledger| ledger.holders.contains(&self.node));
+        let is_settled = ledgers().all(|ledger| ledger.is_open());
+        self.expected = if is_settled { own.count() } else { 0 };
+    }
+
+    /// Notes a written entry, and returns whether it may wait. Otherwise the caller must sync the log.
+    pub(crate) fn delay(&mut self, kind: Kind, now: Instant) -> bool {
+        self.waiting += usize::from(kind == Kind::Spans);
+        if self.waiting >= self.expected {
+            return false;
+        }
+        let due = match kind {
+            Kind::Spans => now + SPANS_DELAY,
+            _ => now + REVISIONS_DELAY,
+        };
+        self.deadline.send_if_modified(|deadline| {
+            let is_earlier = deadline.is_none_or(|deadline| due < deadline);
+            if is_earlier {
+                *deadline = Some(due);
+            }
+            is_earlier
+        });
+        true
+    }
+
+    /// Notes that a sync of all written entries was requested.
+    pub(crate) fn clear(&mut self) {
+        self.waiting = 0;
+        self.deadline
+            .send_if_modified(|deadline| deadline.take().is_some());
+    }
+}
+
+/// Calls `sync` whenever a deadline has passed. Never ends.
+pub(crate) async fn keep_deadlines(
+    mut deadlines: watch::Receiver<Option<Instant>>,
+    sync: impl Fn(),
+) {
+    loop {
+        let deadline = *deadlines.borrow_and_update();
+        let passed = async {
+            match deadline {
+                Some(deadline) => sleep_until(deadline).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            changed = deadlines.changed() => {
+                if changed.is_err() {
+                    // The node is stopping.
+                    return std::future::pending().await;
+                }
+            }
+            () = passed => sync(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_ledger::{Ledger, LedgerId, Slots};
+
+    /// Node 1 of a ring of nodes with two copies.
+    fn in_ring(nodes: u32) -> (Commits, watch::Receiver<Option<Instant>>) {
+        let mut view = View::default();
+        for owner in 1..=nodes {
+            let holders = [owner, owner % nodes + 1].map(NodeId);
+            let ledger = Ledger::new(NodeId(owner), holders, Slots::ALL);
+            view.ledgers.insert(LedgerId(owner.into()), ledger);
+        }
+        let (mut commits, deadlines) = Commits::new(NodeId(1));
+        commits.observe(&view);
+        (commits, deadlines)
+    }
+
+    #[test]
+    fn entries_wait_until_each_ledger_of_the_node_can_have_one() {
+        let ((mut commits, deadline), now) = (in_ring(5), Instant::now());
+        for _ in 0..2 {
+            assert!(commits.delay(Kind::Sealed, now));
+            assert_eq!(*deadline.borrow(), Some(now + REVISIONS_DELAY));
+            assert!(commits.delay(Kind::Spans, now));
+            assert!(commits.delay(Kind::Sealed, now));
+            assert_eq!(*deadline.borrow(), Some(now + SPANS_DELAY));
+            assert!(!commits.delay(Kind::Spans, now));
+            commits.clear();
+            assert_eq!(*deadline.borrow(), None);
+        }
+    }
+
+    #[test]
+    fn spans_do_not_wait_on_a_node_with_one_ledger() {
+        assert!(!in_ring(1).0.delay(Kind::Spans, Instant::now()));
+    }
+}
