@@ -205,10 +205,24 @@ async fn more_copies_are_made_of_stored_traces_on_request() {
 }
 
 #[tokio::test]
+async fn an_idle_cluster_replaces_a_node_that_falls_silent() {
+    let cluster = CollectorCluster::start(3, 2).await;
+    // The probes slow down after ten seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(12)).await;
+    cluster.partition(2, true);
+    cluster.send(0, &spans(TRACES, 1)).await;
+    cluster.partition(2, false);
+    cluster.settled().await;
+    all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[tokio::test]
 async fn a_hand_over_is_traced_with_vector_clocks() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, "trace_hand_overs = true\n").await;
     cluster.send(0, &spans(TRACES, 1)).await;
+    // A node that stops may exit before it has reported its fence. When it returns, it fences nodes that keep running.
     cluster.stop(2).await;
+    cluster.launch(2);
     let search = "/api/traces?service=quorate-collector&operation=fence&limit=100";
     // A trace in which the owner and the fenced holder are two nodes, and both clocks have both components.
     eventually("a hand-over is traced", || async {
