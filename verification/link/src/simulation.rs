@@ -167,6 +167,11 @@ impl<W: Workload> Subject for Followed<W> {
         self.loses_disks
     }
 
+    /// The protocol's own simulation checks that. Here it would end a run before the rules see the consequences.
+    fn checks_backing(&self) -> bool {
+        false
+    }
+
     fn calm(&mut self, _: Time) {}
 
     /// The rules say nothing about progress.

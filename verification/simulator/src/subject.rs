@@ -163,6 +163,12 @@ pub trait Subject {
         false
     }
 
+    /// Whether a run fails when a node sends a message that its disk does not back.
+    #[doc(hidden)]
+    fn checks_backing(&self) -> bool {
+        !self.disks_lie()
+    }
+
     /// Faults at fixed times, in place of those that the seed draws. `None` by default.
     fn scripted_faults(&self) -> Option<Vec<(Range<Time>, Fault)>> {
         None

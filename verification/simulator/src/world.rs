@@ -456,7 +456,7 @@ impl<S: Subject> World<S> {
                 to: *to,
                 message: format!("{message:?}"),
             });
-            let backed = self.subject.disks_lie() || S::Machine::backed(*to, message, disk);
+            let backed = !self.subject.checks_backing() || S::Machine::backed(*to, message, disk);
             Violation::unless(
                 backed,
                 "a released message is backed by its sender's disk",

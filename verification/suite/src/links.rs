@@ -7,6 +7,9 @@ use quorate_link::{Bounds, Ending, LINKED, Linked, PROPERTY};
 use quorate_model::{Bound, Scope, Stop, Verdict};
 use std::time::Instant;
 
+/// The title of the search that every scope has.
+const SMALLER: &str = "the proved rules, with 2 nodes";
+
 /// Adds the protocol's rules and the checks against them, if it has rules.
 pub(super) fn add(checks: Checks, scope: Scope) -> Checks {
     let Some(linked) = LINKED.iter().find(|one| one.protocol == checks.name()) else {
@@ -20,10 +23,7 @@ pub(super) fn add(checks: Checks, scope: Scope) -> Checks {
         run: linked.simulate,
     });
     let larger = (scope != Scope::Quick).then_some(("the proved rules, with 3 nodes", 1));
-    for (title, size) in [("the proved rules, with 2 nodes", 0)]
-        .into_iter()
-        .chain(larger)
-    {
+    for (title, size) in [(SMALLER, 0)].into_iter().chain(larger) {
         let bounds = linked.bounds[size];
         checks = checks.task(Search {
             linked,
@@ -48,6 +48,19 @@ fn named(bounds: &mut Bounds) -> [(&'static str, &mut u8); 5] {
         ("crashes", &mut bounds.crashes),
         ("steps", &mut bounds.steps),
     ]
+}
+
+impl Search {
+    /// The command that repeats this search. Its order is fixed, so it finds the same violation again.
+    fn command(&self) -> String {
+        let bounds = self.within().into_iter();
+        let bounds = Vec::from_iter(bounds.map(|bound| format!("{}={}", bound.name, bound.limit)));
+        format!(
+            "quorate-checker check {} --engine safety --configuration '{SMALLER}' --bound {}",
+            self.linked.protocol,
+            bounds.join(",")
+        )
+    }
 }
 
 impl Task for Search {
@@ -104,7 +117,8 @@ impl Task for Search {
             Ending::Departure { reason, events } => {
                 let lines = events.iter().zip(1..);
                 let lines = lines.map(|(event, number)| format!("{number:>4}  {event}\n"));
-                let text = format!("  {reason}\n{}", String::from_iter(lines));
+                let lines = String::from_iter(lines);
+                let text = format!("  {reason}\n{lines}  repeat: {}\n", self.command());
                 finding.verdict = Verdict::Violated;
                 finding.length = Some(events.len());
                 finding.evidence = Some(Evidence::Text(text));
