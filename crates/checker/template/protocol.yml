@@ -1,7 +1,13 @@
 name: protocol
-on: [push, pull_request]
+on:
+  push:
+  pull_request:
+  workflow_dispatch:
+  schedule:
+    - cron: "17 3 * * *"
 jobs:
   check:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 60
     strategy:
@@ -24,3 +30,35 @@ jobs:
           path: |
             check-report
             tests/counterexamples
+  # Every night, and on request, this job continues the deep safety search for an hour. It fails as undecided until the search
+  # is complete, and from then on repeats the result at once. A change of the program starts a new search.
+  deep:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 100
+    concurrency: deep-${{ github.ref }} # A run waits for the checkpoint of the one before.
+    steps:
+      - uses: actions/checkout@v7
+      - run: rustup update stable && rustup default stable
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+      - run: cargo build --release
+      - uses: actions/cache/restore@v5
+        id: checkpoint
+        with:
+          path: checkpoint
+          key: deep-${{ hashFiles('target/release/my-protocol') }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: deep-${{ hashFiles('target/release/my-protocol') }}-
+      # After the hour, SIGTERM makes the search save its checkpoint.
+      - run: timeout 60m target/release/my-protocol check --scope deep --engine safety --checkpoint checkpoint --report check-report
+      - uses: actions/cache/save@v5
+        if: always() && steps.checkpoint.outcome == 'success'
+        with:
+          path: checkpoint
+          key: ${{ steps.checkpoint.outputs.cache-primary-key }}
+      - uses: actions/upload-artifact@v7
+        if: always()
+        with:
+          name: deep-report
+          path: check-report

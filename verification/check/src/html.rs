@@ -205,7 +205,8 @@ fn configuration(out: &mut String, run: &Run, diagram: DiagramOf<'_>) {
     );
     let setting = [
         ("within", bounds(&run.within)),
-        ("assuming", run.assumed.join("; ")),
+        ("assuming", run.assumptions()),
+        ("on disk", Vec::from_iter(run.checkpoint_notes()).join("; ")),
     ];
     let covered = coverage(run)
         .into_iter()

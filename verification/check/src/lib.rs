@@ -53,6 +53,7 @@
 
 mod actors;
 mod bound;
+mod checkpoints;
 mod checks;
 mod compat;
 mod conclusion;
@@ -79,6 +80,7 @@ mod write;
 
 pub use actors::{ActorCounts, ActorSelection};
 pub use bound::{BoundError, set_bound};
+pub use checkpoints::use_checkpoints;
 pub use checks::{
     Beginning, Checks, CounterexampleListener, Listener, Progress, Settings, Simulation, Task,
 };

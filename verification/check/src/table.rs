@@ -42,8 +42,9 @@ fn section(f: &mut fmt::Formatter<'_>, engine: Engine, runs: &[&Run]) -> fmt::Re
         if !run.within.is_empty() {
             notes.push(format!("  within {}", bounds(&run.within)));
         }
-        if !run.assumed.is_empty() {
-            notes.push(format!("  assuming {}", run.assumed.join("; ")));
+        let assumptions = run.assumptions();
+        if !assumptions.is_empty() {
+            notes.push(format!("  assuming {assumptions}"));
         }
         let coverage = coverage(run).into_iter();
         notes.extend(coverage.map(|(category, counts)| format!("  {category}: {counts}")));

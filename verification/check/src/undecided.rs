@@ -3,7 +3,7 @@
 use crate::matrix::counted;
 use crate::table::bounds;
 use crate::{Engine, Evidence, Finding, Run};
-use quorate_model::{Stop, Verdict};
+use quorate_model::{CHECKPOINT, Stop, Verdict};
 
 const TUTORIAL: &str = "\"When a search does not end\" in Quorate's docs/library/tutorial.md";
 
@@ -37,9 +37,13 @@ pub fn undecided(runs: &[Run]) -> String {
             let mut same = runs.iter().filter(|other| other.protocol == run.protocol);
             if !same.any(has_violation) {
                 is_stalled |= is_stall;
-                let is_about_bounds = |why: &str| why.contains("bound") && !why.contains("panic");
+                let is_about_bounds = |why: &str| {
+                    why.contains("bound") && !why.contains("panic") && !why.starts_with(CHECKPOINT)
+                };
                 is_vacuous |= !is_stall && alike[0].reason().is_some_and(is_about_bounds);
-                is_limited |= matches!(run.stopped, Some(Stop::Time | Stop::Memory | Stop::States));
+                // The note on a checkpoint says how to continue.
+                is_limited |= matches!(run.stopped, Some(Stop::Time | Stop::Memory | Stop::States))
+                    && run.checkpoint_notes().next().is_none();
             }
         }
     }
@@ -105,7 +109,8 @@ fn advice() -> String {
     };
     format!(
         "\
-A stopped search cannot be resumed. Run it again with a higher limit (--timeout, --max-memory; in a test `check_in_test_within`),
+A search in memory cannot be resumed. With --checkpoint DIR, a protocol's safety search keeps its states on disk, needs little
+memory, and continues where it has stopped. Or run it again with a higher limit (--timeout, --max-memory; in a test `check_in_test_within`),
 or make the model smaller: fewer clients and crashes (--bound NAME=LIMIT), a `bound` on every counter, `symmetric` nodes, `forget`
 for old answers, and timers armed only while they are needed, since they fire at any moment.{release} More: {TUTORIAL}\n"
     )

@@ -6,6 +6,7 @@
 //! printed and written, and the remaining checks are undecided.
 
 pub(crate) mod actors;
+mod checkpoint;
 mod designs;
 mod gaps;
 mod progress;
@@ -29,6 +30,7 @@ use quorate_check::{
 };
 use quorate_model::Search;
 
+use self::checkpoint::CheckpointArgs;
 use self::designs::{Descriptions, descriptions, refuted};
 use self::progress::Display;
 use self::replay::replay;
@@ -154,6 +156,9 @@ pub struct CheckArgs {
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=16_777_216))]
     max_memory: Option<u64>,
 
+    #[command(flatten)]
+    checkpoint: CheckpointArgs,
+
     /// Also write everything to this directory: index.html with a diagram of every counterexample and
     /// example, report.json, junit.xml, table.md.
     #[arg(long, value_name = "DIR")]
@@ -185,6 +190,7 @@ Examples:
   {program} check --engine liveness
   {program} check --engine safety --bound crashes=2 --bound in-flight=3
   {program} check --scope ci --shard 1/4
+  {program} check --scope deep --engine safety --checkpoint states --max-memory 4096
   {program} check --list --scope deep
 
 Exit status: 0 if every property was decided and holds; 1 if one is violated or undecided; 130 after SIGINT or \
@@ -245,6 +251,7 @@ impl CheckArgs {
         if self.no_symmetry {
             all.iter_mut().for_each(Checks::ignore_symmetry);
         }
+        self.checkpoint.apply(&mut all, self.scope);
         Ok(self.shard.unwrap_or_default().select(all))
     }
 
@@ -428,6 +435,7 @@ impl CheckArgs {
             write!(out, "{}", remarks(runs))?;
         }
         write!(out, "{}", undecided(runs))?;
+        write!(out, "{}", checkpoint::notes(runs))?;
         if !runs.is_empty() {
             writeln!(out, "{}", conclusion(runs))?;
         }

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 /// fingerprint with a probability of about *n*² / 2⁶⁵: 2.7 in 10 000 at 100 million states. The
 /// parts that are cached here are far fewer than the states that they make up, and add next to
 /// nothing to that. A collision hides a state; it never invents a violation, since a counterexample
-/// is replayed before it is shown.
+/// is replayed before it is shown. A search with a [`Checkpoint`](crate::Checkpoint) uses 96 bits for a state.
 pub struct Cached<T>(Arc<Inner<T>>);
 
 #[derive(Clone)]
@@ -38,6 +38,17 @@ pub(crate) fn fixed_hash<T: Hash + ?Sized>(value: &T) -> u64 {
         0x082e_fa98_ec4e_6c89,
     )
     .hash_one(value)
+}
+
+/// A 128-bit hash: [`fixed_hash`], and another one under the first digits of e.
+pub(crate) fn wide_hash<T: Hash + ?Sized>(value: &T) -> u128 {
+    let other = RandomState::with_seeds(
+        0xb7e1_5162_8aed_2a6a,
+        0xbf71_5880_9cf4_f3c7,
+        0x62e7_160f_38b4_da56,
+        0xa784_d904_5190_cfef,
+    );
+    u128::from(fixed_hash(value)) << 64 | u128::from(other.hash_one(value))
 }
 
 impl<T: Hash> Cached<T> {

@@ -1,10 +1,12 @@
 //! Running a check, and watching it.
 
 mod actors;
+mod disk;
 mod found;
 
 pub(crate) use self::found::{Example, Outcome};
 
+use self::disk::Walked;
 use self::found::{Examples, Found, Planned};
 use crate::any::AnyProtocol;
 use crate::memory::{default_memory_limit, rss_bytes};
@@ -166,6 +168,12 @@ pub fn check_covered<P: Protocol>(
     }
     let planned = Planned::new(&*protocol, &options, tuning);
     let original = protocol.original();
+    if let Some(checkpoint) = &tuning.checkpoint {
+        let build = Box::new(move |plan: &Plan<'_>| Walked::boxed(plan.system(&protocol)));
+        return confirm(original, options, |options| {
+            disk::check(planned, build, checkpoint, options, tuning)
+        });
+    }
     let begin = move |plan: &Plan<'_>| plan.breadth_first(plan.system(&protocol));
     confirm(original, options, |options| {
         judge(planned, Box::new(begin), options, tuning)
@@ -183,6 +191,12 @@ pub(crate) fn check_any(
         return actors::check(planned, &protocol, network, options, tuning);
     }
     let original = protocol.original();
+    if let Some(checkpoint) = &tuning.checkpoint {
+        let build = Box::new(move |plan: &Plan<'_>| Walked::boxed(plan.system(&protocol)));
+        return confirm(original, options, |options| {
+            disk::check(planned, build, checkpoint, options, tuning)
+        });
+    }
     let begin = move |plan: &Plan<'_>| match plan.search {
         Search::Bfs => plan.breadth_first(plan.system(&protocol)),
         Search::Dfs => Box::new(Searching::new(plan.of(plan.system(&protocol)).spawn_dfs())),

@@ -8,7 +8,7 @@ mod tally;
 mod vacuity;
 
 pub(crate) use kind::{Shape, ShapeId, name};
-pub(crate) use tally::{Held, Tally};
+pub(crate) use tally::{Held, SavedTally, Tally};
 pub(crate) use vacuity::{Observed, Scrutiny, described};
 
 use std::fmt;

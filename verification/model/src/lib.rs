@@ -54,12 +54,14 @@
 //! If a bound makes a kind of step impossible, or a property's premise never holds, the verdict is
 //! [`Verdict::Undecided`], and [`PropertyReport::reason`] names the bound. [`check_covered`] also returns the
 //! [`Coverage`] of the search.
+//! A search that outgrows memory, or the time of one process, can keep its states in a [`Checkpoint`].
 //! Whole behaviours are judged by [`check_liveness`], under the fairness that [`Liveness`] states.
 
 pub mod actors;
 mod any;
 mod cached;
 mod check;
+mod checkpoint;
 mod compat;
 mod configuration;
 mod counterexample;
@@ -99,6 +101,7 @@ pub use cached::Cached;
 pub use check::{
     CheckError, Options, Progress, ProgressFn, Search, ViolationFn, check, check_covered,
 };
+pub use checkpoint::{CHECKPOINT, Checkpoint};
 #[allow(deprecated)]
 pub use compat::{Lively, Misfit, hunt, hunt_with_liveness, lively};
 pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};

@@ -34,6 +34,12 @@ impl<P: Protocol> Default for Parts<P> {
     }
 }
 
+impl<P: Protocol> Parts<P> {
+    pub(crate) fn count(&self) -> usize {
+        self.nodes.count() + self.durables.count() + self.envelopes.count() + self.clients.count()
+    }
+}
+
 /// Distinct values, by their cached hashes.
 pub(crate) struct Pool<T> {
     shards: [Mutex<Shard<T>>; SHARDS],
@@ -50,6 +56,12 @@ impl<T> Default for Pool<T> {
 }
 
 impl<T: Hash + Eq> Pool<T> {
+    fn count(&self) -> usize {
+        let shards = self.shards.iter();
+        let shards = shards.map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner));
+        shards.map(|shard| shard.len()).sum()
+    }
+
     /// The copy of `value` that all states share.
     pub(crate) fn share(&self, value: T) -> Cached<T> {
         let hash = fixed_hash(&value);

@@ -182,6 +182,14 @@ impl<P: Protocol> System<P> {
             && is_invariant(slot)
     }
 
+    /// The slot that stands for this one.
+    pub(crate) fn first_joined(&self, mut slot: usize) -> usize {
+        while self.is_joined(slot) {
+            slot -= 1;
+        }
+        slot
+    }
+
     /// The slot of the invariant that `state` violates, among those that `slot` stands for.
     pub(crate) fn culprit(&self, mut slot: usize, state: &State<P>) -> usize {
         while self.is_joined(slot + 1) && self.slots[slot].property.holds(state, &self.protocol) {
@@ -190,12 +198,30 @@ impl<P: Protocol> System<P> {
         slot
     }
 
+    /// Whether `state` is a counterexample or an example of the property in `slot`. Records whether the premise holds.
+    #[inline]
+    pub(crate) fn is_decided_by(&self, slot: usize, state: &State<P>) -> bool {
+        let Slot {
+            property,
+            has_applied,
+            ..
+        } = &self.slots[slot];
+        let quiet = property.expectation == Expectation::Always;
+        let reports = property.holds(state, &self.protocol) != quiet;
+        if !has_applied.load(Ordering::Relaxed)
+            && (reports || property.applies(state, &self.protocol))
+        {
+            has_applied.store(true, Ordering::Relaxed);
+        }
+        reports
+    }
+
     fn evaluate(&self, slot: usize, state: &State<P>) -> bool {
         let Slot {
             property,
             decided,
-            has_applied,
             is_of_steps,
+            ..
         } = &self.slots[slot];
         if *is_of_steps && self.stops_at_violation {
             return true;
@@ -204,12 +230,7 @@ impl<P: Protocol> System<P> {
         if decided.load(Ordering::Relaxed) || self.is_stopped() {
             return quiet;
         }
-        let reports = property.holds(state, &self.protocol) != quiet;
-        if !has_applied.load(Ordering::Relaxed)
-            && (reports || property.applies(state, &self.protocol))
-        {
-            has_applied.store(true, Ordering::Relaxed);
-        }
+        let reports = self.is_decided_by(slot, state);
         // Of two threads that find something at the same time, one reports.
         let first = reports && !decided.swap(true, Ordering::Relaxed);
         if first && property.expectation == Expectation::Always {

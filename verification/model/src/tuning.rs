@@ -1,7 +1,7 @@
 //! Changes to a search that need no new build.
 
-use crate::Bounds;
 use crate::actors::ActorNetwork;
+use crate::{Bounds, Checkpoint};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,6 +13,7 @@ pub struct Tuning {
     queued: Arc<AtomicUsize>,
     states_max: Option<usize>,
     pub(crate) actors: Option<ActorNetwork>,
+    pub(crate) checkpoint: Option<Checkpoint>,
 }
 
 impl Tuning {
@@ -52,6 +53,13 @@ impl Tuning {
     pub fn use_actors(&mut self, network: ActorNetwork) {
         self.actors = Some(network);
         self.ignore_symmetry();
+    }
+
+    /// Makes the safety search of a [`Protocol`](crate::Protocol) keep its states on disk, and continue from an earlier
+    /// checkpoint. That search is always breadth first, and the limits of time and states apply to each run of it.
+    /// Liveness checks, actor models and plain stateright models stay in memory.
+    pub fn use_checkpoint(&mut self, checkpoint: Checkpoint) {
+        self.checkpoint = Some(checkpoint);
     }
 
     /// The number of states that the search has found but not yet expanded, as of its latest progress report. Clones

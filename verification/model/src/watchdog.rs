@@ -48,6 +48,7 @@ pub enum Abandoned {
 pub struct Activities {
     begun: AtomicU64,
     running: Mutex<Vec<(u64, Description)>>,
+    is_paused: AtomicBool,
 }
 
 type Description = Box<dyn Fn() -> String + Send>;
@@ -56,7 +57,23 @@ type Description = Box<dyn Fn() -> String + Send>;
 #[doc(hidden)]
 pub struct Activity<'a>(&'a Activities, u64);
 
+/// See [`Activities::pause`].
+pub(crate) struct Pause<'a>(&'a Activities);
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        self.0.is_paused.store(false, Ordering::Relaxed);
+    }
+}
+
 impl Activities {
+    /// Keeps the engine from being abandoned until the result is dropped. This is for work on files, which runs no code
+    /// of the protocol but can take long.
+    pub(crate) fn pause(&self) -> Pause<'_> {
+        self.is_paused.store(true, Ordering::Relaxed);
+        Pause(self)
+    }
+
     /// Begins an activity. `describe` is called only if it does not end.
     pub fn begin(&self, describe: Description) -> Activity<'_> {
         let id = self.begun.fetch_add(1, Ordering::Relaxed);
@@ -99,6 +116,9 @@ impl Watchdog {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(lost) => return Err(Abandoned::Panicked(lost.to_string())),
             }
+            if self.activities.is_paused.load(Ordering::Relaxed) {
+                continue;
+            }
             let first = self.activities.lock().first().map(|(id, _)| *id);
             oldest = match first {
                 Some(_) if first == oldest.0 => (first, oldest.1 + POLL_INTERVAL),
@@ -121,18 +141,22 @@ impl Watchdog {
 
     /// The limit that is reached, if any.
     pub(crate) fn limit(&self, elapsed: Duration) -> Option<Stop> {
-        let interrupt = self.interrupt.as_ref();
         let is_full = || {
             self.rss_max_bytes
                 .is_some_and(|max| rss_bytes() >= Some(max))
         };
-        if interrupt.is_some_and(|flag| flag.load(Ordering::Relaxed)) {
+        if self.is_interrupted() {
             Some(Stop::Interrupted)
         } else if self.timeout.is_some_and(|max| elapsed >= max) {
             Some(Stop::Time)
         } else {
             is_full().then_some(Stop::Memory)
         }
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        let interrupt = self.interrupt.as_ref();
+        interrupt.is_some_and(|flag| flag.load(Ordering::Relaxed))
     }
 
     fn stuck(&self, stop: Stop, lasted: Duration) -> Abandoned {

@@ -121,6 +121,21 @@ fn the_workflow_tests_and_uploads_whatever_the_check_says() {
 }
 
 #[test]
+fn the_workflow_saves_the_checkpoint_that_the_next_run_restores() {
+    let workflow = include_str!("../../template/protocol.yml");
+    let steps: Vec<&str> = workflow.split("      - ").collect();
+    let step = |text: &str| steps.iter().find(|step| step.contains(text)).unwrap();
+    assert!(step("--scope deep").contains("--checkpoint checkpoint "));
+    let program = "deep-${{ hashFiles('target/release/my-protocol') }}-";
+    assert!(step("cache/restore").contains(&format!("restore-keys: {program}\n")));
+    assert!(step("cache/restore").contains(&format!("key: {program}${{{{ github.run_id }}}}")));
+    assert!(step("cache/save").contains("if: always()"));
+    for name in ["cache/restore", "cache/save"] {
+        assert!(step(name).contains("path: checkpoint\n"));
+    }
+}
+
+#[test]
 fn what_exists_stays_as_it_is() {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir(folder.path().join("mine")).unwrap();

@@ -15,8 +15,8 @@ const EXAMPLE_STEPS_MAX: usize = 200;
 
 /// A search before it begins.
 pub(super) struct Planned {
-    protocol: String,
-    bounds: Vec<Bound>,
+    pub(super) protocol: String,
+    pub(super) bounds: Vec<Bound>,
     threads: usize,
     properties: Vec<(&'static str, Expectation)>,
     began: Instant,

@@ -4,6 +4,7 @@ use crate::cached::fixed_hash;
 use crate::recent::Played;
 use crate::{Action, Protocol};
 use quorate_machine::{Machine, NodeId};
+use serde::{Deserialize, Serialize};
 use std::fmt::{self, Debug, Write};
 
 pub(super) const REQUEST: &str = "request";
@@ -58,7 +59,7 @@ fn read_name(value: &dyn Debug, take: &mut dyn FnMut(&str)) {
 }
 
 /// What starts a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) enum Cause {
     Request,
     Delivery,
@@ -114,7 +115,7 @@ impl ShapeId {
 }
 
 /// A transition without its nodes and values. Transitions are counted by their shapes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Shape {
     pub(super) cause: Cause,
     /// The kind of the command, message or timer.

@@ -1,5 +1,9 @@
 //! The counters of a running search.
 
+mod saved;
+
+pub(crate) use saved::SavedTally;
+
 use super::kind::{Cause, Outline};
 use super::{Category, Coverage, Shape, ShapeId, name};
 use crate::Spent;

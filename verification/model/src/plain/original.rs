@@ -7,7 +7,7 @@
 use super::{ModelScenario, PlainCheck, SharedModel};
 use crate::{CheckError, Covered, Expectation, NARROWED, Options, Report, Tuning, Verdict};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
 impl<M: SharedModel> ModelScenario<M> {
     /// The check of the invariants of `model`, in the states that `is_within` is true of. The result names `limit` if that
@@ -39,12 +39,13 @@ pub(crate) fn confirm(
         violation: None,
         ..options
     };
+    let began = Instant::now();
     let mut covered = check(options)?;
     let report = &mut covered.report;
     let Some(original) = original.filter(|_| report.complete() && report.unique > 0) else {
         return Ok(covered);
     };
-    let spent = Duration::from_secs_f64(report.seconds);
+    let spent = began.elapsed();
     second.timeout = second.timeout.map(|limit| limit.saturating_sub(spent));
     let theirs = original.check_safety(second, &Tuning::default())?;
     let notes = theirs.notes.into_iter();

@@ -7,7 +7,7 @@
 
 use super::orbits::{Image, Orbits};
 use super::{PERMUTATIONS_MAX, Symmetry};
-use crate::cached::fixed_hash;
+use crate::cached::{fixed_hash, wide_hash};
 use crate::pool::Parts;
 use crate::recent::Played;
 use crate::step;
@@ -102,35 +102,76 @@ impl<P: Protocol> Mirror<P> {
 
     /// A hash that a state shares with all its permutations.
     pub(crate) fn orbit(&self, state: &State<P>) -> Option<NonZeroU64> {
-        fn add<T>(orbits: &Orbits<T>, label: u64, sums: &mut [u64]) -> Option<()> {
+        let mut sums = [0_u64; PERMUTATIONS_MAX];
+        let sums = &mut sums[..self.permutations.len()];
+        // The rotation keeps the sum from being linear in the hashes of similar values.
+        self.sum_images(state, sums, |sum, label| {
+            sum.wrapping_add(label.wrapping_mul(label.rotate_left(29) | 1))
+        })?;
+        NonZeroU64::new(fixed_hash(&(sums.iter().min(), state.spent)))
+    }
+
+    /// [`Mirror::orbit`] with twice the bits.
+    pub(crate) fn wide_orbit(&self, state: &State<P>) -> Option<u128> {
+        let add = |sum: u128, label: u64| {
+            sum.wrapping_add(u128::from(label) * u128::from(label.rotate_left(29) | 1))
+        };
+        let hash = |sums: &mut [u128]| {
+            self.sum_images(state, sums, add)?;
+            Some(wide_hash(&(sums.iter().min(), state.spent)))
+        };
+        // Clearing room for all permutations would take longer than summing a few.
+        match self.permutations.len() {
+            count @ ..=6 => hash(&mut [0; 6][..count]),
+            count => hash(&mut [0; PERMUTATIONS_MAX][..count]),
+        }
+    }
+
+    /// For each permutation, adds the labels of the images of the state's parts to its element of `sums`.
+    #[inline]
+    fn sum_images<S: Copy>(
+        &self,
+        state: &State<P>,
+        sums: &mut [S],
+        add: impl Fn(S, u64) -> S + Copy,
+    ) -> Option<()> {
+        fn sum<T, S: Copy>(
+            orbits: &Orbits<T>,
+            label: u64,
+            sums: &mut [S],
+            add: impl Fn(S, u64) -> S,
+        ) -> Option<()> {
             orbits.with(label, |images| {
                 for (sum, label) in sums.iter_mut().zip(images.labels()) {
-                    // The rotation keeps the sum from being linear in the hashes of similar values.
-                    *sum = sum.wrapping_add(label.wrapping_mul(label.rotate_left(29) | 1));
+                    *sum = add(*sum, label);
                 }
             })
         }
-        let mut sums = [0; PERMUTATIONS_MAX];
-        let sums = &mut sums[..self.permutations.len()];
         for (index, node) in state.nodes.iter().enumerate() {
-            add(&self.nodes, node_label(index, node), sums)?;
+            sum(&self.nodes, node_label(index, node), sums, add)?;
         }
         if self.is_ordered {
             // A permutation moves a message to another link, but not to another position in its link.
             for (position, envelope) in state.queued() {
-                self.envelopes.with(envelope.cached_hash(), |images| {
-                    for (sum, label) in sums.iter_mut().zip(images.labels()) {
-                        *sum = sum.wrapping_add(fixed_hash(&(position, label)));
-                    }
-                })?;
+                let add = |sum, label| add(sum, fixed_hash(&(position, label)));
+                sum(&self.envelopes, envelope.cached_hash(), sums, add)?;
             }
         } else {
             for envelope in &state.network {
-                add(&self.envelopes, envelope.cached_hash(), sums)?;
+                sum(&self.envelopes, envelope.cached_hash(), sums, add)?;
             }
         }
-        add(&self.clients, state.clients.cached_hash(), sums)?;
-        NonZeroU64::new(fixed_hash(&(sums.iter().min(), state.spent)))
+        sum(&self.clients, state.clients.cached_hash(), sums, add)
+    }
+
+    /// A hash of each known part, with a hash of its images. If two mirrors of a protocol have different images of one
+    /// part, the protocol is not symmetric.
+    pub(crate) fn digests(&self) -> Vec<(u64, u64)> {
+        let mut digests = Vec::new();
+        self.nodes.digests(0, &mut digests);
+        self.envelopes.digests(1, &mut digests);
+        self.clients.digests(2, &mut digests);
+        digests
     }
 
     fn rename(&self, permutation: usize, id: NodeId) -> NodeId {

@@ -1,6 +1,7 @@
 //! The images of nodes, messages or clients under all permutations.
 
 use crate::Cached;
+use crate::cached::fixed_hash;
 use crate::pool::AsIs;
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -66,6 +67,20 @@ impl<T> Orbits<T> {
         self.with(label, |images| {
             images.orbit[images.positions[permutation]].1.clone()
         })
+    }
+
+    /// Appends a hash of `kind` and the label of each known part, with a hash of the labels of its images.
+    pub(super) fn digests(&self, kind: u8, digests: &mut Vec<(u64, u64)>) {
+        for shard in &self.shards {
+            let shard = shard.read().unwrap_or_else(PoisonError::into_inner);
+            digests.extend(shard.iter().map(|(label, (orbit, position))| {
+                let images = self.images(orbit, *position);
+                let digest = images
+                    .labels()
+                    .fold(0, |hash: u64, label| fixed_hash(&(hash, label)));
+                (fixed_hash(&(kind, label)), digest)
+            }));
+        }
     }
 
     /// Records `images` as those of their first element, and with them the images of all the others. Returns false if a

@@ -5,19 +5,19 @@ use quorate_model::*;
 
 /// One round of an election: a node whose timer fires asks for votes, and leads with a majority.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Voter {
+pub(crate) struct Voter {
     vote: Option<NodeId>,
-    voters: Vec<NodeId>,
+    pub(crate) voters: Vec<NodeId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Message {
+pub(crate) enum Message {
     Ask(NodeId),
     Vote,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Flaw {
+pub(crate) enum Flaw {
     None,
     /// Votes are not written to disk.
     Forgetful,
@@ -81,7 +81,7 @@ impl Machine for Voter {
 
 const ONE_LEADER: &str = "at most one node leads";
 
-fn election(nodes: u32, flaw: Flaw) -> Scenario<Voter> {
+pub(crate) fn election(nodes: u32, flaw: Flaw) -> Scenario<Voter> {
     let leads = move |voter: &&Voter| voter.voters.len() > nodes as usize / 2;
     Scenario::<Voter>::new("election", nodes, move |me, all| (me, all.to_vec(), flaw))
         .bounds(Bounds {

@@ -1,0 +1,51 @@
+//! The options that keep searches on disk.
+
+use crate::protocols::ScopeName;
+use clap::Args;
+use quorate_check::{Checks, Run, use_checkpoints};
+use quorate_model::Checkpoint;
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Debug, Args)]
+pub(super) struct CheckpointArgs {
+    /// Keep the states of safety searches in this directory, so that a search can be larger than --max-memory. A search that
+    /// a limit or a signal has stopped continues when the same command is run again.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["search", "replay", "list"])]
+    checkpoint: Option<PathBuf>,
+
+    /// The time between two checkpoints of a running search; five minutes by default.
+    #[arg(long, value_name = "SECONDS", requires = "checkpoint", value_parser = crate::whole_seconds)]
+    checkpoint_interval: Option<u64>,
+
+    /// Stop a search that has a checkpoint after about this many more states, repetitions included.
+    #[arg(long, value_name = "N", requires = "checkpoint")]
+    max_states: Option<NonZeroUsize>,
+}
+
+impl CheckpointArgs {
+    pub(super) fn apply(&self, all: &mut [Checks], scope: ScopeName) {
+        let Some(directory) = &self.checkpoint else {
+            return;
+        };
+        let mut checkpoint = Checkpoint::new(directory);
+        checkpoint.label = format!("scope {}", scope.text());
+        if let Some(seconds) = self.checkpoint_interval {
+            checkpoint.interval = Duration::from_secs(seconds);
+        }
+        let in_memory = use_checkpoints(all, &checkpoint, self.max_states.map(NonZeroUsize::get));
+        if in_memory > 0 {
+            eprintln!(
+                "note: --checkpoint does not apply to {in_memory} of the searches, which stay in memory and start again in \
+                 every run: those of liveness, of the proved rules and of stateright models"
+            );
+        }
+    }
+}
+
+/// A line for each note on a checkpoint.
+pub(super) fn notes(runs: &[Run]) -> String {
+    let notes = runs.iter().flat_map(Run::checkpoint_notes);
+    notes.map(|note| format!("note: {note}\n")).collect()
+}

@@ -1,0 +1,292 @@
+//! The states of a protocol as a search on disk sees them: paths and fingerprints.
+//!
+//! This is the only part of that search that is compiled for each protocol.
+
+use super::queue::{ActionIndex, Paths, check_of};
+use super::{Error, FREE_BITS, Fingerprint};
+use crate::cached::{fixed_hash, wide_hash};
+use crate::check::{Example, Watched};
+use crate::coverage::{SavedTally, Tally};
+use crate::{Action, Expectation, Protocol, State, System};
+use serde::{Deserialize, Serialize};
+use stateright::Model;
+use std::sync::atomic::Ordering;
+
+const SAMPLE_WALKS: usize = 8;
+const SAMPLE_STEPS: usize = 48;
+
+/// A system without its types.
+pub(in crate::check) trait Space: Sync {
+    fn watched(&self) -> &dyn Watched;
+    /// The initial state; `None` if it is beyond the bounds.
+    fn initial(&self) -> Option<Fingerprint>;
+    /// A hash of the names of the properties and of a few fixed walks. It tells apart most models that one program builds
+    /// from different inputs.
+    fn sample(&self) -> u64;
+    /// Evaluates the properties in the slots `open` for the states of a chunk, and generates their successors. It ends
+    /// at a violation.
+    fn expand(&self, chunk: &[u8], open: &[usize], cache: &mut Cache) -> Result<Expansion, Error>;
+    fn example(
+        &self,
+        discovery: &Discovery,
+        shortens: bool,
+    ) -> Result<(&'static str, Example), Error>;
+    fn recorded(&self) -> Recorded;
+    /// Continues from what another instance of the same system has recorded.
+    fn restore(&mut self, recorded: &Recorded, discoveries: &[Discovery]);
+    /// The difference that makes symmetry reduction unusable, if one was found.
+    fn asymmetry(&self) -> Option<&str>;
+    /// See [`Mirror::digests`](crate::symmetry::Mirror::digests).
+    fn digests(&self) -> Vec<(u64, u64)>;
+    /// The number of nodes, messages and other parts of states that are kept in memory.
+    fn parts(&self) -> usize;
+}
+
+/// The records of a system that verdicts and coverage depend on.
+#[derive(Default, Serialize, Deserialize)]
+pub(in crate::check) struct Recorded {
+    tally: SavedTally,
+    /// For each property, whether its premise has held.
+    has_applied: Vec<bool>,
+}
+
+/// The first state that violates an invariant, or is an example of a `sometimes` property.
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::check) struct Discovery {
+    pub(super) slot: usize,
+    pub(super) is_invariant: bool,
+    path: Vec<ActionIndex>,
+}
+
+/// The result for one chunk.
+#[derive(Default)]
+pub(in crate::check) struct Expansion {
+    pub(super) states: u32,
+    /// States on the longest path.
+    pub(super) depth: usize,
+    /// Successors, with those that the cache has left out.
+    pub(super) generated: usize,
+    pub(super) successors: Vec<Successor>,
+    pub(super) discoveries: Vec<Discovery>,
+}
+
+impl Expansion {
+    pub(super) fn has_violation(&self) -> bool {
+        self.discoveries.last().is_some_and(|one| one.is_invariant)
+    }
+}
+
+pub(super) struct Successor {
+    pub(super) fingerprint: Fingerprint,
+    /// The position of the expanded state in its chunk.
+    pub(super) parent: u32,
+    pub(super) action: ActionIndex,
+}
+
+/// The latest successors of one thread, which keeps most repetitions out of the batch. A thread takes its chunks in the
+/// order of the queue, so the first occurrence of a state is never left out.
+pub(in crate::check) struct Cache(Vec<u128>);
+
+impl Cache {
+    pub(super) fn new(bytes: usize) -> Self {
+        let slots = (bytes / size_of::<u128>()).max(1);
+        // No fingerprint has this value.
+        Cache(vec![FREE_BITS; 1 << slots.ilog2()])
+    }
+
+    /// Returns whether the fingerprint is new to the cache.
+    #[inline]
+    fn insert(&mut self, fingerprint: Fingerprint) -> bool {
+        let slot = (fingerprint >> 64) as usize & (self.0.len() - 1);
+        std::mem::replace(&mut self.0[slot], fingerprint) != fingerprint
+    }
+}
+
+/// A system whose states are rebuilt from their paths.
+pub(in crate::check) struct Walked<P: Protocol> {
+    system: System<P>,
+    initial: Option<State<P>>,
+}
+
+/// A state on a path, with the actions that it offers.
+type Ancestor<P> = (State<P>, Vec<Action<<P as Protocol>::Machine>>);
+
+impl<P: Protocol> Walked<P> {
+    pub(in crate::check) fn boxed(system: System<P>) -> Box<dyn Space> {
+        let initial = system.init_states().pop();
+        Box::new(Walked { system, initial })
+    }
+
+    fn fingerprint(&self, state: &State<P>) -> Fingerprint {
+        let mirror = self.system.mirror.as_ref();
+        let orbit = mirror.and_then(|mirror| mirror.wide_orbit(state));
+        let own = || wide_hash(&(&state.nodes, &state.network, &state.clients, state.spent));
+        orbit.unwrap_or_else(own) & !FREE_BITS
+    }
+
+    /// The state at the end of `path`. `ancestors` has the first states of the path, and afterwards all but the last.
+    fn rebuild(&self, ancestors: &mut Vec<Ancestor<P>>, path: &[ActionIndex]) -> Option<State<P>> {
+        loop {
+            let state = match ancestors.last() {
+                None => self.initial.clone()?,
+                Some((parent, actions)) => {
+                    let index = *path.get(ancestors.len() - 1)?;
+                    self.system
+                        .successor(parent, actions.get(usize::from(index))?)?
+                }
+            };
+            if ancestors.len() == path.len() {
+                return Some(state);
+            }
+            let mut actions = Vec::with_capacity(16);
+            self.system.bounded_actions(&state, &mut actions);
+            ancestors.push((state, actions));
+        }
+    }
+
+    /// Adds the discoveries that `state` makes, up to the first violation, and removes their slots from `open`.
+    fn evaluate(
+        &self,
+        state: &State<P>,
+        path: &[ActionIndex],
+        open: &mut Vec<usize>,
+        expansion: &mut Expansion,
+    ) {
+        open.retain(|&index| {
+            if expansion.has_violation() || !self.system.is_decided_by(index, state) {
+                return true;
+            }
+            let slot = &self.system.slots[index];
+            slot.decided.store(true, Ordering::Relaxed);
+            expansion.discoveries.push(Discovery {
+                slot: index,
+                is_invariant: slot.property.expectation == Expectation::Always,
+                path: path.to_vec(),
+            });
+            false
+        });
+    }
+}
+
+impl<P: Protocol> Space for Walked<P> {
+    fn watched(&self) -> &dyn Watched {
+        &self.system
+    }
+
+    fn initial(&self) -> Option<Fingerprint> {
+        Some(self.fingerprint(self.initial.as_ref()?))
+    }
+
+    fn sample(&self) -> u64 {
+        let names = self.system.listed().into_iter().map(|(name, _)| name);
+        let mut hash = fixed_hash(&Vec::from_iter(names));
+        for mut state in std::iter::repeat_n(&self.initial, SAMPLE_WALKS)
+            .flatten()
+            .cloned()
+        {
+            for _ in 0..SAMPLE_STEPS {
+                let mut actions = Vec::new();
+                self.system.bounded_actions(&state, &mut actions);
+                hash = fixed_hash(&(hash, &state, &actions));
+                let action = actions.get(hash as usize % actions.len().max(1));
+                let next = action.and_then(|action| self.system.successor(&state, action));
+                let next = next.filter(|next| self.system.exceeded(next).is_none());
+                state = next.unwrap_or(state);
+            }
+        }
+        hash
+    }
+
+    fn expand(&self, chunk: &[u8], open: &[usize], cache: &mut Cache) -> Result<Expansion, Error> {
+        let system = &self.system;
+        let (mut expansion, mut open) = (Expansion::default(), open.to_vec());
+        open.retain(|slot| !system.slots[*slot].is_of_steps);
+        let (mut paths, mut ancestors, mut actions) = (Paths::new(chunk), Vec::new(), Vec::new());
+        while let Some((shared, check)) = paths.advance() {
+            ancestors.truncate(shared + 1);
+            let state = self.rebuild(&mut ancestors, &paths.path);
+            let state = state.filter(|state| check_of(self.fingerprint(state)) == check);
+            let state = state.ok_or(Error::NotDeterministic)?;
+            expansion.depth = paths.path.len() + 1;
+            self.evaluate(&state, &paths.path, &mut open, &mut expansion);
+            if expansion.has_violation() {
+                break;
+            }
+            actions.clear();
+            system.actions(&state, &mut actions);
+            for (index, action) in actions.iter().enumerate() {
+                let advanced = system.advance(&state, action);
+                let Some((next, _)) = advanced.filter(|(next, shape)| system.admits(next, *shape))
+                else {
+                    continue;
+                };
+                expansion.generated += 1;
+                let fingerprint = self.fingerprint(&next);
+                if cache.insert(fingerprint) {
+                    expansion.successors.push(Successor {
+                        fingerprint,
+                        parent: expansion.states,
+                        action: index.try_into().map_err(|_| Error::TooManyActions)?,
+                    });
+                }
+            }
+            expansion.states += 1;
+        }
+        Ok(expansion)
+    }
+
+    fn example(
+        &self,
+        discovery: &Discovery,
+        shortens: bool,
+    ) -> Result<(&'static str, Example), Error> {
+        let mut ancestors = Vec::new();
+        let last = self.rebuild(&mut ancestors, &discovery.path);
+        let last = last.filter(|last| self.system.is_decided_by(discovery.slot, last));
+        let last = last.ok_or(Error::NotDeterministic)?;
+        let steps = ancestors.into_iter().zip(&discovery.path);
+        let steps = steps
+            .map(|((state, actions), index)| (state, actions.into_iter().nth((*index).into())));
+        let slot = self.system.first_joined(discovery.slot);
+        let path = steps.chain([(last, None)]).collect();
+        Ok(self.system.example(slot, path, shortens))
+    }
+
+    fn recorded(&self) -> Recorded {
+        let slots = self.system.slots.iter();
+        Recorded {
+            tally: self
+                .system
+                .tally
+                .as_ref()
+                .map(Tally::saved)
+                .unwrap_or_default(),
+            has_applied: Vec::from_iter(slots.map(|slot| slot.has_applied.load(Ordering::Relaxed))),
+        }
+    }
+
+    fn restore(&mut self, recorded: &Recorded, discoveries: &[Discovery]) {
+        if let Some(tally) = &self.system.tally {
+            tally.restore(&recorded.tally);
+        }
+        for (slot, has_applied) in self.system.slots.iter_mut().zip(&recorded.has_applied) {
+            *slot.has_applied.get_mut() = *has_applied;
+        }
+        for discovery in discoveries {
+            *self.system.slots[discovery.slot].decided.get_mut() = true;
+        }
+    }
+
+    fn asymmetry(&self) -> Option<&str> {
+        self.system.mirror.as_ref()?.asymmetry()
+    }
+
+    fn digests(&self) -> Vec<(u64, u64)> {
+        let mirror = self.system.mirror.as_ref();
+        mirror.map(|mirror| mirror.digests()).unwrap_or_default()
+    }
+
+    fn parts(&self) -> usize {
+        self.system.parts.count()
+    }
+}

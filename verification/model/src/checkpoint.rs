@@ -1,0 +1,41 @@
+//! The settings of a search on disk.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The beginning of every [note](crate::Covered::notes) and [reason](crate::PropertyReport::reason) that is about a
+/// checkpoint.
+pub const CHECKPOINT: &str = "the checkpoint";
+
+/// A directory in which a safety search keeps its visited states and its queue, for
+/// [`Tuning::use_checkpoint`](crate::Tuning::use_checkpoint).
+///
+/// The search saves its progress at an interval, and when a limit or an interrupt stops it. A later search of the same
+/// program continues from there. If the checkpoint is damaged, in use, or of another program or other bounds, it is
+/// left as it is, and all properties are undecided with that reason.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Checkpoint {
+    /// The directory, which holds one search. It is created if necessary.
+    pub directory: PathBuf,
+    /// The time between two checkpoints of a running search; five minutes by default.
+    pub interval: Duration,
+    /// A description of the inputs of the model other than the program and the bounds, such as `scope deep`. A
+    /// checkpoint with another label is refused.
+    pub label: String,
+    /// The memory that the search plans with. By default it is the part of
+    /// [`Options::rss_max_bytes`](crate::Options::rss_max_bytes) that the process does not use yet.
+    pub memory_bytes: Option<u64>,
+}
+
+impl Checkpoint {
+    /// The default settings for a search in `directory`.
+    pub fn new(directory: impl Into<PathBuf>) -> Self {
+        Checkpoint {
+            directory: directory.into(),
+            interval: Duration::from_secs(300),
+            label: String::new(),
+            memory_bytes: None,
+        }
+    }
+}
