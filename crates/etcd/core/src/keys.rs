@@ -1,0 +1,48 @@
+//! Ranges of keys.
+
+use bytes::Bytes;
+
+/// The longest key that can be stored. With its prefix and suffix, it must fit the 64 KiB of the table's keys.
+pub const KEY_BYTES_MAX: usize = 65_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum KeyRange {
+    One(Bytes),
+    From(Bytes),
+    /// Excludes the second key.
+    Between(Bytes, Bytes),
+}
+
+impl KeyRange {
+    /// Parses etcd's notation, in which an empty end means one key, and a zero byte means no end.
+    pub fn new(key: &Bytes, end: &Bytes) -> Self {
+        match end[..] {
+            [] => KeyRange::One(key.clone()),
+            [0] => KeyRange::From(key.clone()),
+            _ => KeyRange::Between(key.clone(), end.clone()),
+        }
+    }
+
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        match self {
+            KeyRange::One(only) => only == key,
+            KeyRange::From(first) => first[..] <= *key,
+            KeyRange::Between(first, end) => first[..] <= *key && *key < end[..],
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        matches!(self, KeyRange::Between(first, end) if first >= end)
+    }
+
+    /// A prefix of every key in the range.
+    pub(crate) fn stem(&self) -> Bytes {
+        match self {
+            KeyRange::One(only) => only.clone(),
+            KeyRange::From(_) => Bytes::new(),
+            KeyRange::Between(first, end) => {
+                first.slice(..first.iter().zip(end).take_while(|(a, b)| a == b).count())
+            }
+        }
+    }
+}

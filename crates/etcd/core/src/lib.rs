@@ -1,0 +1,58 @@
+//! etcd's data model over an ordered [`Table`]. This crate has no clock, threads or networking, so `tests/model` checks
+//! the same code that the server runs.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`Writer`] | applies the commands of the log, on every member |
+//! | [`View`] | reads the present and the past, on the member that was asked |
+//! | [`txn`] | validates transactions, and builds their responses |
+//! | [`watch`] | moves each watcher's cursor through the history |
+//! | [`Deadlines`] | times the leases |
+//! | [`snapshot`] | reads and writes etcd's snapshot files |
+//!
+//! A compaction has two steps. The command `Compact` only refuses *new* reads and watches below its revision. `Sweep`
+//! deletes the history later, in slices. Running watchers and unfinished responses can read until then.
+
+pub mod bolt;
+mod deadlines;
+mod error;
+mod keys;
+mod layout;
+mod range;
+pub mod snapshot;
+mod table;
+pub mod txn;
+mod view;
+pub mod watch;
+mod writer;
+
+pub use deadlines::Deadlines;
+pub use error::{Error, Result};
+pub use keys::{KEY_BYTES_MAX, KeyRange};
+pub use range::Listing;
+pub use table::{MemoryTable, Table, TableMut, Visitor};
+pub use view::{Slice, View};
+pub use writer::Writer;
+
+/// The messages of etcd's API.
+pub mod etcdserverpb {
+    include!(concat!(env!("OUT_DIR"), "/etcdserverpb.rs"));
+}
+
+/// The messages of the log and the table.
+pub mod log {
+    include!(concat!(env!("OUT_DIR"), "/log.rs"));
+}
+
+pub use etcdserverpb as pb;
+
+/// Counts the commands that have changed a key. An empty store has revision 1.
+pub type Revision = i64;
+
+/// A header with only a revision. The server adds the cluster, the member and the term.
+pub fn header(revision: Revision) -> Option<pb::ResponseHeader> {
+    Some(pb::ResponseHeader {
+        revision,
+        ..Default::default()
+    })
+}

@@ -1,0 +1,215 @@
+//! Reads of the table: keys at any position, the history, leases and members.
+
+use crate::layout::{self, Position, Version};
+use crate::log::{Lease, Refusal, Summary};
+use crate::pb::{KeyValue, Member};
+use crate::{Error, KeyRange, Result, Revision, Table, Visitor};
+use bytes::{Buf, Bytes};
+use prost::Message;
+
+/// The state after some command.
+#[derive(Clone, Copy)]
+pub struct View<'a> {
+    pub(crate) table: &'a dyn Table,
+    pub summary: Summary,
+}
+
+/// The limits of one read of the history. It ends with the revision that reaches one of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Slice {
+    pub changes_max: u32,
+    pub bytes_max: u32,
+}
+
+/// A put or a deletion in the history.
+pub(crate) struct Change {
+    pub(crate) position: Position,
+    pub(crate) kv: KeyValue,
+}
+
+impl Change {
+    pub(crate) fn is_deletion(&self) -> bool {
+        self.kv.version == 0
+    }
+}
+
+impl<'a> View<'a> {
+    pub fn open(table: &'a dyn Table) -> Result<Self> {
+        let empty = Summary {
+            format: layout::FORMAT,
+            revision: 1,
+            compacted: -1,
+            ..Summary::default()
+        };
+        let stored = table.get(layout::SUMMARY)?;
+        let summary = stored.map_or(Ok(empty), Summary::decode)?;
+        match summary.format {
+            layout::FORMAT => Ok(View { table, summary }),
+            other => Err(Error::Format(other)),
+        }
+    }
+
+    /// Checks that a new read at `revision` is allowed.
+    pub(crate) fn check_revision(&self, revision: Revision) -> Result<()> {
+        if revision > self.summary.revision {
+            return Err(Refusal::FutureRevision.into());
+        }
+        if revision < self.summary.compacted {
+            return Err(Refusal::Compacted.into());
+        }
+        Ok(())
+    }
+
+    /// The position after all changes.
+    pub(crate) fn now(&self) -> Position {
+        Position::after(self.summary.revision)
+    }
+
+    /// The last change of `key`, which may be a deletion.
+    pub(crate) fn latest(&self, key: &[u8]) -> Result<Option<Version>> {
+        self.version(&layout::latest(key))
+    }
+
+    /// The version that `change` has replaced, unless that was swept.
+    pub(crate) fn replaced(&self, change: &Change) -> Result<Option<Version>> {
+        self.version(&layout::replaced(&change.kv.key, change.position))
+    }
+
+    /// The `prev_kv` of an event: the key at the revision before, unless the change has created the key.
+    pub(crate) fn previous(&self, change: &Change) -> Result<Option<KeyValue>> {
+        let is_creation = change.kv.version == 1;
+        let Some(replaced) = self.replaced(change)?.filter(|_| !is_creation) else {
+            return Ok(None);
+        };
+        let before = Position::after(change.position.revision - 1);
+        let version = self.rewind(&change.kv.key, replaced, before)?;
+        version.map(|version| self.load(version)).transpose()
+    }
+
+    fn version(&self, table_key: &[u8]) -> Result<Option<Version>> {
+        let stored = self.table.get(table_key)?;
+        stored.map(|bytes| Version::decode(&bytes)).transpose()
+    }
+
+    /// Visits the keys of `range` that existed just before `position`, until `visit` returns false.
+    pub(crate) fn each(
+        &self,
+        range: &KeyRange,
+        position: Position,
+        mut visit: impl FnMut(&[u8], Version) -> Result<bool>,
+    ) -> Result<()> {
+        if position < Position::after(self.summary.swept) {
+            return Err(Refusal::Compacted.into());
+        }
+        let mut visit = |key: &[u8], latest| match self.rewind(key, latest, position)? {
+            Some(version) => visit(key, version),
+            None => Ok(true),
+        };
+        let (first, end) = match range {
+            _ if range.is_empty() => return Ok(()),
+            KeyRange::One(key) => {
+                let latest = self.latest(key)?;
+                return latest.map_or(Ok(()), |latest| visit(key, latest).map(drop));
+            }
+            KeyRange::From(first) => (first, layout::end_of(&[layout::LATEST])),
+            KeyRange::Between(first, end) => (first, layout::latest(end)),
+        };
+        (self.table).scan(&layout::latest(first), &end, &mut |key, latest| {
+            visit(&key[1..], Version::decode(latest)?)
+        })
+    }
+
+    /// The version of `key` just before `position`, which is the one that the next change has replaced.
+    fn rewind(&self, key: &[u8], latest: Version, position: Position) -> Result<Option<Version>> {
+        let mut version = latest;
+        if latest.position >= position {
+            let first = layout::replaced(key, position);
+            let end = layout::replaced(key, Position::after(latest.position.revision));
+            self.table.scan(&first, &end, &mut |_, replaced| {
+                version = Version::decode(replaced)?;
+                Ok(false)
+            })?;
+        }
+        Ok((version.position < position && version.is_live()).then_some(version))
+    }
+
+    /// The key and the value of `version`.
+    pub(crate) fn load(&self, version: Version) -> Result<KeyValue> {
+        let change = self.table.get(&layout::change(version.position))?;
+        let change = change.ok_or(Error::Damaged("a value is missing"))?;
+        Ok(KeyValue::decode(change)?)
+    }
+
+    /// The first slice of the changes in the revisions `first..=last`, and the last revision that it covers.
+    pub(crate) fn changes(
+        &self,
+        first: Revision,
+        last: Revision,
+        slice: Slice,
+    ) -> Result<(Vec<Change>, Revision)> {
+        let (mut changes, mut bytes, mut covered) = (Vec::<Change>::new(), 0, last);
+        if first > last {
+            return Ok((changes, covered));
+        }
+        let [first, end] = [first - 1, last].map(|it| layout::change(Position::after(it)));
+        self.table.scan(&first, &end, &mut |position, kv| {
+            let position = Position::decode(&position[1..])?;
+            let is_full =
+                changes.len() >= slice.changes_max as usize || bytes >= slice.bytes_max as usize;
+            let is_next_revision = |last: &Change| last.position.revision < position.revision;
+            if is_full && changes.last().is_some_and(is_next_revision) {
+                covered = position.revision - 1;
+                return Ok(false);
+            }
+            bytes += kv.len();
+            let kv = KeyValue::decode(Bytes::copy_from_slice(kv))?;
+            changes.push(Change { position, kv });
+            Ok(true)
+        })?;
+        Ok((changes, covered))
+    }
+
+    /// Visits the entries whose keys begin with `prefix`. `visit` gets the rest of each key.
+    pub(crate) fn scan_prefix(&self, prefix: &[u8], visit: Visitor<'_>) -> Result<()> {
+        (self.table).scan(prefix, &layout::end_of(prefix), &mut |key, value| {
+            visit(&key[prefix.len()..], value)
+        })
+    }
+
+    fn collect<T>(
+        &self,
+        prefix: &[u8],
+        parse: impl Fn(&[u8], &[u8]) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let mut all = Vec::new();
+        self.scan_prefix(prefix, &mut |key, value| {
+            all.push(parse(key, value)?);
+            Ok(true)
+        })?;
+        Ok(all)
+    }
+
+    pub fn lease(&self, id: i64) -> Result<Option<Lease>> {
+        let stored = self.table.get(&layout::lease(id))?;
+        Ok(stored.map(Lease::decode).transpose()?)
+    }
+
+    pub fn leases(&self) -> Result<Vec<(i64, Lease)>> {
+        self.collect(&[layout::LEASE], |mut id, lease| {
+            let id = (id.try_get_i64()).map_err(|_| Error::Damaged("a lease has no id"))?;
+            Ok((id, Lease::decode(lease)?))
+        })
+    }
+
+    /// The keys that are attached to a lease, in order.
+    pub fn keys_of(&self, lease: i64) -> Result<Vec<Bytes>> {
+        self.collect(&layout::attached(lease, &[]), |key, _| {
+            Ok(Bytes::copy_from_slice(key))
+        })
+    }
+
+    /// The published members. The consensus protocol decides which of them take part.
+    pub fn members(&self) -> Result<Vec<Member>> {
+        self.collect(&[layout::MEMBER], |_, member| Ok(Member::decode(member)?))
+    }
+}

@@ -1,0 +1,391 @@
+//! Watches. A watcher is a cursor in the replicated history, and has no buffer of its own.
+//!
+//! Watchers that are up to date share one cursor, so a change is read once, and costs nothing for watchers of other keys.
+//! A watcher has its own cursor while it is *behind*: after a start in the past, or after its stream was full. Both kinds
+//! of cursor are moved by the same function. A progress notification is the position of the shared cursor, so it cannot
+//! overtake an event.
+
+mod index;
+
+use crate::pb::watch_request::Request;
+use crate::pb::{Event, EventType, WatchCreateRequest, WatchResponse};
+use crate::view::Change;
+use crate::{KeyRange, Result, Revision, Slice, View, header};
+use bytes::Bytes;
+use index::Index;
+use prost::Message;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Identifies a gRPC stream, which has any number of watchers.
+pub type StreamId = u64;
+
+/// A stream, and the id of a watcher in it.
+type Address = (StreamId, i64);
+
+/// The watcher id of responses that concern the whole stream, or a watcher that was refused.
+const NO_WATCHER: i64 = -1;
+
+/// The streams' queues of responses.
+pub trait Outbox {
+    /// Whether the client must read before it gets more events. Only [`Outbox::send`] makes a stream full.
+    fn is_full(&self, stream: StreamId) -> bool;
+
+    fn send(&mut self, stream: StreamId, response: WatchResponse);
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Watcher {
+    range: KeyRange,
+    omitted: Vec<i32>,
+    /// The first revision whose events are wanted.
+    first: Revision,
+    /// The lowest revision that a progress notification may have. A client resumes after the notified revision.
+    progress_min: Revision,
+    /// Events after this revision carry the previous value.
+    previous_after: Revision,
+    /// The next revision to send, if the watcher is behind.
+    cursor: Option<Revision>,
+    wants_fragments: bool,
+    wants_progress: bool,
+    /// Whether no event was sent since the last tick.
+    is_quiet: bool,
+}
+
+impl Watcher {
+    fn wants(&self, change: &Change) -> bool {
+        change.position.revision >= self.cursor.unwrap_or(self.first)
+            && self.range.contains(&change.kv.key)
+            && !self.omitted.contains(&event_type(change).into())
+    }
+}
+
+fn event_type(change: &Change) -> EventType {
+    match change.is_deletion() {
+        true => EventType::Delete,
+        false => EventType::Put,
+    }
+}
+
+fn response(watch_id: i64, revision: Revision) -> WatchResponse {
+    WatchResponse {
+        header: header(revision),
+        watch_id,
+        ..WatchResponse::default()
+    }
+}
+
+/// All watchers of a member. Each call must get a view that is at least as recent as the one before.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Watches {
+    slice: Slice,
+    fragment_bytes: usize,
+    /// The shared cursor: watchers that are not behind have been sent everything up to this revision.
+    sent: Revision,
+    watchers: BTreeMap<Address, Watcher>,
+    index: Index,
+    /// The watchers that are behind, in the order in which they are served.
+    behind: VecDeque<Address>,
+    next_ids: BTreeMap<StreamId, i64>,
+    /// The streams that have requested progress, with the revision at that time.
+    progress_requests: BTreeMap<StreamId, Revision>,
+}
+
+impl Watches {
+    /// `slice` limits the history that is read for one response. `fragment_bytes` applies to watchers that accept fragments.
+    pub fn new(slice: Slice, fragment_bytes: usize) -> Self {
+        Watches {
+            slice,
+            fragment_bytes,
+            sent: 0,
+            watchers: BTreeMap::new(),
+            index: Index::default(),
+            behind: VecDeque::new(),
+            next_ids: BTreeMap::new(),
+            progress_requests: BTreeMap::new(),
+        }
+    }
+
+    pub fn watchers(&self) -> usize {
+        self.watchers.len()
+    }
+
+    /// Handles a client's request. Call [`Watches::advance`] afterwards.
+    pub fn request(
+        &mut self,
+        view: &View<'_>,
+        stream: StreamId,
+        request: Request,
+        out: &mut dyn Outbox,
+    ) {
+        let revision = view.summary.revision;
+        match request {
+            Request::Create(create) => self.create(view, stream, create, out),
+            Request::Cancel(cancel) => {
+                if self.remove((stream, cancel.watch_id)) {
+                    let mut canceled = response(cancel.watch_id, revision);
+                    canceled.canceled = true;
+                    out.send(stream, canceled);
+                }
+            }
+            Request::Progress(_) => {
+                self.progress_requests.insert(stream, revision);
+            }
+        }
+    }
+
+    fn create(
+        &mut self,
+        view: &View<'_>,
+        stream: StreamId,
+        mut request: WatchCreateRequest,
+        out: &mut dyn Outbox,
+    ) {
+        let (revision, compacted) = (view.summary.revision, view.summary.compacted);
+        if request.key.is_empty() {
+            request.key = Bytes::from_static(&[0]);
+        }
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let id = match request.watch_id {
+            _ if request.start_revision < 0 => {
+                Err("etcdserver: mvcc: required revision has been compacted")
+            }
+            _ if range.is_empty() => Err("mvcc: watcher range is empty"),
+            0 => Ok(self.free_id(stream)),
+            id if self.watchers.contains_key(&(stream, id)) => {
+                Err("mvcc: duplicate watch ID provided on the WatchStream")
+            }
+            id => Ok(id),
+        };
+        let created = WatchResponse {
+            created: true,
+            canceled: id.is_err(),
+            cancel_reason: id.err().unwrap_or_default().to_owned(),
+            ..response(id.unwrap_or(NO_WATCHER), revision)
+        };
+        out.send(stream, created);
+        let Ok(id) = id else { return };
+
+        let (first, progress_min) = match request.start_revision {
+            0 => (revision + 1, revision),
+            start => (start, start),
+        };
+        if first < compacted {
+            return self.cancel_as_compacted(view, (stream, id), out);
+        }
+        if self.watchers.is_empty() {
+            self.sent = revision;
+        }
+        let watcher = Watcher {
+            range,
+            omitted: request.filters,
+            first,
+            progress_min,
+            previous_after: if request.prev_kv { compacted } else { i64::MAX },
+            cursor: (first <= self.sent).then_some(first),
+            wants_fragments: request.fragment,
+            wants_progress: request.progress_notify,
+            is_quiet: true,
+        };
+        self.behind.extend(watcher.cursor.map(|_| (stream, id)));
+        self.index.insert(&watcher.range, (stream, id));
+        self.watchers.insert((stream, id), watcher);
+    }
+
+    fn free_id(&mut self, stream: StreamId) -> i64 {
+        let next = self.next_ids.entry(stream).or_default();
+        while self.watchers.contains_key(&(stream, *next)) {
+            *next += 1;
+        }
+        *next += 1;
+        *next - 1
+    }
+
+    fn remove(&mut self, address: Address) -> bool {
+        let Some(watcher) = self.watchers.remove(&address) else {
+            return false;
+        };
+        self.index.remove(&watcher.range, address);
+        if watcher.cursor.is_some() {
+            self.behind.retain(|other| *other != address);
+        }
+        true
+    }
+
+    fn cancel_as_compacted(&mut self, view: &View<'_>, address: Address, out: &mut dyn Outbox) {
+        self.remove(address);
+        let canceled = WatchResponse {
+            canceled: true,
+            compact_revision: view.summary.compacted,
+            ..response(address.1, 0)
+        };
+        out.send(address.0, canceled);
+    }
+
+    fn of_stream(&self, stream: StreamId) -> impl Iterator<Item = (&Address, &Watcher)> + Clone {
+        self.watchers.range((stream, i64::MIN)..=(stream, i64::MAX))
+    }
+
+    /// Forgets a stream that has ended.
+    pub fn close(&mut self, stream: StreamId) {
+        let addresses: Vec<_> = self.of_stream(stream).map(|(at, _)| *at).collect();
+        for address in addresses {
+            self.remove(address);
+        }
+        self.next_ids.remove(&stream);
+        self.progress_requests.remove(&stream);
+    }
+
+    /// Sends the periodic progress notifications, to watchers that had no event since the last call.
+    pub fn tick(&mut self, out: &mut dyn Outbox) {
+        for (&(stream, id), watcher) in &mut self.watchers {
+            let was_quiet = std::mem::replace(&mut watcher.is_quiet, true);
+            let is_current = watcher.cursor.is_none() && self.sent >= watcher.progress_min;
+            if watcher.wants_progress && was_quiet && is_current && !out.is_full(stream) {
+                out.send(stream, response(id, self.sent));
+            }
+        }
+    }
+
+    /// Moves the shared cursor, and some of the others, by one slice of the history. Returns whether another call with
+    /// the same view has more to do. Otherwise, call it when the view has changed or a stream is no longer full.
+    pub fn advance(&mut self, view: &View<'_>, out: &mut dyn Outbox) -> Result<bool> {
+        self.advance_shared(view, out)?;
+        self.advance_behind(view, out)?;
+        self.answer_progress_requests(view, out);
+        let can_catch_up = self.behind.iter().any(|(stream, _)| !out.is_full(*stream));
+        Ok(self.sent < view.summary.revision || can_catch_up)
+    }
+
+    fn advance_shared(&mut self, view: &View<'_>, out: &mut dyn Outbox) -> Result<()> {
+        let (revision, swept) = (view.summary.revision, view.summary.swept);
+        if self.watchers.is_empty() {
+            self.sent = revision;
+        }
+        // The sweep has passed the shared cursor, for example because this member has installed a snapshot.
+        if self.sent + 1 < swept {
+            for (address, watcher) in &mut self.watchers {
+                if watcher.cursor.is_none() && watcher.first < swept {
+                    watcher.cursor = Some(watcher.first.max(self.sent + 1));
+                    self.behind.push_back(*address);
+                }
+            }
+            self.sent = swept - 1;
+        }
+        let (changes, covered) = view.changes(self.sent + 1, revision, self.slice)?;
+        self.deliver(view, &changes, covered, None, out)?;
+        self.sent = covered;
+        Ok(())
+    }
+
+    /// Reads one slice for the first watcher that is behind and has room, and for all others that need the same slice.
+    fn advance_behind(&mut self, view: &View<'_>, out: &mut dyn Outbox) -> Result<()> {
+        let has_room = |(stream, _): &&Address| !out.is_full(*stream);
+        let cursor = |address: &Address| Some((*address, self.watchers[address].cursor?));
+        let mut ready = self.behind.iter().filter(has_room).filter_map(cursor);
+        let Some((address, first)) = ready.next() else {
+            return Ok(());
+        };
+        if first < view.summary.swept {
+            self.cancel_as_compacted(view, address, out);
+            return Ok(());
+        }
+        let (changes, covered) = view.changes(first, self.sent, self.slice)?;
+        let others = ready.filter(|(_, cursor)| (first..=covered).contains(cursor));
+        let group: BTreeSet<_> = others.map(|(other, _)| other).chain([address]).collect();
+        self.deliver(view, &changes, covered, Some(&group), out)?;
+
+        self.behind.retain(|address| !group.contains(address));
+        let cursor = (covered < self.sent).then_some(covered + 1);
+        for address in group {
+            (self.watchers.entry(address)).and_modify(|watcher| watcher.cursor = cursor);
+            self.behind.extend(cursor.map(|_| address));
+        }
+        Ok(())
+    }
+
+    /// Sends `changes` to the watchers in `group`, or else to those that share the cursor. Each gets one response.
+    fn deliver(
+        &mut self,
+        view: &View<'_>,
+        changes: &[Change],
+        covered: Revision,
+        group: Option<&BTreeSet<Address>>,
+        out: &mut dyn Outbox,
+    ) -> Result<()> {
+        let mut events = BTreeMap::<Address, Vec<Event>>::new();
+        for change in changes {
+            let (revision, mut previous) = (change.position.revision, None);
+            for address in self.index.candidates(&change.kv.key) {
+                let Some(watcher) = self.watchers.get_mut(&address) else {
+                    continue;
+                };
+                let is_served = group.map_or(watcher.cursor.is_none(), |it| it.contains(&address));
+                if !is_served || !watcher.wants(change) {
+                    continue;
+                }
+                if group.is_none() && out.is_full(address.0) {
+                    watcher.cursor = Some(revision);
+                    self.behind.push_back(address);
+                    continue;
+                }
+                let wants_previous = revision > watcher.previous_after;
+                if wants_previous && previous.is_none() {
+                    previous = Some(view.previous(change)?);
+                }
+                watcher.is_quiet = false;
+                events.entry(address).or_default().push(Event {
+                    r#type: event_type(change).into(),
+                    kv: Some(change.kv.clone()),
+                    prev_kv: previous.clone().flatten().filter(|_| wants_previous),
+                });
+            }
+        }
+        for (address, events) in events {
+            self.send_events(address, events, covered, out);
+        }
+        Ok(())
+    }
+
+    fn send_events(
+        &self,
+        address: Address,
+        events: Vec<Event>,
+        covered: Revision,
+        out: &mut dyn Outbox,
+    ) {
+        let mut next = response(address.1, covered);
+        if !self.watchers[&address].wants_fragments {
+            return out.send(address.0, WatchResponse { events, ..next });
+        }
+        let mut bytes = 0;
+        for event in events {
+            bytes += event.encoded_len();
+            if bytes > self.fragment_bytes && !next.events.is_empty() {
+                next.fragment = true;
+                out.send(address.0, next);
+                (next, bytes) = (response(address.1, covered), event.encoded_len());
+            }
+            next.events.push(event);
+        }
+        out.send(address.0, next);
+    }
+
+    /// A stream's notification speaks for all its watchers, so it waits until none is behind. As in etcd, a request is
+    /// dropped if the stream has no watcher, or one that starts in the future.
+    fn answer_progress_requests(&mut self, view: &View<'_>, out: &mut dyn Outbox) {
+        for (stream, requested) in std::mem::take(&mut self.progress_requests) {
+            let mut watchers = self.of_stream(stream).map(|(_, watcher)| watcher);
+            let lowest = watchers.clone().map(|watcher| watcher.progress_min).max();
+            let Some(lowest) = lowest.filter(|it| *it <= view.summary.revision) else {
+                continue;
+            };
+            let is_current = watchers.all(|watcher| watcher.cursor.is_none());
+            drop(watchers);
+            if is_current && self.sent >= lowest.max(requested) && !out.is_full(stream) {
+                out.send(stream, response(NO_WATCHER, self.sent));
+            } else {
+                self.progress_requests.insert(stream, requested);
+            }
+        }
+    }
+}

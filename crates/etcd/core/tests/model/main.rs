@@ -1,0 +1,217 @@
+//! Model-checks the history, watches, compaction and leases together. `docs/etcd/verification.md` lists the properties.
+//!
+//! The model runs the crate's own `Writer`, `View`, `Watches` and `Deadlines`. Each test explores all states of one scope,
+//! first for safety, and then for liveness under weak fairness.
+
+mod client;
+mod log;
+mod system;
+
+use client::{Content, Stage, Watcher};
+use log::Op::{self, *};
+use quorate_fair::{Explorer, Fairness, Property as Goal, Verdict};
+use stateright::{Checker, HasDiscoveries, Model, Property};
+use system::{Action, Budget, Scope, State, System};
+
+fn has_all_events(state: &State) -> bool {
+    state.watchers.iter().all(|watcher| match watcher.stage {
+        Stage::Idle | Stage::Canceled => true,
+        Stage::Requested => false,
+        Stage::Open => (watcher.missing(&state.log.0.reference, i64::MAX).next()).is_none(),
+    })
+}
+
+fn check(scope: Scope) {
+    let has_clock = scope.has_clock;
+    let checker = System::new(scope).checker();
+    let checker = (checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs()).join();
+    if let Some(path) = checker.discovery("safety") {
+        let (verdict, log) = (path.last_state().verdict, path.last_state().log.clone());
+        panic!(
+            "{verdict:?} with the log {log:?} after {:?}",
+            path.into_actions()
+        );
+    }
+    checker.assert_properties();
+
+    let class = |_: &State, action: &Action| action.is_fair().then_some(*action);
+    let explored = Explorer::new(checker.model(), class)
+        .property(Goal::eventually_always(
+            "every event arrives",
+            has_all_events,
+        ))
+        .property(Goal::eventually_always(
+            "a request for progress is answered",
+            |it: &State| !it.awaits_progress,
+        ))
+        .property(Goal::eventually_always(
+            "a silent lease ends",
+            move |it: &State| !has_clock || !it.log.0.reference.has_lease,
+        ))
+        .explore();
+    let report = explored
+        .expect("the model is deterministic")
+        .check(|_| Fairness::Weak);
+    for property in report.expect("the search is complete").properties {
+        let verdict = &property.verdict;
+        assert!(
+            matches!(verdict, Verdict::Holds),
+            "{}: {verdict:?}",
+            property.name
+        );
+    }
+    eprintln!("{} states", checker.unique_state_count());
+}
+
+fn in_order(ops: &[Op]) -> Vec<Vec<Op>> {
+    ops.iter().map(|op| vec![*op]).collect()
+}
+
+fn is_queued(state: &State, is_wanted: impl Fn(&Content) -> bool) -> bool {
+    state.queue.0.iter().any(|frame| is_wanted(&frame.content))
+}
+
+fn a_running_watcher_is_swept() -> Property<System> {
+    Property::sometimes("a running watcher is swept", |_, state: &State| {
+        state.watchers.iter().all(|watcher| !watcher.is_too_late)
+            && is_queued(state, |content| matches!(content, Content::Canceled(1..)))
+    })
+}
+
+fn progress_is_sent() -> Property<System> {
+    Property::sometimes("progress is sent", |_, state: &State| {
+        is_queued(state, |content| *content == Content::Progress)
+    })
+}
+
+fn an_expiry_is_void() -> Property<System> {
+    Property::sometimes("an expiry is void", |_, state: &State| {
+        matches!(state.log.0.op, Expire(_)) && state.log.0.reference.has_lease
+    })
+}
+
+fn an_expiry_deletes_a_key() -> Property<System> {
+    Property::sometimes("an expiry deletes a key", |_, state: &State| {
+        matches!(state.log.0.op, Expire(_)) && state.log.0.outcome.has_changed
+    })
+}
+
+#[test]
+fn every_short_history() {
+    let writes = [
+        Put("a"),
+        PutLeased("b"),
+        PutBoth,
+        Delete("a"),
+        Replace,
+        Revoke,
+    ];
+    let any = [&writes[..], &[Compact(0), Compact(1)]].concat();
+    check(Scope {
+        commands: [vec![vec![Grant]], vec![any; 4], vec![vec![Compact(0)]]].concat(),
+        checks_snapshots: true,
+        ..Scope::default()
+    });
+}
+
+#[test]
+fn two_watchers_and_progress() {
+    check(Scope {
+        commands: in_order(&[PutBoth, Delete("a"), Put("a")]),
+        watchers: vec![Watcher::new(Some("a"), 2), Watcher::new(None, 0)],
+        budget: Budget {
+            progress_requests: 1,
+            ticks: 1,
+            ..Budget::default()
+        },
+        slice: 1,
+        reaches: vec![progress_is_sent()],
+        ..Scope::default()
+    });
+}
+
+#[test]
+fn two_watchers_and_compaction() {
+    check(Scope {
+        commands: in_order(&[PutBoth, Delete("a"), Compact(0), Replace, Compact(0)]),
+        watchers: vec![Watcher::new(Some("a"), 3), Watcher::new(None, 2)],
+        budget: Budget {
+            cancels: 1,
+            ..Budget::default()
+        },
+        slice: 3,
+        reaches: vec![a_running_watcher_is_swept()],
+        ..Scope::default()
+    });
+}
+
+#[test]
+fn a_watcher_resumes_at_a_stale_member() {
+    check(Scope {
+        commands: in_order(&[Put("a"), Put("b"), Delete("a"), Compact(0), Put("a")]),
+        watchers: vec![Watcher::new(Some("a"), 0)],
+        budget: Budget {
+            restarts: 1,
+            progress_requests: 1,
+            ticks: 1,
+            ..Budget::default()
+        },
+        slice: 1,
+        reaches: vec![a_running_watcher_is_swept(), progress_is_sent()],
+        ..Scope::default()
+    });
+}
+
+#[test]
+fn a_lease_is_renewed_and_granted_again() {
+    check(Scope {
+        commands: vec![
+            vec![Grant],
+            vec![PutLeased("a")],
+            vec![Renew, Revoke],
+            vec![Grant],
+        ],
+        budget: Budget {
+            restarts: 1,
+            ..Budget::default()
+        },
+        has_clock: true,
+        has_follower: true,
+        reaches: vec![an_expiry_is_void(), an_expiry_deletes_a_key()],
+        ..Scope::default()
+    });
+}
+
+fn everything(budget: Budget) -> Scope {
+    Scope {
+        commands: in_order(&[Grant, PutLeased("a"), Renew, Compact(0)]),
+        watchers: vec![Watcher::new(Some("a"), 0)],
+        budget,
+        has_clock: true,
+        slice: 1,
+        reaches: vec![
+            an_expiry_is_void(),
+            an_expiry_deletes_a_key(),
+            progress_is_sent(),
+        ],
+        ..Scope::default()
+    }
+}
+
+#[test]
+fn a_watched_lease_with_compaction_and_progress() {
+    check(everything(Budget {
+        progress_requests: 1,
+        ..Budget::default()
+    }));
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_watched_lease_with_a_restart() {
+    check(everything(Budget {
+        restarts: 1,
+        ticks: 1,
+        ..Budget::default()
+    }));
+}

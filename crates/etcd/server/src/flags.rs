@@ -1,0 +1,215 @@
+//! etcd's flags, in the syntax of Go's `flag` package, and their `ETCD_*` variables.
+//!
+//! A flag that is not implemented is ignored with a warning only if that cannot weaken security or durability.
+
+use crate::Fatal;
+use std::collections::BTreeMap;
+use std::fmt::{Display, Write};
+use std::str::FromStr;
+
+/// A flag's name, its default, and its description. A flag whose default is `false` needs no value.
+type Flag = (&'static str, &'static str, &'static str);
+
+#[rustfmt::skip]
+pub(crate) const SERVER: &[Flag] = &[
+    ("name", "default", "This member's name."),
+    ("data-dir", "", "The data directory [default: NAME.etcd]."),
+    ("listen-client-urls", "http://127.0.0.1:2379", "The URLs at which clients are served."),
+    ("advertise-client-urls", "", "The client URLs for `member list` [default: those above]."),
+    ("listen-metrics-urls", "", "Further URLs, only for /metrics and the health checks."),
+    ("listen-peer-urls", "http://127.0.0.1:2380", "The one URL at which other members are served."),
+    ("initial-advertise-peer-urls", "", "The one URL at which they reach this member [default: the one above]."),
+    ("initial-cluster", "", "All members, as NAME=PEER_URL,... [default: this member alone]."),
+    ("initial-cluster-state", "new", "`new`, or `existing` after `etcdctl member add`."),
+    ("initial-cluster-token", "etcd-cluster", "The cluster's name."),
+    ("cert-file", "", "The certificate for https client URLs."),
+    ("key-file", "", "Its key."),
+    ("trusted-ca-file", "", "Requires clients to have a certificate of this CA."),
+    ("client-cert-auth", "false", "Refuses to start without --trusted-ca-file."),
+    ("peer-cert-file", "", "The certificate for an https peer URL, valid for a server and a client."),
+    ("peer-key-file", "", "Its key."),
+    ("peer-trusted-ca-file", "", "The CA of all members' certificates."),
+    ("peer-client-cert-auth", "false", "Has no effect: with https, members always need a certificate."),
+    ("tls-min-version", "TLS1.2", "Only the default is supported."),
+    ("auto-compaction-mode", "periodic", "`periodic` or `revision`."),
+    ("auto-compaction-retention", "0", "The history to keep: a duration, hours, or revisions. 0 keeps all."),
+    ("quota-backend-bytes", "0", "Puts are refused once the history has this length. 0 is 2 GiB; below 0, no limit."),
+    ("max-request-bytes", "1572864", "The longest write request, at most 7 MiB."),
+    ("max-txn-ops", "128", "The most operations in a transaction."),
+    ("watch-progress-notify-interval", "10m", "The time between progress notifications."),
+    ("heartbeat-interval", "100", "The time between heartbeats, in milliseconds."),
+    ("election-timeout", "1000", "The time without heartbeats before an election, in milliseconds."),
+    ("log-level", "info", "`debug`, `info`, `warn` or `error`."),
+    ("version", "false", "Prints the version."),
+    ("help", "false", "Prints this text."),
+];
+
+#[rustfmt::skip]
+pub(crate) const RESTORE: &[Flag] = &[
+    ("data-dir", "", "The new data directory."),
+    ("bump-revision", "0", "Raises the revision by this much and compacts it, which invalidates clients' caches."),
+    ("skip-hash-check", "false", "Accepts a file without a checksum, such as member/snap/db of a stopped etcd."),
+    ("help", "false", "Prints this text."),
+];
+
+/// Flags that tune parts of etcd which this server does not have. Those that need no value end with `?`.
+const IGNORED: &str = "auth-token auth-token-ttl backend-batch-interval backend-batch-limit \
+    backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes compact-hash-check-enabled? \
+    compact-hash-check-time compaction-batch-limit compaction-sleep-interval cors corrupt-check-time \
+    distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate \
+    distributed-tracing-service-name downgrade-check-time enable-distributed-tracing? enable-grpc-gateway? \
+    enable-log-rotation? enable-pprof? feature-gates grpc-keepalive-interval grpc-keepalive-min-time \
+    grpc-keepalive-timeout initial-corrupt-check? initial-election-tick-advance? log-format log-outputs \
+    log-rotation-config-json logger max-concurrent-streams max-learners max-snapshots max-wals metrics pre-vote? \
+    raft-read-timeout raft-write-timeout self-signed-cert-validity snapshot-catchup-entries snapshot-count \
+    socket-reuse-address? socket-reuse-port? strict-reconfig-check? unsafe-no-fsync? v2-deprecation \
+    warning-apply-duration warning-unary-request-duration";
+
+/// Flags that are refused, unless they are empty or false.
+const REFUSED: &str = "auto-tls? cipher-suites client-cert-allowed-hostname client-cert-file client-crl-file \
+    client-key-file config-file discovery discovery-endpoints discovery-srv discovery-srv-name discovery-token \
+    enable-v2? force-new-cluster? host-whitelist listen-client-http-urls memory-mlock? peer-auto-tls? \
+    peer-cert-allowed-cn peer-cert-allowed-hostname peer-client-cert-file peer-client-key-file peer-crl-file \
+    peer-skip-client-san-verification? tls-max-version wal-dir";
+
+#[derive(Clone, Copy)]
+enum Support {
+    Implemented,
+    Ignored,
+    Refused,
+}
+
+pub(crate) struct Flags {
+    known: &'static [Flag],
+    values: BTreeMap<String, String>,
+    /// The arguments that are not flags.
+    pub(crate) operands: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Flags {
+    pub(crate) fn parse(known: &'static [Flag], arguments: Vec<String>) -> Result<Self, Fatal> {
+        let mut flags = Flags {
+            known,
+            values: BTreeMap::new(),
+            operands: Vec::new(),
+            warnings: Vec::new(),
+        };
+        let mut arguments = arguments.into_iter();
+        while let Some(argument) = arguments.next() {
+            let Some(flag) = argument.strip_prefix("--").or(argument.strip_prefix('-')) else {
+                flags.operands.push(argument);
+                continue;
+            };
+            let (name, value) = match flag.split_once('=') {
+                Some((name, value)) => (name, Some(value.to_owned())),
+                None => (if flag == "h" { "help" } else { flag }, None),
+            };
+            let unknown = || format!("unknown flag --{name}; see --help");
+            let (support, is_switch) = flags.support(name).ok_or_else(unknown)?;
+            let value = value.or_else(|| match is_switch {
+                true => Some("true".to_owned()),
+                false => arguments.next(),
+            });
+            let value = value.ok_or_else(|| format!("--{name} needs a value"))?;
+            flags.set(name, value, support, &format!("--{name}"))?;
+        }
+        Ok(flags)
+    }
+
+    /// Adds the variables whose flags were not given.
+    pub(crate) fn add_environment(
+        &mut self,
+        variables: impl Iterator<Item = (String, String)>,
+    ) -> Result<(), Fatal> {
+        for (variable, value) in variables.filter(|(_, value)| !value.is_empty()) {
+            let Some(name) = variable.strip_prefix("ETCD_") else {
+                continue;
+            };
+            let name = name.to_lowercase().replace('_', "-");
+            match self.support(&name) {
+                Some(_) if self.values.contains_key(stable(&name)) => {
+                    (self.warnings).push(format!("{variable} is ignored, as --{name} is given"));
+                }
+                Some((support, _)) => self.set(&name, value, support, &variable)?,
+                None => self.warnings.push(format!("unknown variable {variable}")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Also returns whether the flag is a switch, which needs no value.
+    fn support(&self, name: &str) -> Option<(Support, bool)> {
+        let name = stable(name);
+        if let Some((_, default, _)) = self.known.iter().find(|flag| flag.0 == name) {
+            return Some((Support::Implemented, *default == "false"));
+        }
+        let listed = |list: &str, support| {
+            let mut flags = list.split_whitespace();
+            let flag = flags.find(|flag| flag.trim_end_matches('?') == name)?;
+            Some((support, flag.ends_with('?')))
+        };
+        let found = listed(IGNORED, Support::Ignored).or(listed(REFUSED, Support::Refused));
+        found.filter(|_| self.known == SERVER)
+    }
+
+    fn set(&mut self, name: &str, value: String, how: Support, source: &str) -> Result<(), Fatal> {
+        match how {
+            Support::Implemented => drop(self.values.insert(stable(name).to_owned(), value)),
+            Support::Ignored => self.warnings.push(format!("{source} has no effect")),
+            Support::Refused if value.is_empty() || value == "false" => {}
+            Support::Refused => {
+                return Err(format!("{source} is not supported, and is not safe to ignore").into());
+            }
+        }
+        Ok(())
+    }
+
+    /// The flag's value, or its default.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        let default = self.known.iter().find(|flag| flag.0 == name);
+        let default = default.map_or("", |flag| flag.1);
+        self.values.get(name).map_or(default, String::as_str)
+    }
+
+    pub(crate) fn optional(&self, name: &str) -> Option<&str> {
+        Some(self.get(name)).filter(|value| !value.is_empty())
+    }
+
+    pub(crate) fn invalid(&self, name: &str, why: impl Display) -> Fatal {
+        format!("invalid value {:?} for --{name}: {why}", self.get(name)).into()
+    }
+
+    pub(crate) fn number<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Fatal> {
+        (self.get(name).parse()).map_err(|why| self.invalid(name, why))
+    }
+
+    pub(crate) fn is_on(&self, name: &str) -> Result<bool, Fatal> {
+        match self.get(name).to_lowercase().as_str() {
+            "true" | "t" | "1" => Ok(true),
+            "false" | "f" | "0" | "" => Ok(false),
+            _ => Err(self.invalid(name, "it must be true or false")),
+        }
+    }
+}
+
+/// etcd 3.5 has some flags only with this prefix.
+fn stable(name: &str) -> &str {
+    name.strip_prefix("experimental-").unwrap_or(name)
+}
+
+pub(crate) fn help() -> String {
+    let mut text = "A server with etcd's v3 API.\n".to_owned();
+    for (usage, flags) in [("[FLAGS]", SERVER), ("restore SNAPSHOT [FLAGS]", RESTORE)] {
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "\nUsage: quorate-etcd {usage}\n");
+        for (name, default, description) in flags {
+            let default = match *default {
+                "" | "false" => String::new(),
+                default => format!(" [default: {default}]"),
+            };
+            let _ = writeln!(text, "  --{name:<32}{description}{default}");
+        }
+    }
+    text + "\nEach flag of the server is also a variable: ETCD_DATA_DIR stands for --data-dir.\n"
+}

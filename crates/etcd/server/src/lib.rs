@@ -1,0 +1,67 @@
+//! A server with etcd's v3 API, built only on the public API of `quorate`. `quorate-etcd-core` has the data model.
+//!
+//! | module | job |
+//! |---|---|
+//! | `flags`, `config` | etcd's command line and environment |
+//! | `identity` | the member's number and cluster, which are decided at its first start |
+//! | [`disk`] | the [`Store`](quorate::stored::Store): the core's table in an LSM tree |
+//! | `run` | starts and stops the node, the replica and the ports |
+//! | `server` | commands and reads, with etcd's errors |
+//! | `api` | the gRPC services and the HTTP endpoints |
+//! | `chores` | the leader's background work |
+//! | `restore` | fills a new data directory from a snapshot |
+
+mod api;
+mod chores;
+mod config;
+pub mod disk;
+mod flags;
+mod identity;
+mod restore;
+mod run;
+mod server;
+
+use flags::Flags;
+use std::io::{Write, stdout};
+
+/// The release of etcd whose behaviour this server has. Clients choose their features by this number.
+const ETCD_VERSION: &str = "3.7.4";
+const CLUSTER_VERSION: &str = "3.7.0";
+
+/// An error that ends the program. It is only printed.
+pub type Fatal = Box<dyn std::error::Error + Send + Sync>;
+
+/// Runs the program with the arguments and the environment of this process.
+pub fn main() -> Result<(), Fatal> {
+    let arguments = std::env::args_os().skip(1).map(|it| it.into_string());
+    let arguments: Result<Vec<_>, _> = arguments.collect();
+    let mut arguments = arguments.map_err(|it| format!("the argument {it:?} is not UTF-8"))?;
+    let is_restore = arguments.first().is_some_and(|first| first == "restore");
+    let mut flags = match is_restore {
+        true => Flags::parse(flags::RESTORE, arguments.split_off(1))?,
+        false => Flags::parse(flags::SERVER, arguments)?,
+    };
+    if flags.is_on("help")? {
+        return Ok(stdout().write_all(flags::help().as_bytes())?);
+    }
+    if flags.is_on("version")? {
+        let own = env!("CARGO_PKG_VERSION");
+        let text = format!("etcd Version: {ETCD_VERSION}\nquorate-etcd Version: {own}\n");
+        return Ok(stdout().write_all(text.as_bytes())?);
+    }
+    if is_restore {
+        return restore::run(&flags);
+    }
+    let variables = std::env::vars_os();
+    flags.add_environment(
+        variables.filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.into_string().ok()?))
+        }),
+    )?;
+    run::start_logging(flags.get("log-level"))?;
+    for warning in &flags.warnings {
+        tracing::warn!("{warning}");
+    }
+    let config = config::Config::new(&flags)?;
+    tokio::runtime::Runtime::new()?.block_on(run::serve(config))
+}

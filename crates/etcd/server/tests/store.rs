@@ -1,0 +1,94 @@
+//! The disk keeps the contract of a `Store`, and gives the same results as the table in memory that is model-checked.
+
+use bytes::Bytes;
+use quorate::stored::{StoreError, check_store};
+use quorate_etcd::disk::{Disk, Proto, Reader};
+use quorate_etcd_core::log::command::Kind;
+use quorate_etcd_core::log::{Command, Sweep};
+use quorate_etcd_core::pb::request_op::Request;
+use quorate_etcd_core::{MemoryTable, Table, Writer, pb};
+
+fn txn(request: Request) -> Kind {
+    let request = Some(request);
+    Kind::Txn(pb::TxnRequest {
+        success: vec![pb::RequestOp { request }],
+        ..Default::default()
+    })
+}
+
+fn put(key: &'static str, lease: i64) -> Kind {
+    txn(Request::Put(pb::PutRequest {
+        key: key.into(),
+        // Long enough for a file of its own.
+        value: key.repeat(400).into(),
+        lease,
+        ..Default::default()
+    }))
+}
+
+fn delete(key: &'static str, end: &'static str) -> Kind {
+    txn(Request::Delete(pb::DeleteRangeRequest {
+        key: key.into(),
+        range_end: end.into(),
+        prev_kv: false,
+    }))
+}
+
+/// Batches of different sizes make each scan meet stored entries, changed ones and deleted ones.
+fn commands() -> Vec<Kind> {
+    let sweep = Sweep {
+        revision: 9,
+        changes_max: 3,
+        bytes_max: 1 << 20,
+    };
+    vec![
+        Kind::Grant(pb::LeaseGrantRequest { id: -1, ttl: 5 }),
+        put("b", -1),
+        put("d", 0),
+        put("a", -1),
+        put("c", 0),
+        put("b", 0),
+        delete("d", ""),
+        put("e", -1),
+        delete("b", "e"),
+        put("c", 7),
+        Kind::Revoke(-1),
+        put("a", 0),
+        Kind::Compact(9),
+        Kind::Sweep(sweep),
+        Kind::Sweep(sweep),
+        Kind::Sweep(sweep),
+    ]
+}
+
+fn contents(reader: &Reader) -> Result<MemoryTable, StoreError> {
+    let mut table = MemoryTable::default();
+    reader.scan(b"a", b"z", &mut |key, value| {
+        table.0.insert(key.to_vec(), Bytes::copy_from_slice(value));
+        Ok(true)
+    })?;
+    // A store has no summary before its first batch.
+    Writer::open(&mut table)?.finish();
+    Ok(table)
+}
+
+#[test]
+fn the_disk_keeps_the_contract_and_equals_the_table_in_memory() {
+    let mut table = MemoryTable::default();
+    Writer::open(&mut table).unwrap().finish();
+    let mut expected = vec![table.clone()];
+    for command in commands() {
+        let mut writer = Writer::open(&mut table).unwrap();
+        writer.apply(&command).unwrap();
+        writer.finish();
+        expected.push(table.clone());
+    }
+    let contents = |reader: &Reader| {
+        let table = contents(reader)?;
+        assert!(expected.contains(&table), "{table:?}");
+        Ok(table)
+    };
+    let commands = commands().into_iter().map(Some);
+    let commands = commands.map(|kind| Proto(Command { kind }));
+    check_store(Disk::open, commands, contents).unwrap();
+}
