@@ -8,6 +8,7 @@ The program must be built with the feature `parquet`. The data goes below TMPDIR
 """
 
 import argparse
+import itertools
 import json
 import os
 import re
@@ -111,8 +112,11 @@ def compare(collector: Collector, window: dict[str, int], rounds: int) -> None:
     def traceql(query: str) -> int:
         return len(collector.get("/tempo/api/search", q=query, limit=20, **window).get("traces", []))
 
-    def rate() -> int:
-        query = "{} | rate() by (resource.service.name)"
+    # The cache of metrics queries tells them apart by their text.
+    paddings = itertools.count(1)
+
+    def rate(padding: int) -> int:
+        query = "{} | rate() by (resource.service.name)" + " " * padding
         series = collector.get("/tempo/api/metrics/query_range", q=query, step=STEP_S, **window)["series"]
         return round(sum(sample.get("value", 0) for one in series for sample in one["samples"]) * STEP_S)
 
@@ -134,7 +138,8 @@ def compare(collector: Collector, window: dict[str, int], rounds: int) -> None:
             lambda: traceql('{ resource.service.name = "cart" && status = error }'),
             lambda: sql_search("service = 'cart' AND status = 'error'"),
         ),
-        ("rate by service", rate, sql_rate),
+        ("rate by service", lambda: rate(next(paddings)), sql_rate),
+        ("rate by service, repeated", lambda: rate(0), sql_rate),
     ]
     print("| query | result | Quorate, ms | CPU, ms | DuckDB, ms | CPU, ms |")
     for name, ours, theirs in queries:
