@@ -22,6 +22,15 @@ pub fn undecided(runs: &[Run]) -> String {
             .collect();
         for alike in open.chunk_by(|one, other| one.evidence == other.evidence) {
             let names = Vec::from_iter(alike.iter().map(|one| one.property.as_str())).join("; ");
+            // For a search on disk a stop is normal, and the names would hide the note on its checkpoint.
+            let is_on_disk = run.checkpoint_notes().next().is_some() && run.stopped.is_some()
+                || alike[0]
+                    .reason()
+                    .is_some_and(|why| why.starts_with(CHECKPOINT));
+            let names = match is_on_disk && alike.len() > 1 {
+                true => format!("{} properties", alike.len()),
+                false => names,
+            };
             let (protocol, part) = (&run.protocol, &run.part);
             text += &format!("undecided: {names} ({protocol}, configuration `{part}`)\n");
             let is_stall = matches!(alike[0].evidence, Some(Evidence::Trace(_)));
@@ -109,8 +118,8 @@ fn advice() -> String {
     };
     format!(
         "\
-A search in memory cannot be resumed. With --checkpoint DIR, a protocol's safety search keeps its states on disk, needs little
-memory, and continues where it has stopped. Or run it again with a higher limit (--timeout, --max-memory; in a test `check_in_test_within`),
+A search in memory cannot be resumed. Only the safety search of a protocol's own model can keep its states on disk and
+continue later (--checkpoint DIR). Run it again with a higher limit (--timeout, --max-memory; in a test `check_in_test_within`),
 or make the model smaller: fewer clients and crashes (--bound NAME=LIMIT), a `bound` on every counter, `symmetric` nodes, `forget`
 for old answers, and timers armed only while they are needed, since they fire at any moment.{release} More: {TUTORIAL}\n"
     )

@@ -101,6 +101,8 @@ pub use cached::Cached;
 pub use check::{
     CheckError, Options, Progress, ProgressFn, Search, ViolationFn, check, check_covered,
 };
+#[doc(hidden)]
+pub use checkpoint::EARLIER_RESULT;
 pub use checkpoint::{CHECKPOINT, Checkpoint};
 #[allow(deprecated)]
 pub use compat::{Lively, Misfit, hunt, hunt_with_liveness, lively};

@@ -49,6 +49,7 @@ pub struct Activities {
     begun: AtomicU64,
     running: Mutex<Vec<(u64, Description)>>,
     is_paused: AtomicBool,
+    has_advanced: AtomicBool,
 }
 
 type Description = Box<dyn Fn() -> String + Send>;
@@ -72,6 +73,16 @@ impl Activities {
     pub(crate) fn pause(&self) -> Pause<'_> {
         self.is_paused.store(true, Ordering::Relaxed);
         Pause(self)
+    }
+
+    /// Shows that the engine is not stuck, which gives it the whole time to end again. This is for an engine that is
+    /// certain to end after a limited number of such calls.
+    #[inline]
+    pub(crate) fn advance(&self) {
+        // Threads share the cache line as long as they only read it.
+        if !self.has_advanced.load(Ordering::Relaxed) {
+            self.has_advanced.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Begins an activity. `describe` is called only if it does not end.
@@ -126,6 +137,9 @@ impl Watchdog {
             };
             if oldest.1 >= self.activity_max {
                 return Err(self.stuck(Stop::Time, oldest.1));
+            }
+            if self.activities.has_advanced.swap(false, Ordering::Relaxed) {
+                ending = None;
             }
             ending = match (ending, self.limit(began.elapsed())) {
                 (Some((stop, Duration::ZERO)), _) => return Err(self.stuck(stop, oldest.1)),

@@ -3,7 +3,7 @@
 use crate::protocols::ScopeName;
 use clap::Args;
 use quorate_check::{Checks, Run, use_checkpoints};
-use quorate_model::Checkpoint;
+use quorate_model::{Checkpoint, EARLIER_RESULT};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,15 +37,25 @@ impl CheckpointArgs {
         let in_memory = use_checkpoints(all, &checkpoint, self.max_states.map(NonZeroUsize::get));
         if in_memory > 0 {
             eprintln!(
-                "note: --checkpoint does not apply to {in_memory} of the searches, which stay in memory and start again in \
+                "note: --checkpoint and --max-states do not apply to {in_memory} of the searches, which stay in memory and start again in \
                  every run: those of liveness, of the proved rules and of stateright models"
             );
         }
     }
 }
 
-/// A line for each note on a checkpoint.
+/// A line for each note on a checkpoint, but only one for all searches that earlier runs have finished.
 pub(super) fn notes(runs: &[Run]) -> String {
     let notes = runs.iter().flat_map(Run::checkpoint_notes);
-    notes.map(|note| format!("note: {note}\n")).collect()
+    let (finished, others): (Vec<_>, Vec<_>) =
+        notes.partition(|note| note.ends_with(EARLIER_RESULT));
+    let first = match finished[..] {
+        [] => String::new(),
+        [note] => format!("note: {note}\n"),
+        _ => format!(
+            "note: {} searches have the result of an earlier run, from their checkpoints\n",
+            finished.len()
+        ),
+    };
+    first + &String::from_iter(others.iter().map(|note| format!("note: {note}\n")))
 }

@@ -12,6 +12,7 @@
 
 mod batch;
 mod budget;
+mod cache;
 mod directory;
 mod filter;
 mod manifest;
@@ -48,7 +49,7 @@ pub(super) enum Error {
     Foreign(String),
     #[error("is damaged: {0}; restore it from a copy, or delete it to start again")]
     Damaged(String),
-    #[error("cannot be used: {}: {source}; any earlier checkpoint there is still valid", .file.display())]
+    #[error("cannot be used: {}: {source}; nothing that was saved is lost", .file.display())]
     Io { file: PathBuf, source: io::Error },
     #[error(
         "cannot be used, because the model is not deterministic: the same steps have led to another state; \
@@ -57,7 +58,7 @@ pub(super) enum Error {
     NotDeterministic,
     #[error("cannot be used, because a state has more than 65536 actions")]
     TooManyActions,
-    #[error("was not read to its end")]
+    #[error("is unchanged, because the search was interrupted while reading it")]
     Interrupted,
 }
 
@@ -87,10 +88,10 @@ pub(super) fn check(
     match watchdog.run(Box::new(move || job.run(&mut options))) {
         Ok(Ok(Some(found))) => Ok(found.report(planned)),
         Ok(Ok(None)) => Err(CheckError::NothingExplored),
-        Ok(Err(Error::Interrupted)) => Ok(planned.undecided(Some(Stop::Interrupted), None)),
         Ok(Err(error)) => {
             let reason = format!("{CHECKPOINT} {} {error}", checkpoint.directory.display());
-            Ok(planned.undecided(None, Some(reason)))
+            let stopped = matches!(error, Error::Interrupted).then_some(Stop::Interrupted);
+            Ok(planned.undecided(stopped, Some(reason)))
         }
         Err(Abandoned::Panicked(text)) => Err(CheckError::Worker(text)),
         Err(Abandoned::Stuck(stop, reason)) => Ok(planned.undecided(Some(stop), reason)),

@@ -256,10 +256,8 @@ fn damage_to_any_file_is_refused() {
             fs::write(file, damaged).unwrap();
             assert_refused(sound(), &tuning, "is damaged");
         }
-        if states.contains(file) {
-            fs::remove_file(file).unwrap();
-            assert_refused(sound(), &tuning, "is missing");
-        }
+        fs::remove_file(file).unwrap();
+        assert_refused(sound(), &tuning, "is missing");
         fs::write(file, whole).unwrap();
     }
     assert_can_be_finished(folder.path());
@@ -361,4 +359,48 @@ impl Machine for Counter {
     fn backed(_: NodeId, (): &(), (): &()) -> bool {
         true
     }
+}
+
+/// Walks down a binary tree, so that every state has a node that no other state has.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Tree(u16);
+
+impl Machine for Tree {
+    type Config = ();
+    type Command = ();
+    type Message = ();
+    type Timer = bool;
+    type Record = ();
+    type Durable = ();
+    type Output = ();
+
+    fn apply((): &mut (), (): &()) {}
+    fn start((): &(), (): &(), fx: &mut Effects<Self>) -> Self {
+        fx.arm(false, 1..=2);
+        fx.arm(true, 1..=2);
+        Tree(1)
+    }
+    fn step(&mut self, (): &(), event: Event<Self>, fx: &mut Effects<Self>) {
+        if let Event::Timeout(right) = event {
+            self.0 = 2 * self.0 + u16::from(right);
+            fx.arm(right, 1..=2);
+        }
+    }
+    fn backed(_: NodeId, (): &(), (): &()) -> bool {
+        true
+    }
+}
+
+#[test]
+fn model_that_outgrows_its_memory_is_rebuilt_without_losing_counts() {
+    let tree = || {
+        let value = |state: &State<Scenario<Tree>>| state.machines().map(|one| one.0).max();
+        let scenario = Scenario::<Tree>::new("tree", 1, |_, _| ());
+        let scenario = scenario.sometimes("early", move |state| value(state) == Some(5));
+        scenario.at_most("value", 6000, move |state| value(state).unwrap_or(0).into())
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let found = search(tree(), &on_disk(folder.path()), 2, None);
+    assert!(found.report.unique >= 6000);
+    assert_same(&found, &search(tree(), &Tuning::default(), 1, None));
 }

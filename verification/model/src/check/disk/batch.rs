@@ -10,6 +10,9 @@ use std::sync::{Mutex, PoisonError};
 /// Fingerprints are divided by this many of their highest bits, so that threads can sort and look up the parts.
 const BUCKET_BITS: u32 = 6;
 
+/// The number of successors beyond which a batch takes all its room at once.
+const SMALL: usize = 1 << 16;
+
 /// The memory of one successor.
 pub(super) const SUCCESSOR_BYTES: usize = size_of::<u128>() + size_of::<Step>();
 
@@ -20,6 +23,8 @@ pub(super) struct Batch {
     /// The chunks of the queue that were expanded.
     parents: Vec<u8>,
     parent_count: u32,
+    /// The number of successors for which a large batch reserves room; 0 once it has done so.
+    capacity: usize,
 }
 
 struct Step {
@@ -30,15 +35,24 @@ struct Step {
 }
 
 impl Batch {
-    /// Reserves room for about `bytes`. The system provides the memory only when it is used.
+    /// A batch that will be flushed at about `bytes`.
     pub(super) fn new(bytes: usize) -> Self {
-        let successors = bytes / SUCCESSOR_BYTES / 8 * 9;
-        let bucket = |_| Vec::with_capacity(successors >> BUCKET_BITS);
         Batch {
-            buckets: (0..1 << BUCKET_BITS).map(bucket).collect(),
-            steps: Vec::with_capacity(successors),
+            buckets: vec![Vec::new(); 1 << BUCKET_BITS],
+            steps: Vec::new(),
             parents: Vec::new(),
             parent_count: 0,
+            capacity: bytes / SUCCESSOR_BYTES / 8 * 9,
+        }
+    }
+
+    /// Growing in steps would copy the lists, and the allocator may keep the old copies. The system provides reserved
+    /// memory only when it is used. If it refuses, the lists grow in steps after all.
+    fn reserve(&mut self) {
+        let more = std::mem::take(&mut self.capacity).saturating_sub(self.steps.len());
+        let _ = self.steps.try_reserve_exact(more);
+        for bucket in &mut self.buckets {
+            let _ = bucket.try_reserve_exact(more >> BUCKET_BITS);
         }
     }
 
@@ -50,6 +64,9 @@ impl Batch {
     pub(super) fn add(&mut self, chunk: &[u8], states: u32, successors: &[Successor]) {
         if successors.is_empty() {
             return;
+        }
+        if self.capacity > 0 && self.steps.len() >= SMALL {
+            self.reserve();
         }
         for successor in successors {
             let bucket = (successor.fingerprint >> (u128::BITS - BUCKET_BITS)) as usize;

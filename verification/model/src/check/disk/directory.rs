@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 const MANIFEST: &str = "manifest";
 const NEXT_MANIFEST: &str = "manifest.new";
+/// The manifest of a search that has no checkpoint yet. It tells such a search from one that has lost its manifest.
+const NO_CHECKPOINT: &[u8] = b"no checkpoint yet\n";
 const SUFFIX: &str = ".states";
 const WRITE_BYTES: usize = 64 << 10;
 
@@ -64,13 +66,19 @@ impl Directory {
         })
     }
 
-    /// The manifest of the latest checkpoint, if there is one.
-    pub(super) fn manifest(&self) -> Result<Option<Vec<u8>>, Error> {
+    /// The manifest of the latest checkpoint. If there is none, prepares the directory for a new search.
+    pub(super) fn manifest(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let name = self.path.join(MANIFEST);
         match fs::read(&name) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            read => read.map(Some).map_err(failure(&name)),
+            Ok(manifest) if manifest == NO_CHECKPOINT => self.accept(&[]),
+            Ok(manifest) => return Ok(Some(manifest)),
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(failure(&name)(error)),
+            Err(_) if self.numbers().next().is_some() => {
+                return Err(Error::Damaged("the manifest is missing".to_owned()));
+            }
+            Err(_) => self.commit(NO_CHECKPOINT, &[])?,
         }
+        Ok(None)
     }
 
     /// Accepts `files` as those of the latest checkpoint, and deletes what a killed search has written after it.
@@ -169,15 +177,23 @@ impl Directory {
         committed.is_none_or(|numbers| numbers.contains(&number))
     }
 
+    /// The numbers of all files of states in the directory.
+    fn numbers(&self) -> impl Iterator<Item = u64> {
+        let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        entries.filter_map(|entry| {
+            entry
+                .file_name()
+                .to_str()?
+                .strip_suffix(SUFFIX)?
+                .parse()
+                .ok()
+        })
+    }
+
     fn delete_uncommitted(&self) {
-        for entry in fs::read_dir(&self.path).into_iter().flatten().flatten() {
-            let name = entry.file_name();
-            let number = name.to_str().and_then(|name| name.strip_suffix(SUFFIX));
-            let number = number.and_then(|number| number.parse().ok());
-            if number.is_some_and(|number| !self.is_committed(number)) {
-                // A file that stays only takes space.
-                let _ = fs::remove_file(entry.path());
-            }
+        for number in self.numbers().filter(|number| !self.is_committed(*number)) {
+            // A file that stays only takes space.
+            let _ = fs::remove_file(self.name(number));
         }
     }
 

@@ -2,17 +2,19 @@
 
 use super::batch::{Batch, SUCCESSOR_BYTES};
 use super::budget::Budget;
+use super::cache::Cache;
 use super::directory::{Directory, Reader, Stored};
 use super::manifest::{Identity, Manifest, Reached, program};
 use super::queue::{PathWriter, Queue, check_of};
-use super::space::{Cache, Expansion, Recorded, Space};
+use super::space::{Expansion, Recorded, Space};
 use super::visited::Visited;
 use super::{Build, Error, in_parallel};
 use crate::check::found::Found;
 use crate::check::{PROGRESS_INTERVAL, Plan};
 use crate::memory::rss_bytes;
 use crate::{
-    Bound, CHECKPOINT, Checkpoint, NO_SYMMETRY, Options, Progress, Search, Stop, Tuning, Watchdog,
+    Bound, CHECKPOINT, Checkpoint, EARLIER_RESULT, NO_SYMMETRY, Options, Progress, Search, Stop,
+    Tuning, Watchdog,
 };
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -131,13 +133,10 @@ impl Searching<'_> {
     fn run(&mut self) -> Result<Option<Stop>, Error> {
         match self.directory.manifest()? {
             Some(manifest) => self.resume(Manifest::decode(&manifest)?)?,
-            None => {
-                self.directory.accept(&[]);
-                self.start(None)?;
-            }
+            None => self.start(None)?,
         }
         if self.reached.is_finished() {
-            self.note("has the result of an earlier run");
+            self.note(EARLIER_RESULT);
             return Ok(None);
         }
         let stopped = self.search()?;
@@ -302,8 +301,11 @@ impl Searching<'_> {
             let next = || lock().next(directory);
             let mut results = Vec::new();
             while let Some((number, chunk)) = next() {
-                let result =
-                    chunk.and_then(|chunk| Ok((space.expand(&chunk, &open, cache)?, chunk)));
+                let result = chunk.and_then(|chunk| {
+                    let mut expansion = space.expand(&chunk, &open)?;
+                    cache.remove_from(&mut expansion.successors);
+                    Ok((expansion, chunk))
+                });
                 let is_late = began.elapsed() >= ROUND_TIME || space.asymmetry().is_some();
                 lock().count(
                     result.as_ref().ok().map(|(expansion, _)| expansion),

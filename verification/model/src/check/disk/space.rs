@@ -25,7 +25,7 @@ pub(in crate::check) trait Space: Sync {
     fn sample(&self) -> u64;
     /// Evaluates the properties in the slots `open` for the states of a chunk, and generates their successors. It ends
     /// at a violation.
-    fn expand(&self, chunk: &[u8], open: &[usize], cache: &mut Cache) -> Result<Expansion, Error>;
+    fn expand(&self, chunk: &[u8], open: &[usize]) -> Result<Expansion, Error>;
     fn example(
         &self,
         discovery: &Discovery,
@@ -64,7 +64,7 @@ pub(in crate::check) struct Expansion {
     pub(super) states: u32,
     /// States on the longest path.
     pub(super) depth: usize,
-    /// Successors, with those that the cache has left out.
+    /// The number of successors before repetitions were removed.
     pub(super) generated: usize,
     pub(super) successors: Vec<Successor>,
     pub(super) discoveries: Vec<Discovery>,
@@ -76,30 +76,12 @@ impl Expansion {
     }
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Successor {
     pub(super) fingerprint: Fingerprint,
     /// The position of the expanded state in its chunk.
     pub(super) parent: u32,
     pub(super) action: ActionIndex,
-}
-
-/// The latest successors of one thread, which keeps most repetitions out of the batch. A thread takes its chunks in the
-/// order of the queue, so the first occurrence of a state is never left out.
-pub(in crate::check) struct Cache(Vec<u128>);
-
-impl Cache {
-    pub(super) fn new(bytes: usize) -> Self {
-        let slots = (bytes / size_of::<u128>()).max(1);
-        // No fingerprint has this value.
-        Cache(vec![FREE_BITS; 1 << slots.ilog2()])
-    }
-
-    /// Returns whether the fingerprint is new to the cache.
-    #[inline]
-    fn insert(&mut self, fingerprint: Fingerprint) -> bool {
-        let slot = (fingerprint >> 64) as usize & (self.0.len() - 1);
-        std::mem::replace(&mut self.0[slot], fingerprint) != fingerprint
-    }
 }
 
 /// A system whose states are rebuilt from their paths.
@@ -197,7 +179,7 @@ impl<P: Protocol> Space for Walked<P> {
         hash
     }
 
-    fn expand(&self, chunk: &[u8], open: &[usize], cache: &mut Cache) -> Result<Expansion, Error> {
+    fn expand(&self, chunk: &[u8], open: &[usize]) -> Result<Expansion, Error> {
         let system = &self.system;
         let (mut expansion, mut open) = (Expansion::default(), open.to_vec());
         open.retain(|slot| !system.slots[*slot].is_of_steps);
@@ -221,16 +203,14 @@ impl<P: Protocol> Space for Walked<P> {
                     continue;
                 };
                 expansion.generated += 1;
-                let fingerprint = self.fingerprint(&next);
-                if cache.insert(fingerprint) {
-                    expansion.successors.push(Successor {
-                        fingerprint,
-                        parent: expansion.states,
-                        action: index.try_into().map_err(|_| Error::TooManyActions)?,
-                    });
-                }
+                expansion.successors.push(Successor {
+                    fingerprint: self.fingerprint(&next),
+                    parent: expansion.states,
+                    action: index.try_into().map_err(|_| Error::TooManyActions)?,
+                });
             }
             expansion.states += 1;
+            system.repeated.activities.advance();
         }
         Ok(expansion)
     }
