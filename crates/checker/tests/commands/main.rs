@@ -5,6 +5,7 @@
 
 mod actors;
 mod check;
+mod checkpoint;
 mod explore;
 mod new;
 mod prove;
