@@ -18,8 +18,8 @@
 //!    heartbeat that it has already received was still in its inbox.
 //! 3. Messages that the machine sends to itself are stepped, and timers of zero ticks fire, until
 //!    there are none; but only so often, so that a machine which never stops cannot keep the turn.
-//! 4. All records of the turn go to the log as one atomic batch, and the messages and outputs that are due are
-//!    released.
+//! 4. The messages and outputs that are due are released. If there are messages, the driver lets the connections write
+//!    them. Then all records of the turn go to the log as one atomic batch.
 //!
 //! The driver then waits for the next event, not for the disk: stepping goes on while any number of
 //! syncs are in flight. The [`Gate`](quorate_machine::Gate) alone decides what may leave.
