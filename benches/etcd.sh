@@ -5,10 +5,11 @@
 #   benches/etcd.sh COMMAND [ARG...]   runs the command meanwhile, with ETCD_ENDPOINTS and ETCD_PIDS set
 #
 # Data goes below TMPDIR: choose a real disk, since a sync on tmpfs costs nothing. All other settings are
-# etcd's defaults, in particular a sync before every acknowledgement.
+# etcd's defaults, in particular a sync before every acknowledgement. ETCD is the program (default: etcd on the PATH).
 set -eu
 
-command -v etcd >/dev/null || { echo "etcd.sh: etcd is not installed (Debian: etcd-server)" >&2; exit 2; }
+etcd=${ETCD:-etcd}
+command -v "$etcd" >/dev/null || { echo "etcd.sh: $etcd is not installed; tests/etcd/build DIR etcd builds it" >&2; exit 2; }
 
 data=$(mktemp -d "${TMPDIR:-/tmp}/etcd-bench.XXXXXX")
 pids=
@@ -44,7 +45,7 @@ done
 
 for member in 1 2 3; do
     eval "client=http://127.0.0.1:\$client_$member peer=http://127.0.0.1:\$peer_$member"
-    etcd --name "m$member" --data-dir "$data/m$member" \
+    "$etcd" --name "m$member" --data-dir "$data/m$member" \
         --listen-client-urls "$client" --advertise-client-urls "$client" \
         --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer" \
         --initial-cluster "$cluster" --initial-cluster-token "bench-$$" --log-level error \
