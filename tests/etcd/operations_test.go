@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -129,10 +130,25 @@ func TestAMemberWithoutAMajorityEndsWatchesThatRequireALeader(t *testing.T) {
 	}
 	requireText(t, get(m.ClientURL+"/readyz", nil), "503 ")
 	requireText(t, get(m.ClientURL+"/health?serializable=true", nil), "200 ")
-	requireText(t, Run(t, Ours(), "restore", saveSnapshot(t, c), "--data-dir", t.TempDir()), "restored 1 keys")
+	requireText(t, Run(t, Ours(), "restore", saveSnapshot(t, c), "--data-dir", t.TempDir()), "keys: 1,")
 	if status := m.Signal(syscall.SIGTERM); status != 0 {
 		t.Errorf("the member stops with status %d", status)
 	}
+
+	// A member that cannot start for lack of a majority can still give up its data, also after a crash.
+	file := filepath.Join(t.TempDir(), "snapshot.db")
+	m.Start().AwaitOutput("quorate-etcd save")
+	requireFailure(t, "is used by another process", Ours(), "save", file, "--data-dir", m.Dir)
+	m.Signal(syscall.SIGKILL)
+	requireFailure(t, "belongs to the member at", append(slices.Clone(c.Members[1].Args), "--data-dir", m.Dir)...)
+	Run(t, Ours(), "save", file, "--data-dir", m.Dir)
+	requireFailure(t, "exists", Ours(), "save", file, "--data-dir", m.Dir)
+	rescued := restoreOurs(t, file, 1).Start()
+	awaitKeys(t, rescued.Client(), "key", 1)
+
+	put(t, rescued.Client(), "last", "")
+	rescued.Members[0].Signal(syscall.SIGKILL)
+	requireText(t, Run(t, Ours(), "save", file+"2", "--data-dir", rescued.Members[0].Dir), "keys: 2")
 }
 
 func TestMembersAreAddedAndRemoved(t *testing.T) {
@@ -149,8 +165,12 @@ func TestMembersAreAddedAndRemoved(t *testing.T) {
 			t.Errorf("the promotion of a member that has not started ends with %v", err)
 		}
 		m.Start()
-		c.AwaitReady(m)
 		Eventually(t, "promotion", func(ctx context.Context) error { _, err := client.MemberPromote(ctx, id); return err })
+		// The member has a vote, but may not have been ready yet.
+		m.Signal(syscall.SIGKILL)
+		m.Start()
+		c.AwaitReady(m)
+		requireText(t, m.Output(), fmt.Sprintf("as member %x ", id))
 	}
 	requireSameHashes(t, c)
 
@@ -219,6 +239,7 @@ func TestAFullStoreRecoversByCompaction(t *testing.T) {
 	}
 	requireText(t, Run(t, c.Etcdctl(nil, "alarm", "list")...), "NOSPACE")
 	requireText(t, get(url+"/health", nil), "503 ", "NOSPACE")
+	c.Members[0].AwaitOutput("puts are refused")
 	Must(client.Compact(ctx, Must(client.Put(ctx, "compact_rev_key", "31")).Header.Revision))
 	Must(client.Defragment(ctx, url))
 	Must(client.Put(ctx, "key", ""))
@@ -248,6 +269,32 @@ func TestHistoryIsCompactedAutomaticallyAndLeasesAreKeptAlive(t *testing.T) {
 	Must(client.KeepAliveOnce(t.Context(), lease))
 	if ttl := Must(client.TimeToLive(t.Context(), lease)).TTL; float64(ttl) < 59-time.Since(renewed).Seconds() {
 		t.Errorf("after a renewal, the lease has %d seconds left", ttl)
+	}
+}
+
+func TestLeaseTimesExcludeOutagesAndComeFromTheLeader(t *testing.T) {
+	c := New(t, Ours(), 3, nil).Start()
+	survivor, others := c.Members[0], c.Members[1:]
+	granted := time.Now()
+	lease := Must(c.Client().Grant(t.Context(), 1000)).ID
+	// Only the survivor can win the next election, as it alone has this write.
+	others[1].Signal(syscall.SIGKILL)
+	put(t, c.Client(survivor), "key", "")
+	time.Sleep(2 * time.Second)
+	others[0].Signal(syscall.SIGKILL)
+	Eventually(t, "the leader is still known", func(context.Context) error {
+		if metrics := get(survivor.ClientURL+"/metrics", nil); !strings.Contains(metrics, "etcd_server_has_leader 0") {
+			return errors.New(metrics)
+		}
+		return nil
+	})
+	time.Sleep(6 * time.Second)
+	others[1].Start()
+	c.AwaitReady(others[1])
+
+	ttl := Must(c.Client(others[1]).TimeToLive(t.Context(), lease)).TTL
+	if c.Leader() == survivor && (ttl > 998 || float64(ttl) <= 1000-time.Since(granted).Seconds()) {
+		t.Errorf("%v after the grant, the restarted member reports %d seconds", time.Since(granted), ttl)
 	}
 }
 

@@ -102,7 +102,7 @@ func TestDataMovesFromEtcdAndBackWithItsHistory(t *testing.T) {
 	fill(t, etcd)
 	Run(t, etcd.Etcdctl(nil, "role", "add", "reader")...)
 	file := saveSnapshot(t, etcd)
-	if output := Run(t, Ours(), "restore", file, "--data-dir", t.TempDir()); !strings.Contains(output, "1 users and roles were left out") {
+	if output := Run(t, Ours(), "restore", file, "--data-dir", t.TempDir()); !strings.Contains(output, "users and roles were left out (1 in all)") {
 		t.Errorf("the role is not mentioned: %s", output)
 	}
 	ours := restoreOurs(t, file, 1).Start()
@@ -142,6 +142,11 @@ func TestRestoreGuardsAgainstMistakes(t *testing.T) {
 	damaged := Must(os.ReadFile(file))
 	damaged[9000] ^= 1
 	requireFailure(t, "checksum is wrong", Ours(), "restore", writeFile(t, string(damaged)), "--data-dir", t.TempDir())
+
+	interrupted := New(t, Ours(), 1, nil).Members[0]
+	Must(0, os.MkdirAll(filepath.Join(interrupted.Dir, "store.partial"), 0o700))
+	requireFailure(t, "restore was interrupted", interrupted.Args...)
+	Run(t, Ours(), "restore", file, "--data-dir", interrupted.Dir)
 
 	client := restoreOurs(t, file, 1, "--bump-revision=1000").Start().Client()
 	if response := Must(client.Get(t.Context(), "key")); response.Header.Revision != revision+1000 || response.Count != 1 {

@@ -175,3 +175,24 @@ func TestLargeDatabase(t *testing.T) {
 	}
 	t.Logf("all keys listed in %.0f s, %d MiB", time.Since(began).Seconds(), peakMiB(c))
 }
+
+// One member of quorate-etcd has 100 MiB of values, which are overwritten 20 times, each time followed by a compaction.
+func TestSpaceUnderChurn(t *testing.T) {
+	c := New(t, Ours(), 1, nil).Start()
+	client, value := c.Client(), randomText(4<<10)
+	var used, files []int64
+	for range 20 {
+		var revision int64
+		for first := 0; first < 25600; first += 128 {
+			var puts []clientv3.Op
+			for i := range 128 {
+				puts = append(puts, clientv3.OpPut(fmt.Sprint("/registry/pods/pod-", first+i), value))
+			}
+			revision = Must(client.Txn(t.Context()).Then(puts...).Commit()).Header.Revision
+		}
+		status := Must(client.Status(t.Context(), c.Members[0].ClientURL))
+		used, files = append(used, status.DbSizeInUse>>20), append(files, status.DbSize>>20)
+		Must(client.Compact(t.Context(), revision, clientv3.WithCompactPhysical()))
+	}
+	t.Logf("before each compaction, the history has up to %d MiB, and the files have %v MiB", slices.Max(used), files)
+}

@@ -272,8 +272,7 @@ impl Watches {
             self.sent = swept - 1;
         }
         let (changes, covered) = view.changes(self.sent + 1, revision, self.slice)?;
-        self.deliver(view, &changes, covered, None, out)?;
-        self.sent = covered;
+        self.sent = self.deliver(view, &changes, covered, None, out)?;
         Ok(())
     }
 
@@ -292,29 +291,34 @@ impl Watches {
         let (changes, covered) = view.changes(first, self.sent, self.slice)?;
         let others = ready.filter(|(_, cursor)| (first..=covered).contains(cursor));
         let group: BTreeSet<_> = others.map(|(other, _)| other).chain([address]).collect();
-        self.deliver(view, &changes, covered, Some(&group), out)?;
+        let covered = self.deliver(view, &changes, covered, Some(&group), out)?;
 
         self.behind.retain(|address| !group.contains(address));
         let cursor = (covered < self.sent).then_some(covered + 1);
         for address in group {
-            (self.watchers.entry(address)).and_modify(|watcher| watcher.cursor = cursor);
+            let watcher = self.watchers.entry(address);
+            watcher.and_modify(|watcher| watcher.cursor = cursor.and(cursor.max(watcher.cursor)));
             self.behind.extend(cursor.map(|_| address));
         }
         Ok(())
     }
 
     /// Sends `changes` to the watchers in `group`, or else to those that share the cursor. Each gets one response.
+    /// Returns the last revision that was sent, which is before `covered` if the previous values have filled a slice.
     fn deliver(
         &mut self,
         view: &View<'_>,
         changes: &[Change],
-        covered: Revision,
+        mut covered: Revision,
         group: Option<&BTreeSet<Address>>,
         out: &mut dyn Outbox,
-    ) -> Result<()> {
-        let mut events = BTreeMap::<Address, Vec<Event>>::new();
+    ) -> Result<Revision> {
+        let (mut events, mut previous_bytes) = (BTreeMap::<Address, Vec<Event>>::new(), 0);
         for change in changes {
             let (revision, mut previous) = (change.position.revision, None);
+            if revision > covered {
+                break;
+            }
             for address in self.index.candidates(&change.kv.key) {
                 let Some(watcher) = self.watchers.get_mut(&address) else {
                     continue;
@@ -339,11 +343,15 @@ impl Watches {
                     prev_kv: previous.clone().flatten().filter(|_| wants_previous),
                 });
             }
+            previous_bytes += previous.flatten().map_or(0, |kv| kv.encoded_len());
+            if previous_bytes >= self.slice.bytes_max as usize {
+                covered = revision;
+            }
         }
         for (address, events) in events {
             self.send_events(address, events, covered, out);
         }
-        Ok(())
+        Ok(covered)
     }
 
     fn send_events(

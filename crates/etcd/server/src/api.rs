@@ -49,7 +49,7 @@ pub(crate) fn monitoring(server: &Server) -> Routes {
     http::router(server.clone()).into()
 }
 
-/// Joining members ask for the list of members here, and followers forward removals.
+/// Joining members ask for the list of members here, and followers forward calls to the leader.
 pub(crate) fn for_peers(server: &Server) -> Routes {
-    Routes::new(ClusterServer::new(server.clone()))
+    Routes::new(ClusterServer::new(server.clone())).add_service(LeaseServer::new(server.clone()))
 }

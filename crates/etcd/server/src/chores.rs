@@ -1,6 +1,7 @@
-//! The leader's background work. A former leader that still does some of it causes no harm.
+//! Background work. Most of it is the leader's; a former leader that still does some of it causes no harm.
 
 use crate::config::Retention;
+use crate::identity::member_id;
 use crate::server::{Reply, Server};
 use futures_util::future::join_all;
 use quorate::MembersChange;
@@ -18,16 +19,18 @@ const SWEEP_DELAY: Duration = Duration::from_secs(5);
 /// The number of leases that are revoked concurrently.
 const EXPIRIES_MAX: usize = 64;
 
+/// The growth of the files that is always tolerated.
+const WASTE_BYTES: f64 = (128 << 20) as f64;
+
 pub(crate) async fn run(server: &Server) {
     let work = |_term| async move {
-        tokio::join!(
-            expire_leases(server),
-            sweep(server),
-            compact(server),
-            add_members(server)
-        );
+        tokio::join!(expire_leases(server), sweep(server), add_members(server));
     };
-    server.replica.while_leader(work).await;
+    tokio::join!(
+        server.replica.while_leader(work),
+        compact(server),
+        manage_space(server)
+    );
 }
 
 fn report<T>(chore: &str, result: Reply<T>) {
@@ -36,8 +39,32 @@ fn report<T>(chore: &str, result: Reply<T>) {
     }
 }
 
+/// Reports a full store, and defragments this member's files. The tree would keep deleted values until it happens to
+/// merge their keys, which are a small part of the data.
+async fn manage_space(server: &Server) {
+    // The length of the files for each byte of history. It is measured, because short values need more.
+    let (mut was_full, mut overhead) = (false, 1.0);
+    loop {
+        sleep(10 * POLL).await;
+        let (used, is_full) = (server.summary().size_bytes as f64, server.is_full());
+        match (std::mem::replace(&mut was_full, is_full), is_full) {
+            (false, true) => tracing::warn!(
+                "puts are refused, because the quota is reached or the disk is nearly full. The history has {used} bytes"
+            ),
+            (true, false) => tracing::info!("puts are accepted again"),
+            _ => {}
+        }
+        let files = server.database_bytes().await.unwrap_or_default() as f64;
+        if files > 1.5 * overhead * used + WASTE_BYTES {
+            report("defragment", server.defragment().await);
+            let files = server.database_bytes().await.unwrap_or_default() as f64;
+            overhead = (files / (server.summary().size_bytes as f64 + WASTE_BYTES / 2.0)).max(1.0);
+        }
+    }
+}
+
 async fn expire_leases(server: &Server) {
-    // Clients could not renew their leases while there was no leader.
+    // The outage began before this member noticed it, and clients need time to reconnect.
     sleep(3 * server.config.election_timeout).await;
     loop {
         let due: Vec<_> = {
@@ -61,7 +88,7 @@ async fn sweep(server: &Server) {
     }
 }
 
-/// Automatic compaction.
+/// Automatic compaction. Every member samples the revisions, so that a new leader does not begin again.
 async fn compact(server: &Server) {
     let interval = match server.config.retention {
         Retention::All => return,
@@ -82,7 +109,7 @@ async fn compact(server: &Server) {
             Retention::Revisions(count) => target = summary.revision - count,
             Retention::All => {}
         }
-        if target > summary.compacted.max(1) {
+        if target > summary.compacted.max(1) && server.is_leader() {
             report("compact", server.apply(Kind::Compact(target)).await);
         }
         sleep(interval).await;
@@ -94,7 +121,7 @@ async fn add_members(server: &Server) {
     loop {
         sleep(POLL).await;
         for joiner in server.replica.node().joiners() {
-            let id = u64::from(joiner.member.0);
+            let id = member_id(joiner.member);
             let members = server.read(false, |view| view.members()).await;
             let mut members = members.iter().flatten();
             if !members.any(|member| member.id == id && member.name.is_empty()) {

@@ -216,8 +216,11 @@ fn retention(flags: &Flags) -> Result<Retention, Fatal> {
 fn tuning(flags: &Flags) -> Result<Tuning, Fatal> {
     let heartbeat_ms: u32 = flags.number("heartbeat-interval")?;
     let election_ms: u32 = flags.number("election-timeout")?;
-    let heartbeat_ticks = heartbeat_ms.div_ceil(TICK_MS).max(1);
+    let heartbeat_ticks = heartbeat_ms.div_ceil(TICK_MS);
     let election_ticks = election_ms.div_ceil(TICK_MS);
+    if heartbeat_ms == 0 {
+        return Err(flags.invalid("heartbeat-interval", "it must not be zero"));
+    }
     if election_ms / 5 < heartbeat_ms || election_ticks < 5 || election_ms > 50_000 {
         let why = "it must be at least five heartbeat intervals, and between 50 and 50000";
         return Err(flags.invalid("election-timeout", why));

@@ -52,12 +52,14 @@ pub(crate) struct Shared {
     pub(crate) summary: Mutex<Summary>,
     pub(crate) deadlines: Mutex<Deadlines>,
     started: Instant,
+    /// The time for which this member has known no leader.
+    pub(crate) outages: Mutex<Duration>,
 }
 
 impl Shared {
-    /// The clock of the deadlines.
+    /// The clock of the deadlines. It stands still during outages, because clients cannot renew their leases then.
     pub(crate) fn now(&self) -> Duration {
-        self.started.elapsed()
+        self.started.elapsed().saturating_sub(*self.outages.lock())
     }
 }
 
@@ -71,10 +73,14 @@ pub struct Disk {
 impl Disk {
     /// Opens the store in the data directory `dir`, or creates an empty one.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
+        if dir.join(PARTIAL).exists() && !Disk::exists(dir) {
+            return Err("a restore was interrupted: run it again".into());
+        }
         let shared = Shared {
             summary: Mutex::default(),
             deadlines: Mutex::default(),
             started: Instant::now(),
+            outages: Mutex::default(),
         };
         let mut disk = Disk {
             dir: dir.to_owned(),
@@ -83,6 +89,10 @@ impl Disk {
         };
         disk.reopen()?;
         Ok(disk)
+    }
+
+    pub(crate) fn exists(dir: &Path) -> bool {
+        dir.join(STORE).exists() || dir.join(NEXT).exists()
     }
 
     /// Completes or discards a replacement of the tree, and opens the tree.
@@ -111,6 +121,11 @@ impl Disk {
         origin: &str,
         fill: impl FnOnce(&mut Transaction) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
+        let mut entries = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name());
+        if entries.any(|name| name != PARTIAL && name != "lost+found") {
+            return Err(format!("the data directory {} is not empty", dir.display()).into());
+        }
+        remove_if_present(&dir.join(PARTIAL))?;
         build_next(dir, |tree| {
             let mut transaction = tree.begin();
             let result = fill(&mut transaction)?;

@@ -25,7 +25,7 @@ pub(crate) const SERVER: &[Flag] = &[
     ("cert-file", "", "The certificate for https client URLs."),
     ("key-file", "", "Its key."),
     ("trusted-ca-file", "", "Requires clients to have a certificate of this CA."),
-    ("client-cert-auth", "false", "Refuses to start without --trusted-ca-file."),
+    ("client-cert-auth", "false", "With an https client URL, requires --trusted-ca-file."),
     ("peer-cert-file", "", "The certificate for an https peer URL, valid for a server and a client."),
     ("peer-key-file", "", "Its key."),
     ("peer-trusted-ca-file", "", "The CA of all members' certificates."),
@@ -48,7 +48,14 @@ pub(crate) const SERVER: &[Flag] = &[
 pub(crate) const RESTORE: &[Flag] = &[
     ("data-dir", "", "The new data directory."),
     ("bump-revision", "0", "Raises the revision by this much and compacts it, which invalidates clients' caches."),
+    ("mark-compacted", "false", "Has no effect: --bump-revision always compacts."),
     ("skip-hash-check", "false", "Accepts a file without a checksum, such as member/snap/db of a stopped etcd."),
+    ("help", "false", "Prints this text."),
+];
+
+#[rustfmt::skip]
+pub(crate) const SAVE: &[Flag] = &[
+    ("data-dir", "", "The data directory of a stopped member."),
     ("help", "false", "Prints this text."),
 ];
 
@@ -105,7 +112,10 @@ impl Flags {
                 Some((name, value)) => (name, Some(value.to_owned())),
                 None => (if flag == "h" { "help" } else { flag }, None),
             };
-            let unknown = || format!("unknown flag --{name}; see --help");
+            let unknown = || match SERVER.iter().any(|flag| flag.0 == name) {
+                true => format!("--{name} is a flag of the server, not of this command"),
+                false => format!("unknown flag --{name}; see --help"),
+            };
             let (support, is_switch) = flags.support(name).ok_or_else(unknown)?;
             let value = value.or_else(|| match is_switch {
                 true => Some("true".to_owned()),
@@ -158,6 +168,10 @@ impl Flags {
             Support::Implemented => drop(self.values.insert(stable(name).to_owned(), value)),
             Support::Ignored => self.warnings.push(format!("{source} has no effect")),
             Support::Refused if value.is_empty() || value == "false" => {}
+            Support::Refused if name == "force-new-cluster" => {
+                let advice = "use `quorate-etcd save` and `quorate-etcd restore`";
+                return Err(format!("{source} is not supported: {advice}").into());
+            }
             Support::Refused => {
                 return Err(format!("{source} is not supported, and is not safe to ignore").into());
             }
@@ -200,7 +214,11 @@ fn stable(name: &str) -> &str {
 
 pub(crate) fn help() -> String {
     let mut text = "A server with etcd's v3 API.\n".to_owned();
-    for (usage, flags) in [("[FLAGS]", SERVER), ("restore SNAPSHOT [FLAGS]", RESTORE)] {
+    for (usage, flags) in [
+        ("[FLAGS]", SERVER),
+        ("restore SNAPSHOT [FLAGS]", RESTORE),
+        ("save SNAPSHOT [FLAGS]", SAVE),
+    ] {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "\nUsage: quorate-etcd {usage}\n");
         for (name, default, description) in flags {

@@ -19,10 +19,26 @@ use std::path::Path;
 
 const FILE: &str = "identity.json";
 
+/// The id that clients see. `etcdctl` prints it in hexadecimal and the library logs decimal numbers, so it is chosen to
+/// have the same digits in both.
+pub(crate) fn member_id(node: NodeId) -> u64 {
+    (0..10).fold(0, |id, digit| {
+        id | u64::from(node.0 / 10_u32.pow(digit) % 10) << (4 * digit)
+    })
+}
+
+/// The inverse of [`member_id`].
+pub(crate) fn node_id(member: u64) -> Option<NodeId> {
+    format!("{member:x}").parse().ok().map(NodeId)
+}
+
 /// Creates the directory if it is missing, and locks it until the result is dropped.
 pub(crate) fn lock_directory(dir: &Path) -> Result<File, Fatal> {
     let name = dir.display();
-    if dir.join("member/snap").exists() || dir.join("member/wal").exists() {
+    if ["member/snap", "member/wal", "snap/db"]
+        .iter()
+        .any(|path| dir.join(path).exists())
+    {
         return Err(format!(
             "{name} is a data directory of etcd. To import it, run `etcdctl snapshot save FILE` against etcd, then \
              `quorate-etcd restore FILE --data-dir NEW` for each member, and start the members on the new directories"
@@ -51,7 +67,10 @@ impl Identity {
         let file = config.data.join(FILE);
         let unreadable = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
         match fs::read(&file) {
-            Ok(json) => return Ok(serde_json::from_slice(&json).map_err(|it| unreadable(&it))?),
+            Ok(json) => {
+                let stored: Self = serde_json::from_slice(&json).map_err(|it| unreadable(&it))?;
+                return stored.check(config).map(|()| stored);
+            }
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(unreadable(&error).into()),
         }
@@ -64,6 +83,27 @@ impl Identity {
             true => Identity::of_joiner(config).await,
             false => Ok(Identity::of_founder(config, origin)),
         }
+    }
+
+    /// Checks that the directory is complete, and that the flags describe its member.
+    fn check(&self, config: &Config) -> Result<(), Fatal> {
+        let (dir, given) = (config.data.display(), &config.advertise_peers.address);
+        if !config.data.join("log").exists() {
+            let advice = "Replace the member, or rescue its data with `quorate-etcd save`";
+            return Err(format!("{dir} has lost its directory `log`. {advice}").into());
+        }
+        let own = self.peers.get(&self.id).map_or("", String::as_str);
+        if own != given && self.peers.values().any(|peer| peer == given) {
+            return Err(
+                format!("{dir} belongs to the member at {own}, not to that at {given}").into(),
+            );
+        }
+        if own != given && self.peers.len() > 1 {
+            tracing::warn!(
+                "the other members reach this one at {own}, as at its first start, and not at {given}"
+            );
+        }
+        Ok(())
     }
 
     /// Founders are numbered in the order of their names.
@@ -98,6 +138,7 @@ impl Identity {
             let (mut id, mut peers) = (None, BTreeMap::new());
             for member in members {
                 let url: Url = member.peer_urls.concat().parse()?;
+                let NodeId(number) = node_id(member.id).ok_or("a member has an invalid id")?;
                 let has_started = !member.name.is_empty();
                 if url == *own && has_started {
                     let advice = "Run `etcdctl member remove` and `etcdctl member add` first";
@@ -105,10 +146,10 @@ impl Identity {
                     return Err(format!("the member at {own} {problem}. {advice}").into());
                 }
                 if url == *own {
-                    id = Some(member.id as u32);
+                    id = Some(number);
                 }
                 if url == *own || has_started {
-                    peers.insert(member.id as u32, url.address);
+                    peers.insert(number, url.address);
                 }
             }
             let unknown = || format!("the cluster does not know {own}: run `etcdctl member add`");
@@ -127,7 +168,7 @@ impl Identity {
         NodeOptions::new(&self.cluster, NodeId(self.id), peers, dir.join("log"))
     }
 
-    /// Called once the cluster has accepted the member, so that a mistake in the flags can be corrected until then.
+    /// A founder calls this only when it is ready, so that a mistake in the flags can be corrected until then.
     pub(crate) fn save(&self, dir: &Path) -> Result<(), Fatal> {
         if !dir.join(FILE).exists() {
             let mut file = tempfile::NamedTempFile::new_in(dir)?;

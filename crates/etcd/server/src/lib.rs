@@ -8,8 +8,8 @@
 //! | `run` | starts and stops the node, the replica and the ports |
 //! | `server` | commands and reads, with etcd's errors |
 //! | `api` | the gRPC services and the HTTP endpoints |
-//! | `chores` | the leader's background work |
-//! | `restore` | fills a new data directory from a snapshot |
+//! | `chores` | background work |
+//! | `offline` | the commands `restore` and `save` |
 
 mod api;
 mod chores;
@@ -17,7 +17,7 @@ mod config;
 pub mod disk;
 mod flags;
 mod identity;
-mod restore;
+mod offline;
 mod run;
 mod server;
 
@@ -36,10 +36,11 @@ pub fn main() -> Result<(), Fatal> {
     let arguments = std::env::args_os().skip(1).map(|it| it.into_string());
     let arguments: Result<Vec<_>, _> = arguments.collect();
     let mut arguments = arguments.map_err(|it| format!("the argument {it:?} is not UTF-8"))?;
-    let is_restore = arguments.first().is_some_and(|first| first == "restore");
-    let mut flags = match is_restore {
-        true => Flags::parse(flags::RESTORE, arguments.split_off(1))?,
-        false => Flags::parse(flags::SERVER, arguments)?,
+    let command = arguments.first().cloned().unwrap_or_default();
+    let mut flags = match command.as_str() {
+        "restore" => Flags::parse(flags::RESTORE, arguments.split_off(1))?,
+        "save" => Flags::parse(flags::SAVE, arguments.split_off(1))?,
+        _ => Flags::parse(flags::SERVER, arguments)?,
     };
     if flags.is_on("help")? {
         return Ok(stdout().write_all(flags::help().as_bytes())?);
@@ -49,8 +50,10 @@ pub fn main() -> Result<(), Fatal> {
         let text = format!("etcd Version: {ETCD_VERSION}\nquorate-etcd Version: {own}\n");
         return Ok(stdout().write_all(text.as_bytes())?);
     }
-    if is_restore {
-        return restore::run(&flags);
+    match command.as_str() {
+        "restore" => return offline::restore(&flags),
+        "save" => return offline::save(&flags),
+        _ => {}
     }
     let variables = std::env::vars_os();
     flags.add_environment(

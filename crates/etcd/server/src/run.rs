@@ -65,6 +65,7 @@ pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
     };
+    tracing::info!("stopping");
     server.phase.send_replace(Phase::Stopping);
     if timeout(DRAIN_TIMEOUT, ports.join_all()).await.is_err() {
         tracing::info!("closing the connections of clients that have not finished");
@@ -90,11 +91,26 @@ async fn open(config: Config) -> Result<(Server, Identity), Fatal> {
     let disk = Disk::open(dir).map_err(unreadable)?;
     let identity = Identity::find(&config, disk.origin()?).await?;
 
+    let (options, summary) = (identity.node_options(dir), *disk.shared.summary.lock());
+    tracing::info!(
+        "quorate-etcd {} starts {} as member {} on {}, which has {} keys at revision {}",
+        env!("CARGO_PKG_VERSION"),
+        config.name,
+        options.id.0,
+        dir.display(),
+        summary.keys,
+        summary.revision,
+    );
+
     let mut network = Network::new();
     network.listen = Some(config.listen_peers.address.clone());
     network.tls = config.peer_tls.clone();
     network.joins = identity.joins;
-    let node = Node::open_in(identity.node_options(dir), network).await?;
+    let node = Node::open_in(options, network).await?;
+    if identity.joins {
+        // Once this member has a vote, the others may be unable to answer its question without it.
+        identity.save(dir)?;
+    }
 
     let mut options = StoreOptions::default();
     options.tuning = config.tuning.clone();
@@ -112,6 +128,7 @@ async fn open(config: Config) -> Result<(Server, Identity), Fatal> {
         watches,
         phase: watch::Sender::new(Phase::Starting),
         counters: Arc::default(),
+        leader_channel: Arc::default(),
     };
     tokio::spawn(api::watch::dispatch(server.clone(), inputs));
     node.connect_with(api::for_peers(&server));
@@ -158,6 +175,10 @@ async fn catch_up(server: &Server) -> Result<(), Fatal> {
             Ok(()) => {}
             // `failure` reports these.
             Err(NotReady::Refused(_) | NotReady::Stopped | NotReady::StoreFailed(_)) => {}
+            Err(why @ NotReady::NoLeader { .. }) => {
+                let advice = "If the majority is lost for good, stop this member and run `quorate-etcd save`";
+                tracing::warn!("not ready yet: {why}. {advice}");
+            }
             Err(why) => tracing::warn!("not ready yet: {why}"),
         }
         sleep(POLL).await;
@@ -184,7 +205,7 @@ async fn failure(server: &Server) -> Fatal {
     }
 }
 
-/// Counts the changes of the leader, and ends the streams that require one when it has been missing for long.
+/// Counts the changes of the leader and the time without one. After a long time, the streams that require one end.
 async fn follow_leader(server: &Server) {
     let (mut last_seen, mut last_term) = (Instant::now(), None);
     loop {
@@ -193,6 +214,8 @@ async fn follow_leader(server: &Server) {
             last_seen = Instant::now();
             let is_new = last_term.replace(status.term) != Some(status.term);
             server.counters.lock().leader_changes += u64::from(is_new);
+        } else {
+            *server.shared.outages.lock() += POLL;
         }
         let phase = match last_seen.elapsed() > 3 * server.config.election_timeout {
             true => Phase::Leaderless,

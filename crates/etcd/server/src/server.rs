@@ -3,15 +3,18 @@
 use crate::api::watch::Input;
 use crate::config::Config;
 use crate::disk::{Disk, Proto, Reader, Shared};
+use crate::identity::member_id;
 use parking_lot::Mutex;
 use quorate::stored::StoredReplica;
-use quorate::{NotReady, RequestError};
+use quorate::{NodeId, NotReady, RequestError, transport};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Command, Outcome, Refusal, Summary, Sweep};
 use quorate_etcd_core::{Error, Revision, View, pb};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
+use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 pub(crate) type Reply<T> = Result<T, Status>;
@@ -43,6 +46,12 @@ pub(crate) struct Server {
     pub(crate) watches: mpsc::UnboundedSender<Input>,
     pub(crate) phase: watch::Sender<Phase>,
     pub(crate) counters: Arc<Mutex<Counters>>,
+    pub(crate) leader_channel: Arc<Mutex<Option<(NodeId, Channel)>>>,
+}
+
+pub(crate) fn peer_channel(config: &Config, address: &str) -> Reply<Channel> {
+    let channel = transport::channel_to_peer(address, config.peer_tls.as_ref());
+    channel.map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 /// Makes an error with etcd's prefix. Clients recognise the errors by their code and text.
@@ -119,7 +128,38 @@ impl Server {
     }
 
     pub(crate) fn id(&self) -> u64 {
-        self.replica.id().0.into()
+        member_id(self.replica.id())
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.replica.log().status().leader == Some(self.replica.id())
+    }
+
+    /// Prepares to pass a call on to the leader's peer port. Returns `None` if this member is the leader.
+    pub(crate) fn forward<T: Clone>(
+        &self,
+        request: &Request<T>,
+    ) -> Reply<Option<(Channel, Request<T>)>> {
+        const FORWARDED: &str = "quorate-forwarded";
+        let leader = self.replica.log().status().leader.ok_or_else(no_leader)?;
+        if leader == self.replica.id() {
+            return Ok(None);
+        }
+        if request.metadata().contains_key(FORWARDED) {
+            return Err(etcd_error(Code::Unavailable, "leader changed"));
+        }
+        let mut last = self.leader_channel.lock();
+        let channel = match &*last {
+            Some((id, channel)) if *id == leader => channel.clone(),
+            _ => {
+                let member = self.replica.node().members().remove(&leader);
+                peer_channel(&self.config, &member.ok_or_else(no_leader)?.peer)?
+            }
+        };
+        *last = Some((leader, channel.clone()));
+        let mut forwarded = Request::new(request.get_ref().clone());
+        (forwarded.metadata_mut()).insert(FORWARDED, MetadataValue::from_static("true"));
+        Ok(Some((channel, forwarded)))
     }
 
     pub(crate) fn header(&self, revision: Revision) -> Option<pb::ResponseHeader> {
@@ -180,11 +220,19 @@ impl Server {
         result.map_err(unavailable)?.map_err(status_of)
     }
 
-    pub(crate) async fn with_reader<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Reader) -> T + Send + 'static,
-    ) -> Reply<T> {
-        self.replica.read_local(work).await.map_err(unavailable)
+    /// The length of the store's files, and at least that of the history, part of which may still be in the journal.
+    pub(crate) async fn database_bytes(&self) -> Reply<u64> {
+        let files = self.replica.read_local(Reader::file_bytes).await;
+        // etcdctl divides by this number.
+        Ok(files
+            .map_err(unavailable)?
+            .max(self.summary().size_bytes)
+            .max(1))
+    }
+
+    pub(crate) async fn defragment(&self) -> Reply<()> {
+        let result = self.replica.read_local(Reader::defragment).await;
+        result.map_err(unavailable)?.map_err(status_of)
     }
 
     /// Deletes the history before `revision`, which has been compacted. Other commands run between the slices.

@@ -117,7 +117,7 @@ fn every_short_history() {
 #[test]
 fn two_watchers_and_progress() {
     check(Scope {
-        commands: in_order(&[PutBoth, Delete("a"), Put("a")]),
+        commands: in_order(&[PutBoth, Put("b"), Delete("a"), Put("a")]),
         watchers: vec![Watcher::new(Some("a"), 2), Watcher::new(None, 0)],
         budget: Budget {
             progress_requests: 1,
@@ -125,7 +125,7 @@ fn two_watchers_and_progress() {
             ..Budget::default()
         },
         slice: 1,
-        reaches: vec![progress_is_sent()],
+        expected: vec![progress_is_sent()],
         ..Scope::default()
     });
 }
@@ -140,7 +140,26 @@ fn two_watchers_and_compaction() {
             ..Budget::default()
         },
         slice: 3,
-        reaches: vec![a_running_watcher_is_swept()],
+        expected: vec![a_running_watcher_is_swept()],
+        ..Scope::default()
+    });
+}
+
+/// A slice has room for both deletions, but only for one of their previous values.
+#[test]
+fn previous_values_end_a_slice() {
+    let bounded = |_: &System, state: &State| {
+        !is_queued(
+            state,
+            |it| matches!(it, Content::Events(events) if events.len() > 1),
+        )
+    };
+    check(Scope {
+        commands: in_order(&[PutBoth, Delete("a"), Delete("b"), Put("a")]),
+        watchers: vec![Watcher::new(None, 3), Watcher::new(None, 5)],
+        slice: 9,
+        slice_bytes: Some(12),
+        expected: vec![Property::always("a response is bounded", bounded)],
         ..Scope::default()
     });
 }
@@ -157,7 +176,7 @@ fn a_watcher_resumes_at_a_stale_member() {
             ..Budget::default()
         },
         slice: 1,
-        reaches: vec![a_running_watcher_is_swept(), progress_is_sent()],
+        expected: vec![a_running_watcher_is_swept(), progress_is_sent()],
         ..Scope::default()
     });
 }
@@ -177,7 +196,7 @@ fn a_lease_is_renewed_and_granted_again() {
         },
         has_clock: true,
         has_follower: true,
-        reaches: vec![an_expiry_is_void(), an_expiry_deletes_a_key()],
+        expected: vec![an_expiry_is_void(), an_expiry_deletes_a_key()],
         ..Scope::default()
     });
 }
@@ -189,7 +208,7 @@ fn everything(budget: Budget) -> Scope {
         budget,
         has_clock: true,
         slice: 1,
-        reaches: vec![
+        expected: vec![
             an_expiry_is_void(),
             an_expiry_deletes_a_key(),
             progress_is_sent(),

@@ -38,9 +38,10 @@ pub(crate) struct Scope {
     pub(crate) has_follower: bool,
     /// The changes that a watcher reads at a time.
     pub(crate) slice: u32,
+    pub(crate) slice_bytes: Option<u32>,
     pub(crate) checks_snapshots: bool,
-    /// Situations that the search must reach, so that it is known to test them.
-    pub(crate) reaches: Vec<Property<System>>,
+    /// Further properties. Most are situations that the search must reach, so that it is known to test them.
+    pub(crate) expected: Vec<Property<System>>,
 }
 
 /// A log. Each is built and checked once, so its address identifies it.
@@ -171,7 +172,7 @@ impl System {
     fn watches(&self) -> Watches {
         let slice = Slice {
             changes_max: self.scope.slice,
-            bytes_max: u32::MAX,
+            bytes_max: self.scope.slice_bytes.unwrap_or(u32::MAX),
         };
         Watches::new(slice, usize::MAX)
     }
@@ -417,6 +418,11 @@ impl Model for System {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let safety = Property::always("safety", |_, state: &State| state.verdict.is_ok());
-        self.scope.reaches.iter().cloned().chain([safety]).collect()
+        self.scope
+            .expected
+            .iter()
+            .cloned()
+            .chain([safety])
+            .collect()
     }
 }

@@ -8,34 +8,25 @@ use super::Answer;
 use super::services::cluster_client::ClusterClient;
 use super::services::cluster_server::Cluster;
 use crate::config::{Config, Url};
-use crate::server::{Reply, Server, etcd_error, timed_out};
-use quorate::{ChangeError, MembersChange, NodeId, transport};
+use crate::identity::{member_id, node_id};
+use crate::server::{Reply, Server, etcd_error, peer_channel, timed_out};
+use quorate::{ChangeError, MembersChange, NodeId};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb;
 use std::collections::BTreeMap;
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 /// The header of `MemberList`'s response that has the cluster's name.
 const CLUSTER_NAME: &str = "quorate-cluster-bin";
-
-/// The header of a request that must not be forwarded again.
-const FORWARDED: &str = "quorate-forwarded";
-
-fn peer(config: &Config, address: &str) -> Reply<ClusterClient<Channel>> {
-    let channel = transport::channel_to_peer(address, config.peer_tls.as_ref());
-    let channel = channel.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    Ok(ClusterClient::new(channel))
-}
 
 /// Returns the name and the members of the cluster that has a member at the peer address.
 pub(crate) async fn ask_for_members(
     config: &Config,
     address: &str,
 ) -> Reply<(String, Vec<pb::Member>)> {
-    let mut peer = peer(config, address)?;
+    let mut peer = ClusterClient::new(peer_channel(config, address)?);
     let list = peer.member_list(pb::MemberListRequest { linearizable: true });
     let list = timeout(config.request_timeout(), list).await;
     let list = list.map_err(|_| timed_out())??;
@@ -64,7 +55,7 @@ impl Server {
         let published = self.read(is_linearizable, |view| view.members()).await?;
         let present = self.replica.node().members();
         let unnamed = present.iter().map(|(id, member)| pb::Member {
-            id: id.0.into(),
+            id: member_id(*id),
             peer_urls: vec![url(&self.config, member)],
             ..Default::default()
         });
@@ -79,7 +70,7 @@ impl Server {
     }
 
     pub(super) fn has_vote(&self, id: u64) -> bool {
-        (self.replica.log().voters().iter()).any(|voter| u64::from(voter.0) == id)
+        node_id(id).is_some_and(|node| self.replica.log().voters().contains(&node))
     }
 
     fn list(&self, members: Vec<pb::Member>) -> Response<pb::MembersResponse> {
@@ -93,7 +84,7 @@ impl Server {
             self.apply(Kind::Unpublish(id)).await?;
         }
         let mut change = MembersChange::default();
-        change.remove.insert(NodeId(id as u32));
+        change.remove.extend(node_id(id));
         match self.replica.log().change_members(&change).await {
             Ok(_) | Err(ChangeError::NoMember(_)) => {}
             Err(ChangeError::TooFew { .. } | ChangeError::Nobody) => {
@@ -138,7 +129,7 @@ impl Cluster for Server {
         }
         let member = pb::Member {
             // The founders have the low numbers, and no number may be used twice.
-            id: rand::random_range(1 << 16..1 << 31),
+            id: member_id(NodeId(rand::random_range(100_000..1_000_000_000))),
             peer_urls,
             is_learner: add.is_learner,
             ..Default::default()
@@ -153,19 +144,13 @@ impl Cluster for Server {
     }
 
     async fn member_remove(&self, request: Request<pb::MemberId>) -> Answer<pb::MembersResponse> {
-        let is_forwarded = request.metadata().contains_key(FORWARDED);
+        let forwarding = self.forward(&request);
         let member = self.admit("Cluster/MemberRemove", request)?;
-        let leader = self.replica.status().leader;
-        if leader == Some(self.replica.id()) {
+        let Some((leader, request)) = forwarding? else {
             return self.remove_as_leader(member.id).await;
-        }
-        let leader = leader.and_then(|id| self.replica.node().members().remove(&id));
-        let leader = leader.filter(|_| !is_forwarded);
-        let leader = leader.ok_or_else(|| etcd_error(Code::Unavailable, "leader changed"))?;
-        let mut request = Request::new(member);
-        (request.metadata_mut()).insert(FORWARDED, MetadataValue::from_static("true"));
-        let mut leader = peer(&self.config, &leader.peer)?;
-        Ok(self.list(leader.member_remove(request).await?.into_inner().members))
+        };
+        let response = ClusterClient::new(leader).member_remove(request).await?;
+        Ok(self.list(response.into_inner().members))
     }
 
     /// Succeeds only if it changes nothing.

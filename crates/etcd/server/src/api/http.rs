@@ -1,6 +1,6 @@
 //! The HTTP endpoints: health checks, the version and metrics, with etcd's paths and names.
 
-use crate::server::{Phase, Server};
+use crate::server::{Phase, Server, timed_out};
 use crate::{CLUSTER_VERSION, ETCD_VERSION};
 use axum::extract::{RawQuery, Request, State};
 use axum::http::{StatusCode, header};
@@ -9,6 +9,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde_json::json;
 use std::fmt::Write;
+use tokio::time::timeout;
 use tonic::Status;
 
 pub(super) fn router(server: Server) -> Router {
@@ -21,7 +22,9 @@ pub(super) fn router(server: Server) -> Router {
         .route("/health", get(health))
         // A member whose store has failed exits, so one that answers is alive.
         .route("/livez", get("ok\n"))
+        .route("/livez/serializable_read", get("ok\n"))
         .route("/readyz", get(ready))
+        .route("/readyz/linearizable_read", get(ready))
         .route("/version", get(|| async move { Json(version) }))
         .route("/metrics", get(metrics))
         .fallback(unknown)
@@ -39,7 +42,10 @@ async fn probe(server: &Server, is_linearizable: bool) -> Result<(), String> {
         }
         _ => {}
     }
-    let read = server.read(is_linearizable, |_| Ok(())).await;
+    // A member may not have noticed yet that the majority is gone.
+    let read = server.read(is_linearizable, |_| Ok(()));
+    let read = timeout(2 * server.config.election_timeout, read).await;
+    let read = read.unwrap_or_else(|_| Err(timed_out()));
     read.map_err(|status| format!("RANGE ERROR:{}", status.message()))
 }
 
@@ -108,12 +114,12 @@ async fn metrics(State(server): State<Server>) -> impl IntoResponse {
 
 async fn unknown(request: Request) -> Response {
     let path = request.uri().path();
-    let text = format!("quorate-etcd does not implement {path}");
+    let text = format!("quorate-etcd does not implement {path} on this port");
     let kind = request.headers().get(header::CONTENT_TYPE);
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
         Status::unimplemented(text).into_http()
     } else if path.starts_with("/v3") {
-        let message = text + ": it has no JSON gateway";
+        let message = "quorate-etcd has no JSON gateway";
         let error = json!({ "code": tonic::Code::Unimplemented as i32, "message": message });
         (StatusCode::NOT_IMPLEMENTED, Json(error)).into_response()
     } else {

@@ -1,13 +1,15 @@
-//! The service `Lease`. Renewals go through the log, so any member answers every call.
+//! The service `Lease`. Renewals go through the log, so any member takes them.
 
+use super::services::lease_client::LeaseClient;
 use super::services::lease_server::Lease;
 use super::{Answer, Responses};
-use crate::server::{Reply, Server, etcd_error, requires_leader};
+use crate::server::{Reply, Server, etcd_error, requires_leader, timed_out};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_etcd_core::log::Renew;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb;
 use quorate_etcd_core::snapshot::TTL_MAX;
+use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 /// The keep-alives of one stream that become one command.
@@ -72,12 +74,29 @@ impl Lease for Server {
         Ok(Response::new(batches.try_flatten().boxed()))
     }
 
+    /// Only the leader answers, because a member that has restarted would overstate the time.
     async fn lease_time_to_live(
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Answer<pb::LeaseTimeToLiveResponse> {
+        let forwarding = self.forward(&request);
         let pb::LeaseTimeToLiveRequest { id, keys } =
             self.admit("Lease/LeaseTimeToLive", request)?;
+        if let Some((leader, request)) = forwarding? {
+            let mut leader = LeaseClient::new(leader).max_decoding_message_size(usize::MAX);
+            let answer = timeout(
+                self.config.request_timeout(),
+                leader.lease_time_to_live(request),
+            )
+            .await;
+            let mut response = answer
+                .ok()
+                .and_then(Result::ok)
+                .ok_or_else(timed_out)?
+                .into_inner();
+            self.complete(&mut response.header);
+            return Ok(Response::new(response));
+        }
         let read = self.read(true, move |view| {
             let lease = view.lease(id)?;
             let keys = match keys && lease.is_some() {

@@ -3,13 +3,13 @@
 use super::kv::CHUNK_BYTES;
 use super::services::maintenance_server::Maintenance;
 use super::{Answer, Responses};
-use crate::server::{Reply, Server, etcd_error, status_of, timed_out};
+use crate::identity::{member_id, node_id};
+use crate::server::{Server, etcd_error, timed_out};
 use crate::{CLUSTER_VERSION, ETCD_VERSION};
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use prost::Message;
-use quorate::NodeId;
 use quorate_etcd_core::pb::alarm_request::Action;
 use quorate_etcd_core::{Listing, Result, View, pb, snapshot};
 use std::fs::File;
@@ -19,15 +19,6 @@ use tonic::{Code, Request, Response, Status};
 
 /// `Defragment` rewrites the store only if its files exceed the history by a quarter and by this much.
 const WASTE_BYTES_MIN: u64 = 8 << 20;
-
-impl Server {
-    /// The length of the store's files, and at least that of the history, part of which may still be in the journal.
-    pub(super) async fn database_bytes(&self) -> Reply<u64> {
-        let files = self.with_reader(|reader| reader.file_bytes()).await?;
-        // etcdctl divides by this number.
-        Ok(files.max(self.summary().size_bytes).max(1))
-    }
-}
 
 /// A CRC-32 of all keys and values at one revision.
 fn hash(view: &View<'_>, revision: i64) -> Result<pb::HashKvResponse> {
@@ -114,7 +105,7 @@ impl Maintenance for Server {
             db_size_in_use: self.summary().size_bytes as i64,
             db_size: self.database_bytes().await? as i64,
             db_size_quota: self.config.quota_bytes,
-            leader: log.leader.map_or(0, |leader| leader.0.into()),
+            leader: log.leader.map_or(0, member_id),
             raft_index: log.applied.0.max(store.applied.0),
             raft_term: log.term.0,
             raft_applied_index: store.applied.0,
@@ -129,8 +120,7 @@ impl Maintenance for Server {
         self.sweep(self.summary().compacted).await?;
         let used = self.summary().size_bytes;
         if self.database_bytes().await? > used + used / 4 + WASTE_BYTES_MIN {
-            let defragmented = self.with_reader(|reader| reader.defragment()).await?;
-            defragmented.map_err(status_of)?;
+            self.defragment().await?;
         }
         let header = self.latest_header();
         Ok(Response::new(pb::Done { header }))
@@ -173,7 +163,7 @@ impl Maintenance for Server {
 
     async fn move_leader(&self, request: Request<pb::MemberId>) -> Answer<pb::Done> {
         let target = self.admit("Maintenance/MoveLeader", request)?.id;
-        if self.replica.status().leader != Some(self.replica.id()) {
+        if !self.is_leader() {
             return Err(etcd_error(Code::FailedPrecondition, "not leader"));
         }
         if !self.has_vote(target) {
@@ -181,7 +171,7 @@ impl Maintenance for Server {
             return Err(etcd_error(Code::FailedPrecondition, text));
         }
         if target != self.id() {
-            let target = Some(NodeId(target as u32));
+            let target = node_id(target);
             (self.replica.log().hand_over(target).await).map_err(|_| timed_out())?;
             // A linearizable read waits for the next leader.
             self.read(true, |_| Ok(())).await?;

@@ -36,13 +36,14 @@ pub(super) struct Tree {
 impl Tree {
     pub(super) fn open(dir: &Path) -> Result<Self> {
         let database = Database::builder(dir)
-            .manual_journal_persist(true)
             .cache_size(CACHE_BYTES)
             .max_journaling_size(JOURNAL_BYTES)
             .worker_threads(2);
         let database = database.open().map_err(failed)?;
         let options = || {
-            let separation = KvSeparationOptions::default().separation_threshold(SEPARATED_BYTES);
+            let separation = KvSeparationOptions::default()
+                .separation_threshold(SEPARATED_BYTES)
+                .age_cutoff(1.0);
             KeyspaceCreateOptions::default()
                 .data_block_compression_policy(CompressionPolicy::disabled())
                 .with_kv_separation(Some(separation))
@@ -134,7 +135,7 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    /// Writes the changes atomically, but not durably.
+    /// Writes the changes atomically, so that they survive the process, but not a power failure.
     pub(super) fn commit(&mut self) -> Result<()> {
         let Tree { database, keyspace } = &self.base.tree;
         // fjall would ask its workers for a new memtable after every further write, and can deadlock when their queue is
