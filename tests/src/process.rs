@@ -39,11 +39,20 @@ impl Process {
         }
     }
 
-    /// Sends a signal.
+    /// Sends a signal. After SIGSTOP, waits a while until the process has stopped: on a busy machine, its other threads
+    /// keep answering until the one that gets the signal runs.
     pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.borrow().id()).ok();
         let pid = pid.and_then(Pid::from_raw).expect("a process has an id");
         kill_process(pid, signal).expect("a child that was not waited for can be signalled");
+        let is_active = || {
+            let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()));
+            stat.is_ok_and(|stat| stat.contains(") R ") || stat.contains(") S "))
+        };
+        let polls = if signal == Signal::STOP { 5000 } else { 0 };
+        for _ in (0..polls).take_while(|_| is_active()) {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
     }
 
     /// Whether the process has installed its handler of SIGTERM, or has exited. Before that, the signal would kill it.
