@@ -53,7 +53,12 @@ impl Outcome {
 /// All calls of a trace.
 pub(super) fn calls<'a>(spans: &[Span<'a>], index: &SpanIndex) -> Vec<Call<'a>> {
     let counted = || (0..).zip(spans).filter(|(at, _)| index.contains(*at));
-    let mut has_children = vec![false; spans.len()];
+    // Most traces need no allocation for these flags.
+    let (mut few, mut many) = ([false; 64], Vec::new());
+    let has_children = few.get_mut(..spans.len()).unwrap_or_else(|| {
+        many.resize(spans.len(), false);
+        &mut many
+    });
     let mut receivers = Vec::new();
     let mut calls = Vec::new();
     for (at, span) in counted() {

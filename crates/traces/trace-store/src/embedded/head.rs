@@ -57,8 +57,9 @@ impl Location {
 }
 
 impl Head {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(4 + self.revisions.len() * LOCATION_BYTES);
+    /// Encodes the head into `out`, whose contents are replaced.
+    pub(crate) fn encode<'o>(&self, out: &'o mut Vec<u8>) -> &'o [u8] {
+        out.clear();
         out.extend_from_slice(&self.partition.to_be_bytes());
         for location in &self.revisions {
             out.extend_from_slice(&location.revision.to_be_bytes());
@@ -165,7 +166,7 @@ mod tests {
             partition: 7,
             revisions: vec![location(2), location(1)],
         };
-        let bytes = head.encode();
+        let bytes = head.encode(&mut Vec::new()).to_vec();
         assert_eq!(Head::decode(&bytes).unwrap(), head);
         assert_eq!(head.latest(), Some(&location(2)));
         assert!(Head::decode(&bytes[..bytes.len() - 1]).is_err());

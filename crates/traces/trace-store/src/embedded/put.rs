@@ -338,9 +338,10 @@ impl<'s, 'f> Put<'s, 'f> {
         for number in self.open.keys().copied().collect::<Vec<_>>() {
             self.close(number)?;
         }
+        let mut buffer = Vec::new();
         for (trace, head) in &self.heads {
             self.batch
-                .insert(&self.store.heads, *trace.bytes(), head.encode());
+                .insert(&self.store.heads, *trace.bytes(), head.encode(&mut buffer));
         }
         self.names
             .write_names(&mut self.batch, &self.store.names_keyspace);
