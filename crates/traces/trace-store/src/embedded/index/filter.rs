@@ -64,6 +64,8 @@ struct KeyBuilder {
     max: f64,
     /// The encoded values.
     listed: Vec<Vec<u8>>,
+    /// For encoding a value, which may be listed already: two frequent ones can share a slot of [`FilterBuilder::seen`].
+    buffer: Vec<u8>,
 }
 
 impl Default for FilterBuilder {
@@ -144,6 +146,7 @@ impl FilterBuilder {
             min: f64::INFINITY,
             max: f64::NEG_INFINITY,
             listed: Vec::new(),
+            buffer: Vec::new(),
         };
         new.add(value, &mut self.values);
         if has_room {
@@ -221,7 +224,8 @@ impl KeyBuilder {
     }
 
     fn list(&mut self, value: &Value<'_>) {
-        let mut out = Encoder::default();
+        let mut out = Encoder(std::mem::take(&mut self.buffer));
+        out.0.clear();
         match value {
             Value::String(text) if text.len() > LISTED_BYTES_MAX => return self.unlist(),
             Value::String(text) => {
@@ -239,8 +243,9 @@ impl KeyBuilder {
             }
             _ => return,
         }
-        if !self.listed.contains(&out.0) {
-            self.listed.push(out.0);
+        match self.listed.contains(&out.0) {
+            true => self.buffer = out.0,
+            false => self.listed.push(out.0),
         }
         if self.listed.len() > LISTED_MAX {
             self.unlist();
