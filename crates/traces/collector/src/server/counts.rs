@@ -179,7 +179,7 @@ fn work_of_one_node() {
             1.0,
         ),
         // More than half of these are the names and lists that a `Summary` owns.
-        ("allocations per span", counts.allocations / load.spans, 3.6),
+        ("allocations per span", counts.allocations / load.spans, 3.0),
         (
             "comparisons of empty strings per span",
             counts.empty_comparisons / load.spans,
@@ -205,7 +205,7 @@ fn work_of_a_sealer_that_is_behind() {
     };
     assert_at_most(&[
         ("parses per span", counts.parsed_spans / load.spans, 1.0),
-        ("allocations per span", counts.allocations / load.spans, 3.6),
+        ("allocations per span", counts.allocations / load.spans, 3.0),
         (
             "copied bytes per received byte",
             counts.copied_bytes / load.bytes,
@@ -225,7 +225,7 @@ fn work_of_three_nodes_with_two_copies() {
     );
     assert_at_most(&[
         ("parses per span", counts.parsed_spans / load.spans, 3.0),
-        ("allocations per span", counts.allocations / load.spans, 8.0),
+        ("allocations per span", counts.allocations / load.spans, 7.0),
         (
             "copied bytes per received byte",
             counts.copied_bytes / load.bytes,
