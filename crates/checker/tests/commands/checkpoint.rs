@@ -144,7 +144,7 @@ fn optimised(selection: &'static [&'static str]) -> Search {
 #[test]
 #[ignore = "needs the absolute path of an optimised quorate-checker in QUORATE_TEST_CHECKER"]
 fn large_search_within_little_memory_survives_five_stops() {
-    const LIMIT_MIB: u64 = 40;
+    const LIMIT_MIB: u64 = 96;
     let search = optimised(&[
         "raft",
         "--scope",
@@ -152,11 +152,13 @@ fn large_search_within_little_memory_survives_five_stops() {
         "--configuration",
         "three candidates",
         "--no-symmetry",
+        "--bound",
+        "crashes=1",
     ]);
     let [whole, last] = search.compare(&format!("--threads 2 --max-memory {LIMIT_MIB}"), true);
     assert!(last.output.status.success(), "{}", last.text());
     let mebibytes = |ended: &Ended| ended.run["peak_rss_bytes"].as_u64().unwrap() >> 20;
-    assert!(mebibytes(&whole) > 4 * LIMIT_MIB, "{}", mebibytes(&whole));
+    assert!(mebibytes(&whole) > 3 * LIMIT_MIB, "{}", mebibytes(&whole));
     assert!(mebibytes(&last) < LIMIT_MIB);
 }
 

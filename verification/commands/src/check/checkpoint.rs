@@ -29,6 +29,8 @@ impl CheckpointArgs {
         let Some(directory) = &self.checkpoint else {
             return;
         };
+        // With huge pages, memory that the search has freed would stay resident, and use up a small limit.
+        quorate_process::memory::disable_huge_pages();
         let mut checkpoint = Checkpoint::new(directory);
         checkpoint.label = format!("scope {}", scope.text());
         if let Some(seconds) = self.checkpoint_interval {
