@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -243,8 +244,9 @@ func TestAFullStoreRecoversByCompaction(t *testing.T) {
 	Must(client.Compact(ctx, Must(client.Put(ctx, "compact_rev_key", "31")).Header.Revision))
 	Must(client.Defragment(ctx, url))
 	Must(client.Put(ctx, "key", ""))
-	if size := Must(client.Status(ctx, url)).DbSize; size > 10_000_000 {
-		t.Errorf("the files still have %d bytes", size)
+	usage := Run(t, "du", "-sm", filepath.Join(c.Members[0].Dir, "store/keyspaces"))
+	if Must(client.Status(ctx, url)).DbSize > 10<<20 || Must(strconv.Atoi(strings.Fields(usage)[0])) > 10 {
+		t.Errorf("the files are still large: %s", usage)
 	}
 }
 

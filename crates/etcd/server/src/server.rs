@@ -231,8 +231,13 @@ impl Server {
     }
 
     pub(crate) async fn defragment(&self) -> Reply<()> {
-        let result = self.replica.read_local(Reader::defragment).await;
-        result.map_err(unavailable)?.map_err(status_of)
+        // The tree keeps whatever the latest reader can see. A command without an effect replaces that reader.
+        for step in [Reader::defragment, Reader::flush] {
+            self.apply(Kind::Sweep(Sweep::default())).await?;
+            let result = self.replica.read_local(step).await;
+            result.map_err(unavailable)?.map_err(status_of)?;
+        }
+        Ok(())
     }
 
     /// Deletes the history before `revision`, which has been compacted. Other commands run between the slices.

@@ -96,10 +96,15 @@ impl Reader {
         self.tree.keyspace.disk_space()
     }
 
+    /// Writes the memtable to a file. Only then does the tree delete the files that no reader needs.
+    pub(crate) fn flush(&self) -> Result<()> {
+        (self.tree.keyspace.rotate_memtable_and_wait()).map_err(failed)
+    }
+
     /// Rewrites the tree without its deleted entries. Batches and reads continue meanwhile.
     pub(crate) fn defragment(&self) -> Result<()> {
         let keyspace = &self.tree.keyspace;
-        keyspace.rotate_memtable_and_wait().map_err(failed)?;
+        self.flush()?;
         // The first pass finds the dead values, and the second one rewrites their files.
         keyspace.major_compact().map_err(failed)?;
         keyspace.major_compact().map_err(failed)
