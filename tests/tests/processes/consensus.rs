@@ -92,7 +92,8 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
         &cluster,
         restore,
         2,
-        "member 1 uses the consensus protocol zab, but this member is configured for raft",
+        // It names the member that has answered first.
+        "uses the consensus protocol zab, but this member is configured for raft",
     );
     switch(&cluster, 3, "zab");
     done(&cluster, &cluster, restore);
