@@ -1,9 +1,11 @@
 //! `quorate node`: one member of a cluster, with all its services.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate::NodeId;
+use quorate::{Node, NodeId};
 use quorate_server::{Config, Server, Start};
 use quorate_tool_support::{Failure, Outcome, Runtime, write};
 
@@ -88,8 +90,23 @@ impl NodeArgs {
         Runtime::with_threads(config.threads())?.block_on(async {
             let mut server = Server::open_with(config, start).await?;
             server.on_event(|event| eprintln!("quorate: {event}"));
-            server.run().await
+            let node = server.node().clone();
+            tokio::select! {
+                ended = server.run() => ended,
+                never = release_memory_while_short(node) => match never {},
+            }
         })?;
         Ok(Outcome::Holds)
+    }
+}
+
+/// Freed memory counts towards the limit at which writes are refused, until the allocator returns it. The allocator does so
+/// when it allocates, which a member that refuses writes hardly does.
+async fn release_memory_while_short(node: Node) -> Infallible {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if node.check_memory().is_err() {
+            quorate_allocator::release_all_freed_memory();
+        }
     }
 }

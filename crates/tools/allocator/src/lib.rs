@@ -14,6 +14,8 @@ const ARENA_PURGE_MULT: c_int = 24;
 
 const KEEP_MS: c_long = 1_000;
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
+/// How many threads for blocking work one call of [`release_all_freed_memory`] reaches.
+const BLOCKING_THREADS: usize = 4;
 
 #[allow(unsafe_code)]
 unsafe extern "C" {
@@ -44,17 +46,32 @@ pub fn keep_freed_memory() {
 /// mimalloc has no thread of its own. Memory stays with the thread that allocated it until that thread allocates again,
 /// so an idle process would not shrink.
 pub async fn release_unused_memory() {
-    let workers = tokio::runtime::Handle::current().metrics().num_workers();
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
-        for _ in 0..workers {
-            tokio::spawn(async {
-                mi_collect(false);
-                // Occupies this worker for a moment, so that the other tasks go to other workers.
-                std::thread::sleep(Duration::from_millis(1));
-            });
-        }
+        collect_on_workers(false);
     }
+}
+
+/// Makes the threads of the current runtime return all that they have freed, also between blocks that are still in use.
+/// This visits every page of their heaps.
+pub fn release_all_freed_memory() {
+    collect_on_workers(true);
+    // Snapshots are allocated on the threads for blocking work, which take their turns in order.
+    for _ in 0..BLOCKING_THREADS {
+        tokio::task::spawn_blocking(|| collect(true));
+    }
+}
+
+fn collect_on_workers(force: bool) {
+    for _ in 0..tokio::runtime::Handle::current().metrics().num_workers() {
+        tokio::spawn(async move { collect(force) });
+    }
+}
+
+fn collect(force: bool) {
+    mi_collect(force);
+    // Occupies this thread for a moment, so that the other tasks go to other threads.
+    std::thread::sleep(Duration::from_millis(1));
 }
 
 #[cfg(test)]
