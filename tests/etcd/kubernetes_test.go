@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -78,7 +79,8 @@ func (a *apiserver) startControllers() *Process {
 		a.url, a.certificates.CA)
 	return NewProcess(a.t, Tool("kubernetes/bin/kube-controller-manager"), "--kubeconfig="+writeFile(a.t, config),
 		"--bind-address="+Host, "--secure-port=0", "--leader-elect=false",
-		"--controllers=deployment,replicaset,garbagecollector,serviceaccount").Start()
+		// The API server deletes a pod with two writes. If a member is killed between them, only podgc removes the pod.
+		"--controllers=deployment,replicaset,garbagecollector,serviceaccount,podgc").Start()
 }
 
 func (a *apiserver) open(ctx context.Context, method, path, body string) (*http.Response, error) {
@@ -122,8 +124,14 @@ func (a *apiserver) list(path string) []any {
 
 func (a *apiserver) awaitPods(count int) {
 	Eventually(a.t, "waiting for pods", func(context.Context) error {
-		if found := len(a.list(pods)); found != count {
-			return fmt.Errorf("there are %d instead of %d", found, count)
+		found, terminating := a.list(pods), 0
+		for _, pod := range found {
+			if pod.(map[string]any)["metadata"].(map[string]any)["deletionTimestamp"] != nil {
+				terminating++
+			}
+		}
+		if len(found) != count || terminating > 0 {
+			return fmt.Errorf("there are %d instead of %d, and %d are terminating", len(found), count, terminating)
 		}
 		return nil
 	})
@@ -138,8 +146,20 @@ func TestKubernetesRunsADeploymentWhileTheLeaderIsKilled(t *testing.T) {
 	api.awaitPods(10)
 
 	for _, replicas := range []int{50, 20} {
-		api.do("PATCH", deployments+"/web", fmt.Sprintf(`{"spec": {"replicas": %d}}`, replicas))
 		leader := store.Leader()
+		// The first change of a pod shows that the controllers are at work.
+		changes := store.Client().Watch(t.Context(), "/registry/pods/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+		next := func() {
+			select {
+			case response := <-changes:
+				Must(0, response.Err())
+			case <-time.After(Patience):
+				t.Fatalf("no pod has changed")
+			}
+		}
+		next()
+		api.do("PATCH", deployments+"/web", fmt.Sprintf(`{"spec": {"replicas": %d}}`, replicas))
+		next()
 		leader.Signal(syscall.SIGKILL)
 		api.awaitPods(replicas)
 		leader.Start()

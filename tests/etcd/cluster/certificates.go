@@ -35,7 +35,8 @@ func NewCertificates(t T) *Certificates {
 	}
 	leaf := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "test"}, NotBefore: from, NotAfter: until,
-		IPAddresses: []net.IP{net.ParseIP(Host)}, KeyUsage: x509.KeyUsageDigitalSignature,
+		// etcd also checks the address that a peer connects from.
+		IPAddresses: []net.IP{net.ParseIP(Host), net.IPv4(127, 0, 0, 1)}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	c := &Certificates{
