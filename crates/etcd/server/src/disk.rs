@@ -1,5 +1,6 @@
 //! The [`Store`] that the library replicates: it applies batches with the core's [`Writer`], and exports and imports images.
 
+mod lookups;
 mod tree;
 
 pub use tree::Reader;

@@ -1,15 +1,18 @@
 //! The core's table in fjall, an LSM tree. All data is in one keyspace, so a crash leaves a prefix of the batches.
 
+use super::lookups::Lookups;
 use bytes::Bytes;
 use fjall::config::CompressionPolicy;
 use fjall::{
     AbstractTree, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode,
     Readable, Slice, Snapshot,
 };
+use parking_lot::Mutex;
 use quorate_etcd_core::{Error, Result, Table, TableMut, Visitor};
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::path::Path;
+use std::sync::Arc;
 
 const MEMTABLE_BYTES: u64 = 8 << 20;
 const CACHE_BYTES: u64 = 32 << 20;
@@ -31,6 +34,8 @@ fn failed(error: fjall::Error) -> Error {
 pub(super) struct Tree {
     database: Database,
     keyspace: Keyspace,
+    /// Only for the one open [`Transaction`], as readers see older states.
+    lookups: Arc<Mutex<Lookups>>,
 }
 
 impl Tree {
@@ -38,7 +43,8 @@ impl Tree {
         let database = Database::builder(dir)
             .cache_size(CACHE_BYTES)
             .max_journaling_size(JOURNAL_BYTES)
-            .worker_threads(2);
+            // The first worker only flushes. It spins while a request for compaction finds no other worker idle.
+            .worker_threads(3);
         let database = database.open().map_err(failed)?;
         let options = || {
             let separation = KvSeparationOptions::default()
@@ -49,7 +55,11 @@ impl Tree {
                 .with_kv_separation(Some(separation))
         };
         let keyspace = database.keyspace("table", options).map_err(failed)?;
-        Ok(Tree { database, keyspace })
+        Ok(Tree {
+            database,
+            keyspace,
+            lookups: Arc::default(),
+        })
     }
 
     pub(super) fn reader(&self) -> Reader {
@@ -142,14 +152,19 @@ pub(crate) struct Transaction {
 impl Transaction {
     /// Writes the changes atomically, so that they survive the process, but not a power failure.
     pub(super) fn commit(&mut self) -> Result<()> {
-        let Tree { database, keyspace } = &self.base.tree;
+        let Tree {
+            database,
+            keyspace,
+            lookups,
+        } = &self.base.tree;
         // fjall would ask its workers for a new memtable after every further write, and can deadlock when their queue is
         // full. So the memtable is replaced here, long before fjall's own limit.
         if keyspace.tree.active_memtable().size() > MEMTABLE_BYTES {
             keyspace.rotate_memtable().map_err(failed)?;
         }
-        let mut batch = database.batch();
+        let (mut batch, mut lookups) = (database.batch(), lookups.lock());
         for (key, value) in std::mem::take(&mut self.changes) {
+            lookups.change(&key, value.as_deref());
             match value {
                 Some(value) => batch.insert(keyspace, key, value),
                 None => batch.remove(keyspace, key),
@@ -163,7 +178,7 @@ impl Table for Transaction {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         match self.changes.get(key) {
             Some(changed) => Ok(changed.clone().map(Bytes::from_owner)),
-            None => self.base.get(key),
+            None => (self.base.tree.lookups.lock()).get(key, || self.base.get(key)),
         }
     }
 
