@@ -151,8 +151,10 @@ func TestKubernetesRunsADeploymentWhileTheLeaderIsKilled(t *testing.T) {
 		changes := store.Client().Watch(t.Context(), "/registry/pods/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 		next := func() {
 			select {
-			case response := <-changes:
-				Must(0, response.Err())
+			case response, isOpen := <-changes:
+				if !isOpen || response.Err() != nil {
+					t.Fatalf("the watch of the pods has ended: %v", response.Err())
+				}
 			case <-time.After(Patience):
 				t.Fatalf("no pod has changed")
 			}
