@@ -67,7 +67,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: quorate-collector}
       containers:
         - name: collector
-          image: quorate:0.4.0
+          image: quorate:0.5.0
           args:
             - collector
             - --data=/var/lib/quorate/data
