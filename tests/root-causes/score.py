@@ -1,14 +1,15 @@
 #!/usr/bin/env python3
 """Scores the root cause analysis on labelled recordings, and fails if a score is worse than the recorded one.
 
-The recordings are not part of this repository; docs/collector/root-causes.md describes them. If they are absent,
-the script says so and succeeds.
+The recordings are not part of this repository; docs/collector/root-causes.md describes them. --data or
+QUORATE_ROOT_CAUSE_RECORDINGS names their folder. Without either, the script reports a skip and succeeds.
 """
 
 import argparse
 import csv
 import gzip
 import json
+import os
 import re
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
+DATA_VARIABLE = "QUORATE_ROOT_CAUSE_RECORDINGS"
 # Every third fault of labels.tsv was not looked at while the rules were designed.
 HELD_OUT_EVERY = 3
 
@@ -98,13 +100,15 @@ def score_faults(quorate: Path, data: Path, folder: Path, verbose: bool) -> Coun
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("quorate", type=Path, help="the program")
-    parser.add_argument("--data", type=Path, default=HERE.parents[2] / "shared/root-causes", help="the recordings")
+    parser.add_argument("--data", type=Path, default=os.environ.get(DATA_VARIABLE) or None, help="the recordings")
     parser.add_argument("--verbose", action="store_true", help="print the result for each fault")
     arguments = parser.parse_args()
     quorate, data = arguments.quorate.resolve(), arguments.data
+    if data is None:
+        skip = HERE.parent / "skip/skip"
+        return subprocess.call([skip, "--data", "the root causes of labelled recordings", DATA_VARIABLE])
     if not (data / "labels.tsv").exists():
-        print(f"SKIPPED: the labelled recordings are not in {data}")
-        return 0
+        parser.error(f"{data} has no labels.tsv")
     with tempfile.TemporaryDirectory() as folder:
         results = score_faults(quorate, data, Path(folder), arguments.verbose)
     results["demo: first cause"] = score_demo(quorate, data / "demo")

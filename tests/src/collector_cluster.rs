@@ -100,7 +100,7 @@ impl CollectorCluster {
     }
 
     /// Cuts a node off from the other nodes, but not from clients, or ends that. Without namespaces its process is
-    /// paused instead.
+    /// paused instead, which the test must have reported through [`Namespaces::create`].
     pub fn partition(&self, node: usize, is_cut: bool) {
         let Some(network) = &self.network else {
             return self.nodes[node].signal(if is_cut { Signal::STOP } else { Signal::CONT });

@@ -2,28 +2,56 @@
 
 use crate::cluster::Cluster;
 use crate::process::Process;
+use crate::wait::DEADLINE;
 use quorate_kv::ClientError;
+use quorate_skip::skip;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// The file that takes all free space.
 const FILLER: &str = "of others";
 
-/// Delays every sync of member `id` until the returned process is dropped; `None` without `strace`.
-pub fn slow_down(cluster: &Cluster, id: u32, delay: Duration) -> Option<Process> {
-    Command::new("strace").arg("--version").output().ok()?;
+/// Like [`delay_syncs`], for member `id`, which must be running.
+pub fn slow_down(cluster: &Cluster, id: u32, delay: Duration, skipped: &str) -> Option<Process> {
+    let pid = cluster.pid(id).expect("the member is running");
+    delay_syncs(pid, cluster.dir(), delay, skipped)
+}
+
+/// Delays every sync of process `pid` until the result is dropped. Returns once `strace`, whose log is in `dir`, has
+/// attached. If `strace` is missing or may not attach, reports with [`skip`] that the test omits `skipped`.
+pub fn delay_syncs(pid: u32, dir: &Path, delay: Duration, skipped: &str) -> Option<Process> {
+    if Command::new("strace").arg("--version").output().is_err() {
+        skip(skipped, "strace is not installed");
+        return None;
+    }
     let inject = format!("--inject=fdatasync:delay_enter={}", delay.as_micros());
     let mut strace = Command::new("strace");
     strace.args(["--follow-forks", "--trace=fdatasync", &inject]);
-    strace.arg(format!("--attach={}", cluster.pid(id)?));
-    Some(Process::start(
-        &mut strace,
-        &cluster.dir().join("strace.log"),
-    ))
+    strace.arg(format!("--attach={pid}"));
+    let log = dir.join("strace.log");
+    let strace = Process::start(&mut strace, &log);
+    let began = Instant::now();
+    while !is_traced(pid) {
+        if !strace.runs() {
+            let log = fs::read_to_string(&log).unwrap_or_default();
+            let why = log.lines().last().unwrap_or_default();
+            skip(skipped, format!("strace cannot attach: {why}"));
+            return None;
+        }
+        assert!(began.elapsed() < DEADLINE, "strace does not attach");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Some(strace)
+}
+
+fn is_traced(pid: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"));
+    let status = status.expect("the process exists");
+    !status.contains("TracerPid:\t0")
 }
 
 /// A small disk of its own for each member, unmounted when this is dropped.
@@ -33,8 +61,19 @@ pub struct SmallDisks {
 }
 
 impl SmallDisks {
-    /// Mounts them and puts the members' data there, or says why that is not possible here.
-    pub fn mount(cluster: &Cluster, mib: u32) -> Result<Self, String> {
+    /// Mounts them and puts the members' data there. If that is not possible here, reports with [`skip`] that the test
+    /// omits `skipped`.
+    pub fn mount(cluster: &Cluster, mib: u32, skipped: &str) -> Option<Self> {
+        match SmallDisks::try_mount(cluster, mib) {
+            Ok(disks) => Some(disks),
+            Err(why) => {
+                skip(skipped, format!("no disk can be mounted: {why}"));
+                None
+            }
+        }
+    }
+
+    fn try_mount(cluster: &Cluster, mib: u32) -> Result<Self, String> {
         let mut disks = SmallDisks {
             mounted: Vec::new(),
             dir: TempDir::with_prefix("quorate-test-disks-").expect("a temporary directory"),

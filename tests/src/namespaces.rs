@@ -10,6 +10,7 @@
 //!                    └── namespace 3: member 3
 //! ```
 
+use quorate_skip::skip;
 use rand::Rng;
 use std::fs::File;
 use std::io;
@@ -50,21 +51,26 @@ fn lock_interfaces(lock: fn(&File) -> io::Result<()>) -> io::Result<File> {
 }
 
 impl Namespaces {
-    /// Creates three.
-    ///
-    /// # Errors
-    ///
-    /// Why it is not possible here.
-    pub fn create() -> Result<Self, String> {
-        Namespaces::create_many(3)
+    /// Creates three. If that is not possible here, reports with [`skip`] that the test omits `skipped`.
+    pub fn create(skipped: &str) -> Option<Self> {
+        Namespaces::create_many(3, skipped)
     }
 
-    /// Creates `count`, for the members from 1.
-    ///
-    /// # Errors
-    ///
-    /// Why it is not possible here.
-    pub fn create_many(count: u32) -> Result<Self, String> {
+    /// Like [`Namespaces::create`], for the members from 1 to `count`.
+    pub fn create_many(count: u32, skipped: &str) -> Option<Self> {
+        match Namespaces::try_create(count) {
+            Ok(network) => Some(network),
+            Err(why) => {
+                skip(
+                    skipped,
+                    format!("no network namespace can be created: {why}"),
+                );
+                None
+            }
+        }
+    }
+
+    fn try_create(count: u32) -> Result<Self, String> {
         let number: u16 = rand::rng().random_range(0..0x4000);
         let network = Namespaces {
             tag: format!("q{number:04x}"),
@@ -136,22 +142,23 @@ impl Namespaces {
         must(ip(&format!("-n {space} route {verb} blackhole {address}")));
     }
 
-    /// Makes the link to member `id` slow and lossy, or good again. What does it: the kernel's emulator
-    /// of networks where there is one, otherwise a bucket so small that it overflows.
-    pub fn spoil(&self, id: u32, bad: bool) -> &'static str {
+    /// Makes the link to member `id` delay, lose and duplicate packets, or ends that. A kernel without netem gets a
+    /// token bucket so small that it overflows, which is reported as a skip.
+    pub fn spoil(&self, id: u32, bad: bool) {
         let link = self.link(id);
         if !bad {
-            must(tc(&format!("qdisc del dev {link} root")));
-            return "";
+            return must(tc(&format!("qdisc del dev {link} root")));
         }
         let emulator =
             format!("qdisc add dev {link} root netem delay 20ms 10ms loss 5% duplicate 2%");
-        if tc(&emulator).is_ok() {
-            return "netem";
+        if let Err(why) = tc(&emulator) {
+            skip(
+                "reordered and duplicated packets (a short queue drops packets instead)",
+                format!("netem is not available: {why}"),
+            );
+            let bucket = format!("qdisc add dev {link} root tbf rate 300kbit burst 2kb limit 3kb");
+            must(tc(&bucket));
         }
-        let bucket = format!("qdisc add dev {link} root tbf rate 300kbit burst 2kb limit 3kb");
-        must(tc(&bucket));
-        "tbf"
     }
 
     /// Limits the rate of the link to member `id`, with a queue of one second; `None` removes the limit.

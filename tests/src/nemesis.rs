@@ -4,6 +4,7 @@
 
 use crate::cluster::{Cluster, Setup};
 use crate::namespaces::Namespaces;
+use quorate_skip::skip;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rustix::process::Signal;
@@ -18,7 +19,7 @@ pub enum Fault {
     Kill,
     /// SIGSTOP.
     Pause,
-    /// The member reaches clients but no other member. A pause where network namespaces are not available.
+    /// The member reaches clients but no other member. Without network namespaces it is a pause, which is reported as a skip.
     Partition,
     /// All clocks of the member jump an hour ahead, the monotonic one too: a leader then expires every lease early.
     ClockJump,
@@ -43,12 +44,17 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A clock whose offset is in `file`; `None` if libfaketime is not installed.
+    /// A clock whose offset is in `file`. If libfaketime is not installed, reports a skip and returns `None`.
     pub fn new(file: &Path) -> Option<Self> {
-        let folders = fs::read_dir("/usr/lib").ok()?.flatten();
+        Clock::new_or_skip(file, "clock jumps")
+    }
+
+    /// Like [`Clock::new`], for a test that injects another fault instead, which `skipped` must name.
+    pub fn new_or_skip(file: &Path, skipped: &str) -> Option<Self> {
+        let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
         let Some(library) = libraries.find(|library| library.exists()) else {
-            eprintln!("SKIPPED: clock jumps, as libfaketime is not installed");
+            skip(skipped, "libfaketime is not installed");
             return None;
         };
         let mut clock = Clock {
@@ -93,7 +99,8 @@ impl Clock {
 pub struct Nemesis {
     /// The members.
     pub cluster: Cluster,
-    clocks: Vec<Option<Clock>>,
+    /// Empty without libfaketime.
+    clocks: Vec<Clock>,
     injected: usize,
 }
 
@@ -105,20 +112,18 @@ impl Nemesis {
 
     /// Starts the members with `setup`.
     pub fn start_with(setup: Setup) -> Self {
-        let mut cluster = match Namespaces::create() {
-            Ok(network) => Cluster::create_in(setup, network),
-            Err(why) => {
-                eprintln!("SKIPPED: partitions, as namespaces are not possible here: {why}");
-                Cluster::create(setup)
-            }
+        let mut cluster = match Namespaces::create("partitions (members are paused instead)") {
+            Some(network) => Cluster::create_in(setup, network),
+            None => Cluster::create(setup),
         };
-        let mut clocks = Vec::new();
+        let clock = |id: u32| Clock::new(&cluster.dir().join(format!("clock{id}")));
+        let clocks: Vec<Clock> = cluster.ids().into_iter().map_while(clock).collect();
         for id in cluster.ids() {
-            let clock = Clock::new(&cluster.dir().join(format!("clock{id}")));
-            for (name, value) in clock.iter().flat_map(|clock| clock.variables(true)) {
-                cluster.set_variable(id, name, value);
+            if let Some(clock) = clocks.get(id as usize - 1) {
+                for (name, value) in clock.variables(true) {
+                    cluster.set_variable(id, name, value);
+                }
             }
-            clocks.push(clock);
             cluster.start_member(id);
         }
         Nemesis {
@@ -174,7 +179,7 @@ impl Nemesis {
                 .cluster
                 .signal(id, if active { Signal::STOP } else { Signal::CONT }),
             (Fault::ClockJump, _) => {
-                if let Some(clock) = &mut self.clocks[id as usize - 1] {
+                if let Some(clock) = self.clocks.get_mut(id as usize - 1) {
                     clock.jump(active.into());
                 }
             }

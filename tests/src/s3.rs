@@ -1,6 +1,7 @@
 //! A real S3 server on loopback: SeaweedFS, which must be on the `PATH` as `weed`.
 
 use crate::process::{Process, free_addresses};
+use quorate_skip::skip;
 use serde_json::json;
 use std::fs;
 use std::process::Command;
@@ -35,7 +36,7 @@ impl S3 {
     /// Starts a server, which may also take writes without a signature. `None` if SeaweedFS is not installed.
     pub async fn start(takes_unsigned: bool) -> Option<Self> {
         if Command::new("weed").arg("version").output().is_err() {
-            eprintln!("SKIPPED: S3, as `weed` of SeaweedFS is not on the PATH");
+            skip("S3", "`weed` of SeaweedFS is not on the PATH");
             return None;
         }
         let dir = TempDir::new().expect("a temporary directory");

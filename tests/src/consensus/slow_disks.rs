@@ -1,13 +1,13 @@
-//! Members whose syncs take longer than the election timeout. `strace` delays the syncs; without it the tests are skipped.
+//! Members whose syncs take longer than the election timeout. `strace` delays the syncs; without it the tests report a skip.
 
 use super::Workload;
 use crate::cluster::{Cluster, Setup};
 use crate::disks::slow_down;
-use crate::process::Process;
-use crate::wait::{DEADLINE, until};
+use crate::wait::DEADLINE;
 use quorate_kv::ClientOptions;
-use std::fs;
 use std::time::Duration;
+
+const SKIPPED: &str = "slow disks (syncs are not delayed)";
 
 /// The leader steps down, although it still sends heartbeats.
 pub async fn a_leader_with_the_only_slow_disk_is_replaced(setup: Setup) {
@@ -15,7 +15,7 @@ pub async fn a_leader_with_the_only_slow_disk_is_replaced(setup: Setup) {
     let workload = Workload::start(&cluster);
     workload.more(100).await;
     let leader = cluster.leader().await;
-    if let Some(_slow) = delay_syncs(&cluster, leader.id, Duration::from_secs(3)).await {
+    if let Some(_slow) = slow_down(&cluster, leader.id, Duration::from_secs(3), SKIPPED) {
         cluster.leader_after(leader.term).await;
         workload.more(100).await;
     }
@@ -37,30 +37,11 @@ pub async fn disks_slower_than_the_election_timeout_still_elect_and_serve(setup:
     let delay = Duration::from_millis(u64::from(setup.election_ticks[1]) * 10 + 200);
     let mut slow = Vec::new();
     for id in cluster.others(leader) {
-        slow.extend(delay_syncs(&cluster, id, delay).await);
+        slow.extend(slow_down(&cluster, id, delay, SKIPPED));
     }
     cluster.kill(leader);
     client.put("after", "slow").await.unwrap();
     assert_eq!(client.get("before").await.unwrap().unwrap().value, "fast");
     drop(slow);
     cluster.finish().await;
-}
-
-/// Delays the syncs of member `id` until the result is dropped. Returns once the delay is in effect.
-async fn delay_syncs(cluster: &Cluster, id: u32, delay: Duration) -> Option<Process> {
-    let status = format!("/proc/{}/status", cluster.pid(id).unwrap());
-    let is_traced = || {
-        !fs::read_to_string(&status)
-            .unwrap()
-            .contains("TracerPid:\t0")
-    };
-    let strace = slow_down(cluster, id, delay);
-    if let Some(strace) = &strace {
-        until("strace attaches or exits", || is_traced() || !strace.runs()).await;
-    }
-    let strace = strace.filter(Process::runs);
-    if strace.is_none() {
-        eprintln!("SKIPPED: slow disks, as strace is missing or may not attach here");
-    }
-    strace
 }

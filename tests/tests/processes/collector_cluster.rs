@@ -18,6 +18,7 @@ use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
 use quorate_tests::spans::{TraceNumber, attribute, hex, request, span};
 use quorate_tests::wait::{eventually, until};
+use rustix::process::Signal;
 use serde_json::Value;
 
 /// Enough traces that every node owns some.
@@ -209,9 +210,9 @@ async fn an_idle_cluster_replaces_a_node_that_falls_silent() {
     let cluster = CollectorCluster::start(3, 2).await;
     // The probes slow down after ten seconds.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
-    cluster.partition(2, true);
+    cluster.nodes[2].signal(Signal::STOP);
     cluster.send(0, &spans(TRACES, 1)).await;
-    cluster.partition(2, false);
+    cluster.nodes[2].signal(Signal::CONT);
     cluster.settled().await;
     all_have(&cluster, TRACES, 1, 1).await;
 }

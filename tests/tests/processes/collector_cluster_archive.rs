@@ -30,7 +30,7 @@ impl Site {
             .args(["-c", "import duckdb, s3fs"])
             .output();
         if !python.is_ok_and(|it| it.status.success()) {
-            println!("SKIPPED: S3, as python3 lacks duckdb or s3fs");
+            quorate_skip::skip("S3", "python3 lacks duckdb or s3fs");
             return None;
         }
         let archive = format!("[archive]\nurl = \"s3://{BUCKET}/shop\"\nfile_age = {file_age:?}\n");

@@ -62,12 +62,9 @@ fn recording_cluster() -> Cluster {
         event_log: true,
         ..Setup::default()
     };
-    let mut cluster = match Namespaces::create() {
-        Ok(network) => Cluster::create_in(setup, network),
-        Err(why) => {
-            eprintln!("SKIPPED: faults of the network, as namespaces are not possible here: {why}");
-            Cluster::create(setup)
-        }
+    let mut cluster = match Namespaces::create("partitions and lossy links") {
+        Some(network) => Cluster::create_in(setup, network),
+        None => Cluster::create(setup),
     };
     for id in cluster.ids() {
         cluster.start_member(id);
@@ -118,7 +115,7 @@ async fn network_faults(cluster: &Cluster, writer: &Writer) {
     writer.more(40).await;
     network.deafen(follower, next.id, false);
 
-    println!("the link is spoiled by {}", network.spoil(follower, true));
+    network.spoil(follower, true);
     writer.more(40).await;
     network.spoil(follower, false);
     writer.more(20).await;
@@ -151,7 +148,7 @@ async fn what_members_record_under_faults_conforms_to_the_specification() {
     }
     let specification = &report["specification"];
     if let Some(why) = specification["skipped"].as_str() {
-        eprintln!("SKIPPED: the specification: {why}");
+        quorate_skip::skip("the check against the specification", why);
         assert_eq!(checked.status.code(), Some(1), "undecided is not well");
     } else {
         let checked_steps = &specification["checked"];

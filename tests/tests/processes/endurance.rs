@@ -1,7 +1,7 @@
 //! Faults at random under load, for as long as one wants.
 //!
 //! `QUORATE_TEST_SCALE=60 cargo test --test processes -- --ignored --nocapture endurance` takes an hour. All faults together need
-//! root, `ip`, `strace` and libfaketime; a member is stopped in place of one that is not possible.
+//! root, `ip`, `strace` and libfaketime; a member is stopped in place of one that is not possible, which is reported as a skip.
 //! `QUORATE_TEST_CONSENSUS=zab` chooses another protocol than Raft, without leases and membership changes.
 
 use quorate_kv::{Client, ClientOptions, Step, TRANSACTION_PARTS_MAX, Transaction};
@@ -92,8 +92,9 @@ struct Hardware {
 
 impl Hardware {
     fn install(cluster: &mut Cluster) -> Self {
-        let clocks = cluster.ids().into_iter().filter_map(|id| {
-            let clock = Clock::new(&cluster.dir().join(format!("clock{id}")))?;
+        let clocks = cluster.ids().into_iter().map_while(|id| {
+            let file = cluster.dir().join(format!("clock{id}"));
+            let clock = Clock::new_or_skip(&file, "clock jumps (members are paused instead)")?;
             for (name, value) in clock.variables(false) {
                 cluster.set_variable(id, name, value);
             }
@@ -101,7 +102,7 @@ impl Hardware {
         });
         Hardware {
             clocks: clocks.collect(),
-            disks: SmallDisks::mount(cluster, 768).ok(),
+            disks: SmallDisks::mount(cluster, 768, "full disks (members are paused instead)"),
         }
     }
 
@@ -207,6 +208,7 @@ async fn misfortune(
                 cluster,
                 id,
                 Duration::from_millis(dice.random_range(20..1_500)),
+                "a slow disk (the member is paused instead)",
             ) =>
         {
             while_it_lasts.await;
@@ -305,14 +307,15 @@ async fn delete_all(client: &Client, items: Items) {
 #[ignore = "takes QUORATE_TEST_SCALE minutes"]
 async fn endurance() {
     let mut dice = StdRng::seed_from_u64(chance::seed());
-    let mut cluster = match Namespaces::create() {
-        Ok(network) => Cluster::create_in(Setup::default(), network),
-        Err(why) => {
-            println!("members are stopped, not cut off, for want of a network of their own: {why}");
-            Cluster::create(Setup::default())
-        }
+    let skipped = "broken, lossy and slow links (members are paused instead)";
+    let mut cluster = match Namespaces::create(skipped) {
+        Some(network) => Cluster::create_in(Setup::default(), network),
+        None => Cluster::create(Setup::default()),
     };
     let mut hardware = Hardware::install(&mut cluster);
+    if !Path::new("/proc/self/status").exists() {
+        quorate_skip::skip("the limit on memory", "there is no /proc");
+    }
     for id in cluster.ids() {
         // Leaders with a lease and without one take turns.
         let config = fs::read_to_string(cluster.config(id)).unwrap();

@@ -100,9 +100,8 @@ async fn one_broken_link_makes_no_member_dead() {
 
 #[tokio::test]
 async fn a_collector_behind_a_broken_link_is_lost_only_once_it_is_killed() {
-    let network = match Namespaces::create() {
-        Ok(network) => network,
-        Err(why) => return println!("skipped, because no link can be broken: {why}"),
+    let Some(network) = Namespaces::create("a broken link between collectors") else {
+        return;
     };
     let keys = "copies = 2\nrepair_delay = \"1s\"\n";
     let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, keys, Some(network));

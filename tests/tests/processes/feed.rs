@@ -191,12 +191,9 @@ fn cut(network: &Namespaces, id: u32, others: &[u32], away: bool) {
 async fn a_recorded_feed_is_causal_while_members_are_killed_and_cut_off() {
     let (seed, scale) = (chance::seed(), chance::scale());
     let mut dice = StdRng::seed_from_u64(seed);
-    let mut cluster = match Namespaces::create() {
-        Ok(network) => Cluster::create_in(Setup::default(), network),
-        Err(why) => {
-            println!("members are stopped, not cut off, for want of a network of their own: {why}");
-            Cluster::create(Setup::default())
-        }
+    let mut cluster = match Namespaces::create("partitions (members are paused instead)") {
+        Some(network) => Cluster::create_in(Setup::default(), network),
+        None => Cluster::create(Setup::default()),
     };
     for id in cluster.ids() {
         cluster.start_member(id);

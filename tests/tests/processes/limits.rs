@@ -23,9 +23,8 @@ fn run(endpoints: &[String], words: &str) -> (i32, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
     let mut cluster = Cluster::create(Setup::default());
-    let disks = match SmallDisks::mount(&cluster, 96) {
-        Ok(disks) => disks,
-        Err(why) => return eprintln!("SKIPPED: disks cannot be mounted here: {why}"),
+    let Some(disks) = SmallDisks::mount(&cluster, 96, "full disks") else {
+        return;
     };
     for id in cluster.ids() {
         cluster.start_member(id);

@@ -52,6 +52,7 @@ mod sagas;
 mod sdks;
 mod security;
 mod signals;
+mod skips;
 mod slow_links;
 mod snapshots;
 mod status;

@@ -64,7 +64,8 @@ impl StatefulSet {
             .status()
             .is_ok_and(|status| status.success())
         {
-            println!("SKIPPED: the pods of {file}, as no mount namespace can be created");
+            let what = format!("the pods of {file}");
+            quorate_skip::skip(&what, "no mount namespace can be created");
             return None;
         }
         Some(set)

@@ -372,13 +372,10 @@ async fn members_listen_elsewhere_than_where_they_are_reached() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_text_in_a_network_is_warned_of_unless_it_is_meant() {
-    let mut cluster = match Namespaces::create() {
-        Ok(network) => Cluster::create_in(Setup::default(), network),
-        Err(why) => {
-            println!("nothing is tested for want of a network: {why}");
-            return;
-        }
+    let Some(network) = Namespaces::create("the warning about plain text") else {
+        return;
     };
+    let mut cluster = Cluster::create_in(Setup::default(), network);
     cluster.write_config(2, |config| format!("plain_text = true\n{config}"));
     for id in cluster.ids() {
         cluster.start_member(id);

@@ -51,7 +51,7 @@ mod tests {
     fn the_election_is_proved() {
         let solver = Solver::default();
         if let Err(SolverError::Missing(_)) = solver.version() {
-            return eprintln!("SKIPPED: the proof of the tutorial, as z3 is not installed");
+            return quorate_skip::skip("the proof of the tutorial", "z3 is not installed");
         }
         let proof = prove(&super::rules(), &solver).expect("the rules are valid");
         assert!(proof.passed(), "{proof:#?}");

@@ -66,7 +66,7 @@ fn election() -> Election {
 fn proved(rules: &Rules) -> Option<Proof> {
     let solver = Solver::default();
     if let Err(SolverError::Missing(_)) = solver.version() {
-        eprintln!("SKIPPED: the tests of proofs, as z3 is not installed");
+        quorate_skip::skip("the tests of proofs", "z3 is not installed");
         return None;
     }
     Some(prove(rules, &solver).expect("the rules are valid"))
@@ -183,6 +183,12 @@ fn a_guard_is_marked_as_unneeded_exactly_if_it_is() {
     assert!(with_marks(false, true).is_some_and(|proof| proof.passed()));
     let wrong = with_marks(true, true).expect("z3 is installed");
     assert_eq!(failures(&wrong), [(Claim::Invariant, "one vote")]);
+}
+
+#[cfg(not(unix))]
+#[test]
+fn tests_that_need_unix_are_skipped() {
+    quorate_skip::skip("faulty solvers", "they are shell scripts, which need Unix");
 }
 
 #[cfg(unix)]

@@ -38,7 +38,7 @@ fn text(output: &Output) -> String {
 fn has_z3() -> bool {
     let is_installed = Command::new("z3").arg("--version").output().is_ok();
     if !is_installed {
-        eprintln!("SKIPPED: the tests of `prove`, as z3 is not installed");
+        quorate_skip::skip("the tests of `prove`", "z3 is not installed");
     }
     is_installed
 }

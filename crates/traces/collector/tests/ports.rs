@@ -35,6 +35,9 @@ async fn get(address: SocketAddr, path: &str, headers: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_port_is_there_on_both_addresses_of_this_host() {
     let (collector, _dir, has_ipv6) = start().await;
+    if !has_ipv6 {
+        quorate_skip::skip("the ports on ::1", "this host has no IPv6 loopback address");
+    }
     let addresses = collector.addresses();
     for address in [addresses.grpc, addresses.http, addresses.query] {
         assert_eq!(address.ip(), Ipv4Addr::LOCALHOST);

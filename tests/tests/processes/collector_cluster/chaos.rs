@@ -265,9 +265,8 @@ fn check_answers(cluster: &CollectorCluster, sent: &BTreeMap<String, Sent>) {
 #[tokio::test]
 #[ignore = "needs PyPI"]
 async fn no_acknowledged_span_is_lost_or_doubled_and_no_revision_is_decided_twice() {
-    let network = Namespaces::create_many(5);
-    let network = network.inspect_err(|why| println!("a node is paused, not cut off: {why}"));
-    let mut cluster = CollectorCluster::create(5, SECTIONS, "copies = 2\n", network.ok());
+    let network = Namespaces::create_many(5, "partitions (nodes are paused instead)");
+    let mut cluster = CollectorCluster::create(5, SECTIONS, "copies = 2\n", network);
     (0..3).for_each(|node| cluster.launch(node));
     cluster.settled().await;
     let mut run = Run {

@@ -1,10 +1,10 @@
 //! Nodes that answer the leader, but are slow or cannot reach each other.
 
-use std::process::Command;
+use std::time::Duration;
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::disks::delay_syncs;
 use quorate_tests::namespaces::Namespaces;
-use quorate_tests::process::Process;
 use quorate_tests::wait::until;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -35,18 +35,14 @@ async fn a_leader_with_a_slow_disk_steps_down_and_is_left_out() {
 }
 
 async fn slow_disk_is_left_out(is_leader: bool) {
-    if Command::new("strace").arg("--version").output().is_err() {
-        return println!("SKIPPED: a slow disk, as strace is not installed");
-    }
     let cluster = CollectorCluster::start(3, 2).await;
     let [leader, follower, fast] = by_role(&cluster);
     let slow = if is_leader { leader } else { follower };
     let id = cluster.id(slow);
-    let mut strace = Command::new("strace");
-    strace.args(["--follow-forks", "--trace=fdatasync"]);
-    strace.arg("--inject=fdatasync:delay_enter=5000000");
-    strace.arg(format!("--attach={}", cluster.nodes[slow].id()));
-    let strace = Process::start(&mut strace, &cluster.nodes[slow].dir().join("strace.log"));
+    let (node, delay) = (&cluster.nodes[slow], Duration::from_secs(5));
+    let Some(strace) = delay_syncs(node.id(), node.dir(), delay, "a slow disk") else {
+        return;
+    };
     let seen = || cluster.status(fast).unwrap_or_default();
     until("the node is left out", || {
         let status = seen();
@@ -66,9 +62,8 @@ async fn slow_disk_is_left_out(is_leader: bool) {
 
 #[tokio::test]
 async fn one_end_of_a_broken_link_between_followers_is_left_out() {
-    let network = match Namespaces::create() {
-        Ok(network) => network,
-        Err(why) => return println!("SKIPPED: a broken link between collectors: {why}"),
+    let Some(network) = Namespaces::create("a broken link between collectors") else {
+        return;
     };
     let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "", Some(network));
     (0..3).for_each(|node| cluster.launch(node));

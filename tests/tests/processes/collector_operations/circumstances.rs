@@ -1,8 +1,9 @@
-//! Faults that affect a cluster while the operator works. A circumstance that the system cannot provide does nothing.
+//! Faults that affect a cluster while the operator works. A circumstance that the system cannot provide does nothing,
+//! and is reported as a skip.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
+use quorate_tests::disks::delay_syncs;
 use quorate_tests::nemesis::Clock;
 use quorate_tests::operations::{Check, Deployment, Operator};
 use quorate_tests::process::Process;
@@ -186,18 +187,12 @@ impl Collectors {
     }
 
     fn slow_down(&mut self, victim: usize, other: usize) -> Option<Process> {
-        if Command::new("strace").arg("--version").output().is_err() {
-            println!("SKIPPED: a slow disk, as strace is not installed");
-            return None;
-        }
+        let collector = &self.machines[victim].collector;
+        let delay = Duration::from_secs(5);
+        let strace = delay_syncs(collector.id(), collector.dir(), delay, "a slow disk")?;
         let options = "--follow-forks --trace=fdatasync --inject=fdatasync:delay_enter=5000000";
         self.script
             .step(&format!("strace {options} --attach=$node{victim} &"));
-        let collector = &self.machines[victim].collector;
-        let mut strace = Command::new("strace");
-        strace.args(options.split(' '));
-        strace.arg(format!("--attach={}", collector.id()));
-        let strace = Process::start(&mut strace, &collector.dir().join("strace.log"));
         self.await_notice(other, "ms for a sync");
         Some(strace)
     }

@@ -115,7 +115,10 @@ fn command_with_names(dir: &Path) -> Vec<String> {
         .arg("true")
         .output();
     if !tried.is_ok_and(|output| output.status.success()) {
-        println!("SKIPPED: names that resolve late, as no mount namespace can be created");
+        quorate_skip::skip(
+            "names that resolve late (nodes use IP addresses instead)",
+            "no mount namespace can be created",
+        );
         return Vec::new();
     }
     words.map(str::to_owned).into()
@@ -123,9 +126,7 @@ fn command_with_names(dir: &Path) -> Vec<String> {
 
 impl Machines {
     pub(super) fn new(copies: u8, is_ap: bool) -> Self {
-        let network = Namespaces::create_many(MACHINES as u32);
-        let network = network.inspect_err(|why| println!("SKIPPED: broken and slow links: {why}"));
-        let network = network.ok();
+        let network = Namespaces::create_many(MACHINES as u32, "broken and slow links");
         let host = |id| {
             network
                 .as_ref()

@@ -237,9 +237,8 @@ async fn the_maximum_lag_and_the_limits_refuse_writes_and_show_in_metrics() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_refuses_available_writes_but_not_reads_or_deletes() {
     let mut cluster = Cluster::create(Setup::default());
-    let disks = match SmallDisks::mount(&cluster, 96) {
-        Ok(disks) => disks,
-        Err(why) => return eprintln!("SKIPPED: disks cannot be mounted here: {why}"),
+    let Some(disks) = SmallDisks::mount(&cluster, 96, "full disks") else {
+        return;
     };
     for id in cluster.ids() {
         cluster.start_member(id);

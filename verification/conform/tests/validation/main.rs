@@ -14,11 +14,11 @@ use std::fs;
 
 type Sound = Raft<Sum>;
 
-/// Options with TLC if it is there. Tests of the specification say loudly that they were not made otherwise.
+/// Options with TLC. If TLC is missing, reports a skip and returns options without it.
 fn options() -> Options {
     let tools = Tools::find(None);
     if let Err(missing) = &tools {
-        eprintln!("NOT ASKED of the specification: {missing}");
+        quorate_skip::skip("the check against the specification", missing);
     }
     let mut options = Options::new(tools.map_err(|missing| missing.to_string()));
     options.window = 150;
@@ -65,7 +65,9 @@ fn sound_runs_conform() {
 
 #[test]
 fn a_voter_that_votes_twice_is_found() {
-    let mut found = (false, false);
+    let options = options();
+    let has_tlc = options.tools.is_ok();
+    let (mut by_invariants, mut by_specification) = (false, false);
     for seed in 0..60 {
         let run = run::<VotesTwice>(seed, 1_500, |config| config.pre_vote = false);
         let report = validate(&run, &without_tools());
@@ -73,24 +75,20 @@ fn a_voter_that_votes_twice_is_found() {
         assert!(identical, "its logs are those of its own machine: {report}");
         if let Some(finding) = report.findings.first() {
             assert_eq!(finding.part, Part::Invariants);
-            found.0 |= finding.what.starts_with("election safety");
-            let options = options();
-            if options.tools.is_err() || found.1 {
-                found.1 = true;
-            } else if let Some(finding) = validate(&run, &options)
-                .findings
-                .iter()
-                .find(|finding| finding.part == Part::Specification)
-            {
-                println!("{finding}");
-                found.1 |= finding.event.contains("RequestVote");
+            by_invariants |= finding.what.starts_with("election safety");
+            if has_tlc && !by_specification {
+                let mut findings = validate(&run, &options).findings.into_iter();
+                if let Some(finding) = findings.find(|it| it.part == Part::Specification) {
+                    println!("{finding}");
+                    by_specification = finding.event.contains("RequestVote");
+                }
             }
-            if found == (true, true) {
+            if by_invariants && (by_specification || !has_tlc) {
                 return;
             }
         }
     }
-    panic!("found by invariants and by the specification: {found:?}");
+    panic!("found by invariants: {by_invariants}; by the specification: {by_specification}");
 }
 
 #[test]

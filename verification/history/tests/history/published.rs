@@ -1,27 +1,19 @@
 //! The histories that Porcupine and AWDIT publish with their verdicts. They are not part of this repository.
 //!
-//! AWDIT's `histories/tests` is expected in `../shared/histories/awdit` beside the repository, or in the folder that
-//! `QUORATE_AWDIT_HISTORIES` names. `QUORATE_PORCUPINE_HISTORIES` names Porcupine's `test_data`, which `.ci/run`
-//! downloads. A test whose data is absent is skipped with a message.
+//! `QUORATE_AWDIT_HISTORIES` names AWDIT's `histories/tests`, and `QUORATE_PORCUPINE_HISTORIES` names Porcupine's
+//! `test_data`. A test whose variable is not set reports a skip.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use quorate_history::{Level, Note, Parsed, ReadOptions, check};
 
-/// Returns the folder that `variable` names, which must then exist, or else `default` if it exists.
-fn folder(variable: &str, default: Option<&str>) -> Option<PathBuf> {
-    let default = default.map(|path| Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
-    let named = std::env::var_os(variable).map(PathBuf::from);
-    let folder = named.or(default.filter(|path| path.is_dir()));
+/// Returns the folder that `variable` names, which must then exist.
+fn folder(what: &str, variable: &str) -> Option<PathBuf> {
+    let folder = std::env::var_os(variable).filter(|path| !path.is_empty());
     if folder.is_none() {
-        // The test harness hides what `eprintln!` prints in a test that passes.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: published histories, as {variable} is not set"
-        );
+        quorate_skip::skip_without_data(what, variable);
     }
-    folder
+    folder.map(PathBuf::from)
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {
@@ -68,10 +60,7 @@ fn assert_reading(path: &Path, parsed: &Parsed, level: Level, holds: bool) {
 
 #[test]
 fn verdicts_agree_with_awdit() {
-    let Some(folder) = folder(
-        "QUORATE_AWDIT_HISTORIES",
-        Some("../../../shared/histories/awdit"),
-    ) else {
+    let Some(folder) = folder("the histories of AWDIT", "QUORATE_AWDIT_HISTORIES") else {
         return;
     };
     let levels = [Level::Causal, Level::ReadAtomic, Level::ReadCommitted];
@@ -95,7 +84,7 @@ fn verdicts_agree_with_porcupine() {
     const LINEARIZABLE: [usize; 23] = [
         2, 5, 7, 18, 25, 31, 38, 45, 48, 49, 51, 53, 56, 67, 75, 76, 80, 87, 92, 98, 100, 101, 102,
     ];
-    let Some(folder) = folder("QUORATE_PORCUPINE_HISTORIES", None) else {
+    let Some(folder) = folder("the histories of Porcupine", "QUORATE_PORCUPINE_HISTORIES") else {
         return;
     };
     // The log of run 95 is empty, and has no verdict.

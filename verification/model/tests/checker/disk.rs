@@ -273,6 +273,12 @@ fn directory_in_use_is_refused() {
     assert_can_be_finished(folder.path());
 }
 
+#[cfg(not(target_os = "linux"))]
+#[test]
+fn tests_that_need_linux_are_skipped() {
+    quorate_skip::skip("a full disk", "the test needs Linux");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn full_disk_leaves_the_previous_checkpoint() {

@@ -24,6 +24,12 @@ fn batches_that_arrive_during_a_sync_share_the_next_one() {
     assert!(holds(&reopen(temp.path()).unwrap(), &batches));
 }
 
+#[cfg(not(target_os = "linux"))]
+#[test]
+fn tests_that_need_linux_are_skipped() {
+    quorate_skip::skip("the count of write calls", "the test needs Linux");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn a_lone_batch_takes_one_write_and_one_sync() {

@@ -71,6 +71,12 @@ fn a_file_is_not_a_data_directory() {
     assert!(matches!(error, OpenError::NotADirectory { .. }), "{error}");
 }
 
+#[cfg(not(target_os = "linux"))]
+#[test]
+fn tests_that_need_linux_are_skipped() {
+    quorate_skip::skip("a directory that cannot be written", "the test needs Linux");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn a_directory_that_cannot_be_written_is_an_error_with_its_path() {

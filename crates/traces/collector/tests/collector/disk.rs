@@ -61,7 +61,9 @@ async fn the_oldest_traces_make_room_before_spans_are_refused() {
     const TRACES: u128 = 96;
     let disk = match SmallDisk::mount() {
         Ok(disk) => disk,
-        Err(why) => return eprintln!("SKIPPED: disks cannot be mounted here: {why}"),
+        Err(why) => {
+            return quorate_skip::skip("a full disk", format!("no disk can be mounted: {why}"));
+        }
     };
     let config = "[store]\nmax_size = \"20 GiB\"\n[data]\nreserve = \"16 MiB\"";
     let collector = start(&disk.data(), config).await;

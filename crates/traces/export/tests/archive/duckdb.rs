@@ -54,7 +54,8 @@ pub(crate) fn python(package: &str) -> Option<PathBuf> {
         .arg(environment)
         .status()
     else {
-        eprintln!("SKIPPED: there is no python3 to run {package} with");
+        let what = format!("reading the archive with {package}");
+        quorate_skip::skip(&what, "python3 is not installed");
         return None;
     };
     assert!(made.success(), "python3 -m venv");

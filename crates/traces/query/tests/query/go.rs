@@ -26,7 +26,7 @@ fn ask_go(questions: impl Iterator<Item = Value>) -> Option<Vec<Value>> {
         .stdin(input)
         .output()
     else {
-        eprintln!("SKIPPED: there is no go to compare with");
+        quorate_skip::skip("the comparison with Go", "go is not installed");
         return None;
     };
     let errors = String::from_utf8_lossy(&output.stderr);

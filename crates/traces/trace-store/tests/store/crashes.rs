@@ -318,6 +318,12 @@ fn make_room() {
     setrlimit(Resource::Fsize, limit).unwrap();
 }
 
+#[cfg(not(target_os = "linux"))]
+#[test]
+fn tests_that_need_linux_are_skipped() {
+    quorate_skip::skip("a full disk", "the test needs Linux");
+}
+
 /// A file that may not grow is the disk that a test can fill without being root.
 #[cfg(target_os = "linux")]
 #[test]

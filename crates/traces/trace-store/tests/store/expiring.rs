@@ -132,6 +132,10 @@ fn nothing_goes_while_nothing_has_to() {
 /// The files below `dir` that are removed and still take space on the disk, because they are open.
 fn removed_and_open(dir: &std::path::Path) -> usize {
     let Ok(open) = std::fs::read_dir("/proc/self/fd") else {
+        quorate_skip::skip(
+            "the check for removed files that are open",
+            "there is no /proc",
+        );
         return 0;
     };
     let files = open.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok());
