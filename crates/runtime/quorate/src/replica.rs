@@ -77,8 +77,8 @@
 //!
 //! The requests that wait, in number and in bytes of their commands (beyond it: [`SubmitError::Busy`]); the changes
 //! that a subscriber may be behind (beyond it: [`Lagged`]); and what the driver, the transport and the record log bound
-//! themselves. Bytes are as [`StateMachine::size_bytes`] reports them: implement that function for commands that own
-//! memory.
+//! themselves. Bytes are as [`StateMachine::size_bytes`] reports them. That function is optional: without it, a command
+//! that owns memory is measured by encoding it.
 //!
 //! The log, if the state machine says how it is [saved](StateMachine::snapshots): a snapshot of the state takes the place of
 //! the commands before it, on disk and in memory, whenever the log would take longer to apply than the state to load, and has at

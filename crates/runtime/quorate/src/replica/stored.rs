@@ -1,6 +1,7 @@
 //! The replica of a [`Store`]: a [`Replica`] that only orders commands, and the tasks around its applier.
 //!
-//! All decisions are those of [`quorate_stored::Applier`], which is model-checked. These modules carry them out:
+//! [`quorate_stored::Applier`], which is model-checked, decides when to apply, cut the log and accept a snapshot. The rules of
+//! `origin` and `hold`, and the rule for a store that has stalled, are outside the model and are only tested.
 //!
 //! | module | job |
 //! |---|---|
