@@ -18,6 +18,7 @@
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`collector_cluster`]: several of them as a cluster.
 //! - [`operations`]: the test that plays the operator, for any kind of cluster.
+//! - [`released`]: the program of an earlier release.
 //! - [`disks`]: full and slow disks.
 //! - [`throttle`]: links with a limited rate.
 //! - [`manual`]: the code blocks and links of the manual.
@@ -41,6 +42,7 @@ pub mod nemesis;
 pub mod operations;
 pub mod process;
 pub mod registers;
+pub mod released;
 pub mod s3;
 pub mod spans;
 pub mod throttle;

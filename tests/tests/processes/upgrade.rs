@@ -1,61 +1,117 @@
-//! A cluster of release 0.1 is upgraded member by member, under load.
+//! A cluster of an earlier release is upgraded member by member, under load, as the manual describes.
 //!
-//! `QUORATE_RELEASED=PATH cargo test --test processes -- --ignored upgrade::`, with the binary of commit 7abb9e4.
+//! ```text
+//! QUORATE_RELEASED=$(tests/released/build 87f87e14) cargo test --test processes -- --ignored upgrade::members_on
+//! ```
+//!
+//! Releases 0.1 and 0.2 have only Raft.
 
+use quorate_coordination::{Hold, Session};
+use quorate_kv::Client;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::history::Recording;
 use quorate_tests::linearizability::check;
 use quorate_tests::load::{Load, all_there};
-use quorate_tests::wait::eventually;
+use quorate_tests::released;
+use quorate_tests::wait::until;
 use rustix::process::Signal;
-use std::future::ready;
+use std::time::Duration;
 
-/// Runs the released binary in place of its first argument.
-const RELEASED: [&str; 3] = ["sh", "-c", r#"exec "$QUORATE_RELEASED" "$@""#];
+/// Longer than any election on a busy machine, so only a fault of the upgrade can end the session.
+const SESSION_TTL: Duration = Duration::from_secs(120);
 
-async fn upgrade(leader_first: bool) {
-    std::env::var_os("QUORATE_RELEASED").expect("QUORATE_RELEASED names the released binary");
-    let mut cluster = Cluster::create(Setup::default());
+async fn lock(client: &Client) -> (Session, Hold) {
+    let session = Session::open(client, SESSION_TTL).await.unwrap();
+    let hold = session.lock("lock").await.unwrap();
+    (session, hold)
+}
+
+async fn wait_for_all_members(cluster: &Cluster) {
+    until("`cluster status --all` succeeds", || {
+        let mut status = Cluster::quorate();
+        status.args(["cluster", "status", "--all", "--endpoints"]);
+        status.arg(cluster.endpoints().join(","));
+        status.output().unwrap().status.success()
+    })
+    .await;
+}
+
+async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
+    // Release 0.1 has neither locks nor founded clusters.
+    let is_first_release = released::version().starts_with("0.1.");
+    let mut cluster = Cluster::create(Setup {
+        consensus,
+        ..Setup::default()
+    });
     for id in cluster.ids() {
-        cluster.start_member_under(id, &RELEASED);
+        cluster.start_member_under(id, &released::INSTEAD);
     }
     let client = cluster.retrying_client();
     let load = Load::start(&client, "load", 4);
     let recording = Recording::start(vec![client.clone(); 3], 3);
     load.more(200).await;
+    let held = match is_first_release {
+        true => None,
+        false => Some(lock(&client).await),
+    };
+
     let (mut order, leader) = (cluster.ids(), cluster.leader().await.id);
-    order.sort_by_key(|id| (*id == leader) != leader_first);
+    order.sort_by_key(|id| (*id == leader) != is_leader_first);
     for id in order {
+        assert!(released::is_run_by(cluster.pid(id).unwrap()));
         cluster.signal(id, Signal::TERM);
-        cluster.ended(id).await;
+        assert_eq!(cluster.ended(id).await.code, Some(0));
+        // At the second member, these writes need a majority of both releases.
         load.more(100).await;
         cluster.start_member(id);
-        cluster.caught_up(id, cluster.applied().await).await;
+        wait_for_all_members(&cluster).await;
         recording.more(100).await;
-        let mut status = Cluster::quorate();
-        status.args([
-            "cluster",
-            "status",
-            "--endpoints",
-            &cluster.endpoints().join(","),
-        ]);
-        eventually("the status is healthy", || {
-            ready(status.output().unwrap().status.success().then_some(()))
-        })
-        .await;
     }
+    if is_first_release {
+        for id in cluster.ids() {
+            cluster.says(id, "the cluster is founded").await;
+        }
+    }
+
+    // Each member must recover from a log that both releases have written.
+    cluster.ids().into_iter().for_each(|id| cluster.kill(id));
     for id in cluster.ids() {
-        cluster.says(id, "the cluster is founded").await;
+        cluster.start_member(id);
     }
+    wait_for_all_members(&cluster).await;
     load.more(100).await;
+
+    if let Some((_session, hold)) = held {
+        let fenced = hold.store().put("fenced", "value").await;
+        fenced.expect("the lock is still held");
+        let token = hold.token();
+        hold.release().await.unwrap();
+        assert!(lock(&client).await.1.token() > token);
+    }
     check(&recording.stop().await).unwrap_or_else(|wrong| panic!("{wrong}"));
     all_there(&client, &load.stop().await).await;
     cluster.finish().await;
 }
 
+async fn upgrade_in_both_orders(consensus: Option<&'static str>) {
+    upgrade(consensus, true).await;
+    upgrade(consensus, false).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of release 0.1"]
-async fn a_released_cluster_is_upgraded_under_load() {
-    upgrade(true).await;
-    upgrade(false).await;
+#[ignore = "needs the program of an earlier release"]
+async fn members_on_raft_are_upgraded_under_load() {
+    upgrade_in_both_orders(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the program of release 0.3 or later"]
+async fn members_on_multi_paxos_are_upgraded_under_load() {
+    upgrade_in_both_orders(Some("multi-paxos")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the program of release 0.3 or later"]
+async fn members_on_zab_are_upgraded_under_load() {
+    upgrade_in_both_orders(Some("zab")).await;
 }

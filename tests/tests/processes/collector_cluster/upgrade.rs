@@ -1,7 +1,7 @@
-//! A cluster of release 0.3 is upgraded one node at a time, under load. With the binary of commit fc5a7649:
+//! A cluster of an earlier release is upgraded one node at a time, under load.
 //!
 //! ```text
-//! QUORATE_RELEASED=PATH cargo test -p quorate-cli --test processes -- --ignored collector_cluster::upgrade
+//! QUORATE_RELEASED=$(tests/released/build 87f87e14) cargo test --test processes -- --ignored collector_cluster::upgrade
 //! ```
 
 use std::sync::Arc;
@@ -9,13 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_tests::collector_cluster::CollectorCluster;
+use quorate_tests::released;
 use quorate_tests::spans::TraceNumber;
 use quorate_tests::wait::until;
 
 use super::{all_have, said, spans};
-
-/// Runs the released binary in place of its first argument.
-const RELEASED: [&str; 3] = ["sh", "-c", r#"exec "$QUORATE_RELEASED" "$@""#];
 
 /// Traces without a root stay open.
 const SECTIONS: &str = "[assembly]\nquiet = \"300ms\"\ndeadline = \"1h\"\n";
@@ -61,14 +59,13 @@ impl Load {
 }
 
 async fn upgrade(is_leader_first: bool) {
-    std::env::var_os("QUORATE_RELEASED").expect("QUORATE_RELEASED names the released binary");
+    println!("upgrading from version {}", released::version());
     let mut cluster = CollectorCluster::create(3, SECTIONS, "", None);
     for node in &mut cluster.nodes {
-        node.launch_under(&RELEASED);
+        node.launch_under(&released::INSTEAD);
     }
     cluster.settled().await;
     let status = cluster.status(0).unwrap();
-    assert!(status["warnings"].is_null(), "the binary is not of 0.3");
     cluster.send(0, &spans(OPEN, 2)).await;
     let load = Load::start(&cluster);
     let before = load.more().await;
@@ -76,6 +73,7 @@ async fn upgrade(is_leader_first: bool) {
     let mut order = [0, 1, 2];
     order.sort_by_key(|node| (status["leader"] == cluster.id(*node)) != is_leader_first);
     for node in order {
+        assert!(released::is_run_by(cluster.nodes[node].id()));
         cluster.stop(node).await;
         load.more().await;
         cluster.launch(node);
@@ -99,8 +97,8 @@ async fn upgrade(is_leader_first: bool) {
 }
 
 #[tokio::test]
-#[ignore = "needs the binary of release 0.3"]
-async fn a_released_cluster_is_upgraded_under_load() {
+#[ignore = "needs the program of release 0.3 or later"]
+async fn collectors_are_upgraded_under_load() {
     upgrade(true).await;
     upgrade(false).await;
 }
