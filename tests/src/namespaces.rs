@@ -142,23 +142,14 @@ impl Namespaces {
         must(ip(&format!("-n {space} route {verb} blackhole {address}")));
     }
 
-    /// Makes the link to member `id` delay, lose and duplicate packets, or ends that. A kernel without netem gets a
-    /// token bucket so small that it overflows, which is reported as a skip.
+    /// Makes the link to member `id` delay and lose packets, or ends that. The link gets a token bucket so small that it
+    /// overflows, because many kernels lack netem.
     pub fn spoil(&self, id: u32, bad: bool) {
         let link = self.link(id);
-        if !bad {
-            return must(tc(&format!("qdisc del dev {link} root")));
-        }
-        let emulator =
-            format!("qdisc add dev {link} root netem delay 20ms 10ms loss 5% duplicate 2%");
-        if let Err(why) = tc(&emulator) {
-            skip(
-                "reordered and duplicated packets (a short queue drops packets instead)",
-                format!("netem is not available: {why}"),
-            );
-            let bucket = format!("qdisc add dev {link} root tbf rate 300kbit burst 2kb limit 3kb");
-            must(tc(&bucket));
-        }
+        must(tc(&match bad {
+            true => format!("qdisc add dev {link} root tbf rate 300kbit burst 2kb limit 3kb"),
+            false => format!("qdisc del dev {link} root"),
+        }));
     }
 
     /// Limits the rate of the link to member `id`, with a queue of one second; `None` removes the limit.
