@@ -1,5 +1,8 @@
 //! Every engine on small machines, and what is told of it.
 
 mod findings;
+mod models;
 mod pace;
+mod readme;
+mod verdicts;
 mod waiting;

@@ -1,4 +1,4 @@
-//! Three nodes of the tutorial's protocol, run for real on loopback.
+//! Nodes that run on loopback. The tests in this file use the tutorial's protocol.
 
 // What helpers of tests unwrap fails the test, as it should.
 #![allow(clippy::unwrap_used)]
@@ -18,6 +18,8 @@ mod replicated;
 mod resting;
 #[cfg(feature = "check")]
 mod scenario;
+mod service;
+mod stored;
 
 #[path = "../../examples/primary_backup/register.rs"]
 #[allow(unreachable_pub)]

@@ -5,6 +5,7 @@
 mod disk;
 mod forward;
 mod large;
+mod ports;
 mod reported;
 mod sampled;
 mod support;

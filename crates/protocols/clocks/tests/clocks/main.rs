@@ -1,0 +1,4 @@
+//! Logical clocks, compared with the causal order of random histories.
+
+mod causal_histories;
+mod happens_before;

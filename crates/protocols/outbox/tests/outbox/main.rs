@@ -1,0 +1,4 @@
+//! Golden scripts and random runs of the outbox.
+
+mod golden;
+mod random;

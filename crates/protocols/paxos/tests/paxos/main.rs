@@ -1,0 +1,4 @@
+//! Golden scripts and random runs of Paxos.
+
+mod golden;
+mod random;

@@ -1,0 +1,4 @@
+//! Golden scripts of ZAB, and its wire format.
+
+mod golden;
+mod wire;

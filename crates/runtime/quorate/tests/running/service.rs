@@ -1,0 +1,86 @@
+//! The features around a replica that a service uses, each tested on a `testing::Cluster`.
+
+// A failed `unwrap` in a helper fails the test, as it should.
+#![allow(clippy::unwrap_used)]
+
+mod cluster;
+mod encodings;
+mod guides;
+mod leadership;
+mod observers;
+
+#[path = "../../../../../examples/inventory/src/lib.rs"]
+#[allow(unreachable_pub)]
+mod inventory;
+
+use inventory::{Command, Goods, Inventory, Response};
+use quorate::raft::Raft;
+use quorate::testing::{Cluster, StartFailure};
+use quorate::{GroupId, Node, NodeId, Reads, Replica, Tuning};
+use quorate_multi_paxos::MultiPaxos;
+use quorate_zab::Zab;
+
+const GROUP: GroupId = GroupId(1);
+
+type Shop = Replica<Inventory>;
+type Protocol = fn(&Node) -> Result<Shop, StartFailure>;
+
+const RAFT: Protocol = start::<Raft<Inventory>>;
+const MULTI_PAXOS: Protocol = start::<MultiPaxos<Inventory>>;
+const ZAB: Protocol = start::<Zab<Inventory>>;
+
+/// Declares a module that runs the test function `$name` on each protocol.
+macro_rules! on_each_protocol {
+    ($name:ident) => {
+        mod $name {
+            #[tokio::test]
+            async fn raft() {
+                super::$name(crate::service::RAFT).await;
+            }
+
+            #[tokio::test]
+            async fn multi_paxos() {
+                super::$name(crate::service::MULTI_PAXOS).await;
+            }
+
+            #[tokio::test]
+            async fn zab() {
+                super::$name(crate::service::ZAB).await;
+            }
+        }
+    };
+}
+use on_each_protocol;
+
+fn start<M>(node: &Node) -> Result<Shop, StartFailure>
+where
+    M: quorate::Consensus<Inventory> + quorate::driver::DrivenMachine,
+{
+    let (tuning, genesis) = (Tuning::default(), Inventory::default());
+    let shop = Replica::start_on::<M>(node, GROUP, tuning, Reads::Confirmed, genesis);
+    Ok(shop?)
+}
+
+async fn cluster(protocol: Protocol) -> Cluster<Shop> {
+    let cluster = Cluster::start(3, move |node, _| protocol(node));
+    cluster.await.unwrap()
+}
+
+fn others<T>(cluster: &Cluster<T>, id: NodeId) -> Vec<NodeId> {
+    let ids = cluster.ids().into_iter();
+    ids.filter(|other| *other != id).collect()
+}
+
+fn receive(pieces: u32) -> Command {
+    let item = "apples".to_owned();
+    Command::Receive(Goods { item, pieces })
+}
+
+/// Waits until a linearizable query of `shop` is answered, and returns the number of apples.
+async fn apples<T>(cluster: &Cluster<T>, shop: &Shop) -> i64 {
+    let query = async || shop.query("apples".to_owned()).await.ok();
+    match cluster.wait_for("a query is answered", query).await {
+        Ok(Response::InStock(pieces)) => pieces,
+        other => panic!("{other:?}"),
+    }
+}

@@ -1,0 +1,92 @@
+//! Leadership events and leader-only jobs on running replicas.
+
+use crate::service::inventory::Inventory;
+use crate::service::{Protocol, cluster, on_each_protocol, receive};
+use parking_lot::Mutex;
+use quorate::testing::Cluster;
+use quorate::{LeadershipEvent, NodeId, Term};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+on_each_protocol!(deposed_leader_reports_the_loss_and_its_successor);
+async fn deposed_leader_reports_the_loss_and_its_successor(protocol: Protocol) {
+    let mut cluster = cluster(protocol).await;
+    let (first, term, mut events) = loop {
+        let leader = cluster.leader().await.unwrap();
+        let mut events = cluster[leader].leadership_events();
+        if let Some(LeadershipEvent::Gained { term }) = events.recv().await {
+            break (leader, term, events);
+        }
+    };
+    cluster.isolate(first);
+    assert_eq!(events.recv().await, Some(LeadershipEvent::Lost { term }));
+    cluster.leader().await.unwrap();
+    cluster.heal_all();
+    loop {
+        match events.recv().await.unwrap() {
+            LeadershipEvent::Following { leader, term: new } => {
+                assert!(leader != first && new > term);
+                break;
+            }
+            // A slow machine can cause a further election.
+            LeadershipEvent::Gained { term: new } => {
+                assert!(new > term);
+                break;
+            }
+            event => assert_eq!(event, LeadershipEvent::NoLeader),
+        }
+    }
+    cluster.crash(first).await.unwrap();
+    while events.recv().await.is_some() {}
+}
+
+/// The jobs that run, each with its term and the state that it saw first.
+type Jobs = Arc<Mutex<BTreeMap<NodeId, (Term, Inventory)>>>;
+
+struct Registered(Jobs, NodeId);
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        self.0.lock().remove(&self.1);
+    }
+}
+
+on_each_protocol!(job_moves_with_the_leadership_and_sees_earlier_commands);
+async fn job_moves_with_the_leadership_and_sees_earlier_commands(protocol: Protocol) {
+    let jobs = Jobs::default();
+    let registry = jobs.clone();
+    let mut cluster = Cluster::start(3, move |node, _| {
+        let (shop, jobs) = (protocol(node)?, registry.clone());
+        let own = shop.clone();
+        tokio::spawn(shop.while_leader(move |term| {
+            let (shop, jobs) = (own.clone(), jobs.clone());
+            async move {
+                let (state, _) = shop.state().await.unwrap();
+                jobs.lock().insert(shop.id(), (term, state));
+                let _registered = Registered(jobs, shop.id());
+                std::future::pending::<()>().await;
+            }
+        }));
+        Ok(shop)
+    })
+    .await
+    .unwrap();
+    let only_job_except = |except: Option<NodeId>| {
+        let jobs = jobs.lock().clone();
+        let is_only = |(id, _): &(NodeId, _)| jobs.len() == 1 && Some(*id) != except;
+        jobs.clone().pop_first().filter(is_only)
+    };
+
+    let job = cluster.wait_for("a job runs", async || only_job_except(None));
+    let (writer, (first_term, _)) = job.await.unwrap();
+    cluster[writer].apply(receive(5)).await.unwrap();
+    let first = cluster.leader().await.unwrap();
+    cluster.isolate(first);
+    let job = cluster.wait_for("the job has moved", async || only_job_except(Some(first)));
+    let (second, (second_term, state)) = job.await.unwrap();
+    assert!(second_term > first_term);
+    assert_eq!(state.stock["apples"], 5);
+
+    cluster.stop(second).await.unwrap();
+    assert!(!jobs.lock().contains_key(&second));
+}

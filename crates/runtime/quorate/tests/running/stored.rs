@@ -1,0 +1,122 @@
+//! Replicas with a state on disk, on a `testing::Cluster`.
+
+// A failed `unwrap` in a helper fails the test, as it should.
+#![allow(clippy::unwrap_used)]
+
+mod checking;
+mod images;
+mod list;
+mod reports;
+mod requests;
+mod sets;
+mod starting;
+
+use list::{Controls, List};
+use quorate::raft::Raft;
+use quorate::stored::{Ordered, StoreOptions, StoreStartError, StoredReplica};
+use quorate::testing::Cluster;
+use quorate::{GroupId, Node, NodeId};
+use quorate_multi_paxos::MultiPaxos;
+use quorate_zab::Zab;
+use std::sync::Arc;
+use std::time::Duration;
+
+const GROUP: GroupId = GroupId(1);
+
+/// Longer than anything here takes on a busy machine.
+const DEADLINE: Duration = Duration::from_secs(120);
+
+type Replica = StoredReplica<List>;
+type Protocol = fn(&Node, GroupId, StoreOptions, List) -> Result<Replica, StoreStartError>;
+
+const RAFT: Protocol = Replica::start_on::<Raft<Ordered>>;
+const MULTI_PAXOS: Protocol = Replica::start_on::<MultiPaxos<Ordered>>;
+const ZAB: Protocol = Replica::start_on::<Zab<Ordered>>;
+
+/// Declares a module that runs the test function `$name` on each protocol.
+macro_rules! on_each_protocol {
+    ($name:ident) => {
+        mod $name {
+            #[tokio::test]
+            async fn raft() {
+                super::$name(crate::stored::RAFT).await;
+            }
+
+            #[tokio::test]
+            async fn multi_paxos() {
+                super::$name(crate::stored::MULTI_PAXOS).await;
+            }
+
+            #[tokio::test]
+            async fn zab() {
+                super::$name(crate::stored::ZAB).await;
+            }
+        }
+    };
+}
+use on_each_protocol;
+
+/// Options with which the log keeps about 8 to 16 commands.
+fn short_log() -> StoreOptions {
+    let mut options = StoreOptions::default();
+    options.log_bytes = 1024;
+    options
+}
+
+async fn cluster(protocol: Protocol, options: StoreOptions) -> (Cluster<Replica>, Arc<Controls>) {
+    cluster_of(3, protocol, options).await
+}
+
+async fn cluster_of(
+    members: u32,
+    protocol: Protocol,
+    options: StoreOptions,
+) -> (Cluster<Replica>, Arc<Controls>) {
+    let controls = Arc::new(Controls::default());
+    let shared = controls.clone();
+    let cluster = Cluster::start(members, move |node, dir| {
+        let store = List::open(dir, node.id(), shared.clone())?;
+        Ok(protocol(node, GROUP, options.clone(), store)?)
+    });
+    let cluster = cluster.await.unwrap();
+    for (_, replica) in cluster.running() {
+        replica.ready(DEADLINE).await.unwrap();
+    }
+    (cluster, controls)
+}
+
+/// The leader and a follower.
+async fn roles(cluster: &Cluster<Replica>) -> (NodeId, NodeId) {
+    let leader = cluster.leader().await.unwrap();
+    let follower = cluster.ids().into_iter().find(|id| *id != leader);
+    (leader, follower.unwrap())
+}
+
+/// Appends the numbers one after the other at member `id`.
+async fn append(cluster: &Cluster<Replica>, id: NodeId, numbers: std::ops::Range<u64>) {
+    for number in numbers {
+        cluster[id].apply(number).await.unwrap();
+    }
+}
+
+/// Waits until a linearizable read at member `id` is answered.
+async fn numbers(cluster: &Cluster<Replica>, id: NodeId) -> Vec<u64> {
+    let read = async || cluster[id].read(|it| it.state.numbers.clone()).await.ok();
+    cluster.wait_for("a read is answered", read).await.unwrap()
+}
+
+/// Appends numbers from `first` on, until the running members have cut their logs well beyond it. Returns the next one.
+async fn outrun(cluster: &Cluster<Replica>, first: u64) -> u64 {
+    let leader = cluster.leader().await.unwrap();
+    let mut next = first;
+    // Only a cut makes the log shorter than the commands since `first`.
+    let is_cut = |next: u64| {
+        let mut logs = cluster.running().map(|(_, it)| it.store_status().log_bytes);
+        next > first + 60 && logs.all(|bytes| bytes < (next - first) * 40)
+    };
+    while !is_cut(next) {
+        append(cluster, leader, next..next + 1).await;
+        next += 1;
+    }
+    next
+}

@@ -1,0 +1,46 @@
+//! `check_store` passes a correct store, and finds each mistake in the step that is meant for it.
+
+use crate::stored::list::{Controls, List, Mistake, Reader};
+use quorate::NodeId;
+use quorate::stored::check_store;
+use std::sync::Arc;
+
+fn check(mistake: Option<Mistake>, commands: u64, contents: fn(&Reader) -> Vec<u64>) -> String {
+    let controls = Arc::new(Controls {
+        mistake,
+        ..Controls::default()
+    });
+    let open = |dir: &_| List::open(dir, NodeId(1), controls.clone());
+    let checked = check_store(open, 0..commands, |reader| Ok(contents(reader)));
+    checked.map_or_else(|error| error.to_string(), |()| "passed".to_owned())
+}
+
+#[test]
+fn each_mistake_is_found() {
+    for (mistake, expected) in [
+        (None, "passed"),
+        (Some(Mistake::IgnoresDeletions), "one by one: the notes"),
+        (Some(Mistake::IgnoresTheBatch), "did not run its batch"),
+        (
+            Some(Mistake::AnswersWithTheSizeOfTheBatch),
+            "another response",
+        ),
+        (Some(Mistake::SyncsNothing), "1 commands were synced, but 0"),
+        (
+            Some(Mistake::AppliesOutsideTheTransaction),
+            "but the contents are",
+        ),
+        (Some(Mistake::ExportsNoNotes), "with an import"),
+        (Some(Mistake::MergesNotes), "with an import"),
+        (Some(Mistake::ImportsIntoMemoryOnly), "with an import"),
+    ] {
+        let verdict = check(mistake, 5, |reader| reader.state.numbers.clone());
+        assert!(verdict.contains(expected), "{mistake:?}: {verdict}");
+    }
+}
+
+#[test]
+fn a_test_that_would_prove_nothing_fails() {
+    assert!(check(None, 3, |it| it.state.numbers.clone()).contains("at least 4 commands"));
+    assert!(check(None, 5, |_| Vec::new()).contains("no command changes"));
+}

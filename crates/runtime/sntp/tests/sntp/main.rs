@@ -1,0 +1,4 @@
+//! The SNTP client against test servers and against chrony.
+
+mod chrony;
+mod servers;

@@ -1,0 +1,4 @@
+//! Scenarios of trace assembly, including late spans.
+
+mod late;
+mod stories;

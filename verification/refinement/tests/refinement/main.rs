@@ -1,0 +1,4 @@
+//! The comparison with specifications, on small examples.
+
+mod toy;
+mod values;

@@ -1,0 +1,4 @@
+//! Tests that cover every protocol in the table.
+
+mod simulations;
+mod table;
