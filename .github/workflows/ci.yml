@@ -2,28 +2,45 @@ name: ci
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "0 3 * * 1"
+  workflow_dispatch:
 permissions:
   contents: read
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
   check:
+    strategy:
+      fail-fast: false
+      matrix:
+        # Changes get `.ci/run`. Tags, the weekly run and manual runs also get `.ci/release`.
+        level: ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch') && '["run"]' || '["run", "release"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 120
-    # .ci/run installs Debian packages with apt-get, so it runs as root in a Debian container.
+    # The scripts install Debian packages with apt-get, so they run as root in a Debian container.
     container:
       image: rust:1.95-bookworm
       # Tests kill processes, whose children an init process must reap. Chromium needs more than 64 MB of shared memory.
-      options: --init --shm-size 1g
+      # Partitions, full disks and slow disks need network namespaces, mounts and ptrace. One test listens on ::1.
+      options: --init --shm-size 1g --privileged --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build the previous release from its commit.
+          fetch-depth: 0
       # The checkout belongs to the runner's user, and git refuses to read another user's repository.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # .ci/workflows builds actionlint with Go.
+      # etcd 3.7 needs a later Go than Debian's.
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"
           cache: false
-      - run: bash .ci/run
+      # actionlint, SeaweedFS and Kubernetes come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: bash .ci/${{ matrix.level }}

@@ -232,15 +232,13 @@ fn description(head: &str) -> String {
 fn test(field: &impl Fn(&str) -> Option<String>) -> Result<Option<Test>, String> {
     let (named, is_loom) = match (field("test:"), field("loom:")) {
         (Some(named), None) => (named, false),
-        (None, Some(named)) => (format!("quorate-concurrency {named}"), true),
+        (None, Some(named)) => (format!("quorate-concurrency concurrency {named}"), true),
         (None, None) => return Ok(None),
         (Some(_), Some(_)) => return Err("`test:` and `loom:` exclude each other".to_owned()),
     };
     let words: Vec<&str> = named.split_whitespace().collect();
     let [package, target, name] = words[..] else {
-        return Err(
-            "`test:` names a package, a target and a test, `loom:` a file and a test".into(),
-        );
+        return Err("`test:` names a package, a target and a test, `loom:` only a test".into());
     };
     Ok(Some(Test {
         package: package.to_owned(),

@@ -1,6 +1,6 @@
 //! `cargo xtask tidy`: checks the rules of the workspace that the compiler cannot check.
 
-use crate::{children, crate_lists, mutant_pages, mutants};
+use crate::{children, crate_lists, mutant_pages, mutants, test_rules};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -59,6 +59,7 @@ pub(crate) fn run(root: &Path) -> ExitCode {
     named_tests(root, &sources, &mut complaints);
     assertions(root, &sources, &mut complaints);
     skipped_tests(root, &sources, &mut complaints);
+    test_rules::check(root, &sources, &mut complaints);
     for file in sources {
         readable(root, &file, &mut complaints);
         pure_source(root, &file, &mut complaints);

@@ -108,3 +108,58 @@ fn every_section_of_the_collectors_configuration_is_in_its_reference() {
     names.extend(fields("crates/traces/collector/src/access.rs", "Additions"));
     assert_documented("docs/collector/configuration.md", &names);
 }
+
+/// The Markdown files below a folder of the manual, relative to `docs`.
+fn pages(folder: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(path("docs").join(folder)).expect("the folder exists") {
+        let entry = entry.expect("the folder can be read");
+        let name = format!("{folder}{}", entry.file_name().display());
+        if entry.path().is_dir() {
+            found.extend(pages(&format!("{name}/")));
+        } else if name.ends_with(".md") {
+            found.push(name);
+        }
+    }
+    found
+}
+
+#[test]
+fn the_page_of_limits_links_to_every_section_of_limits() {
+    let overview = read("docs/limits.md");
+    let mut pages = pages("");
+    // The lists of mutants are generated, and their sections are kinds of bugs.
+    pages.retain(|page| !page.starts_with("verification/mutants/"));
+    pages.retain(|page| read(&format!("docs/{page}")).contains("\n## Limits\n"));
+    assert!(!pages.is_empty());
+    for page in pages {
+        let link = format!("({page}#limits)");
+        assert!(overview.contains(&link), "limits.md lacks the link {link}");
+    }
+}
+
+#[test]
+fn the_manual_lists_the_parts_of_each_level_of_ci() {
+    let page = read("docs/verification/levels.md");
+    for level in [".ci/run", ".ci/release", ".ci/deep"] {
+        let script = read(level);
+        let functions = script
+            .lines()
+            .filter_map(|line| line.strip_prefix("part_")?.strip_suffix("() {"));
+        let mut parts = Vec::from_iter(functions.map(|name| name.replace('_', "-")));
+        let rows = between(&page, &format!("\n## `{level}`\n"), "\n## ").lines();
+        let mut listed =
+            Vec::from_iter(rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next()));
+        parts.sort();
+        listed.sort_unstable();
+        assert!(!parts.is_empty());
+        assert_eq!(listed, parts, "levels.md and {level} differ");
+
+        let scheduled = between(&script, "all_parts() {", "\n}").lines();
+        let scheduled = scheduled.filter(|line| !line.trim_start().starts_with('#'));
+        let scheduled = Vec::from_iter(scheduled.flat_map(str::split_whitespace));
+        for part in parts {
+            assert!(scheduled.contains(&&*part), "{level} never runs {part}");
+        }
+    }
+}
