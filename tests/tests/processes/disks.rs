@@ -14,8 +14,8 @@ fn newest_segment(data: &Path) -> PathBuf {
     segments.max().unwrap()
 }
 
-/// A member that lost what it had acknowledged cannot be helped by a leader that remembers it, and no
-/// disk tells that from a write that was torn. So all are killed, when all have everything.
+/// The write that this test tears was acknowledged, and a leader that remembers that would stop the member. So all members
+/// are killed, once they all have everything.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_torn_tail_is_cut_off_and_fetched_again() {
     let mut cluster = Cluster::start(Setup::default());
@@ -35,6 +35,8 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
     let open = |path| fs::File::options().append(true).open(path).unwrap();
     let length = segment(1).metadata().unwrap().len();
     open(segment(1)).set_len(length - 5).unwrap();
+    // After a real torn write, this file would not name that write as durable.
+    fs::remove_file(cluster.data(1).join("log-end")).unwrap();
     let written = fs::read(segment(2)).unwrap();
     let piece = &written[written.len() / 2..][..50];
     open(segment(2)).write_all(piece).unwrap();
@@ -48,6 +50,10 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
     let applied = cluster.applied().await;
     for id in cluster.ids() {
         cluster.caught_up(id, applied).await;
+    }
+    for id in [1, 2] {
+        let log = cluster.log(id);
+        assert!(log.contains("discarding an incomplete write"), "{log}");
     }
     // The member that had lost something is one of a majority now.
     cluster.kill(3);

@@ -278,6 +278,10 @@ impl Handle for LogFile {
             });
             return Err(io::Error::other("acknowledged records would be cut off"));
         }
+        let bytes = self.file.metadata()?.len().saturating_sub(offset);
+        if bytes > 0 {
+            tracing::warn!(file = %self.path.display(), offset, bytes, "discarding an incomplete write at the end of the log");
+        }
         self.set_len(offset)
     }
 

@@ -1,9 +1,8 @@
 //! The file `log-end`: the last round that is known to be durable.
 //!
-//! The log's own files cannot show that their end is missing: a shortened log looks like one whose last write was torn.
-//! A round is therefore recorded outside them: the last but one while the log runs, and the last one when it is opened
-//! or closed. The file is written at most every [`INTERVAL`] and synced only at the close, so after a crash it may name an
-//! earlier round, which is still a lower bound.
+//! The log's own files cannot show that their end is missing or damaged: that looks like a last write that was torn.
+//! The last round is therefore recorded outside them, after its sync. The file is written at most every [`INTERVAL`] and
+//! synced only at the close, so after a crash it may name an earlier round, which is still a lower bound.
 
 use crate::directory::Directory;
 use crate::log::LogId;

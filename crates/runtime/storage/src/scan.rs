@@ -4,7 +4,7 @@
 //! the next round. So when a batch of round *r + 1* is on the disk, round *r* was synced and
 //! acknowledged. It follows that
 //!
-//! - damage in the last round is a torn write: it was not acknowledged, and it is cut off;
+//! - damage in the last round may be a torn write, which was not acknowledged and is cut off;
 //! - damage in any earlier round, or a round that is missing, is a disk that lost what it had
 //!   promised: the log is refused.
 //!
@@ -25,10 +25,9 @@
 //! An opened log begins with an empty round, and a closed one ends with one, so what was there before
 //! is never in the last round.
 //!
-//! A log whose end was cut off looks like one with a torn write. The last durable round is therefore also recorded
-//! outside the log ([`end`](crate::end)), and a log without that round is refused. Three cases remain undecidable: damage
-//! in the last round before a crash, the loss of rounds whose record a power failure has taken too, and an older copy of
-//! the whole directory.
+//! A log whose end was cut off or damaged looks like one with a torn write. The last durable round is therefore also
+//! recorded outside the log ([`end`](crate::end)), and a log without that round is refused. Two cases remain undecidable:
+//! damage at the end that this record does not cover, because a crash came first, and an older copy of the whole directory.
 
 use crate::OpenError;
 use crate::frame::{self, Header};
@@ -47,7 +46,7 @@ pub(crate) struct Scan {
     pub(crate) last_round: u64,
     /// All files, oldest first.
     files: Vec<PathBuf>,
-    /// How much of each file was acknowledged: everything before the last round.
+    /// How much of each file was acknowledged: everything before the last round, and that round too if `log-end` names it.
     pub(crate) acknowledged: HashMap<PathBuf, u64>,
     /// The last acknowledged batch of each group.
     pub(crate) batches: BTreeMap<u64, u64>,
@@ -181,8 +180,9 @@ impl Scanner {
         if durable > self.found.last_round || !self.is_round_complete() {
             let end = self.gap.take().or(self.end.take());
             let (file, offset) = end.unwrap_or((oldest.to_owned(), 0));
-            let problem =
-                format!("the end of the log is missing: round {durable} was acknowledged");
+            let problem = format!(
+                "the end of the log is missing or damaged: round {durable} was acknowledged"
+            );
             return Err(damaged(&file, offset, problem));
         }
         self.acknowledge();

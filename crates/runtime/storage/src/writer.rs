@@ -291,8 +291,7 @@ impl Writer {
         let batches = jobs.range(..count).map(|job| (job.group, job.batch));
         self.commit(bytes as u64, batches)?;
         if self.shared.options.sync {
-            // The round before this one: after a crash, damage in the last round counts as a torn write.
-            self.end.record_soon(self.next_round - 2);
+            self.end.record_soon(self.next_round - 1);
         }
         self.shared.queue.written(bytes);
         for job in jobs.drain(..count) {

@@ -72,11 +72,35 @@ fn a_flipped_bit_anywhere_in_a_closed_log_loses_nothing() {
     assert!(refused[first..end].iter().all(|refused| *refused));
 }
 
+/// Waits until the idle writer has recorded its last round, and then crashes.
+fn crash_when_idle(probe: Probe, dir: &Path) {
+    let end = dir.join("log-end");
+    let began = Instant::now();
+    while HintFile::read(&end).unwrap().map(|[_, round]| round) != Some(probe.log.rounds()) {
+        assert!(began.elapsed() < Duration::from_secs(60), "never recorded");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    probe.lose_power(0);
+}
+
 #[test]
-fn a_flipped_bit_in_a_crashed_log_is_refused_before_the_last_round() {
+fn a_flipped_bit_in_the_last_write_before_a_crash_is_refused() {
+    let temp = tempfile::tempdir().unwrap();
+    let (probe, batches) = five_rounds(temp.path());
+    crash_when_idle(probe, temp.path());
+    let refused = refused(temp.path(), &batches, batches.len());
+
+    let first = position_of(temp.path(), &batches[0]);
+    let end = position_of(temp.path(), &batches[4]) + batches[4].1[0].len();
+    assert!(refused[first..end].iter().all(|refused| *refused));
+}
+
+#[test]
+fn without_the_record_of_the_end_a_flipped_bit_is_refused_before_the_last_round() {
     let temp = tempfile::tempdir().unwrap();
     let (probe, batches) = five_rounds(temp.path());
     probe.lose_power(0);
+    std::fs::remove_file(temp.path().join("log-end")).unwrap();
     // In the last round a flip cannot be told from a torn write.
     let refused = refused(temp.path(), &batches, batches.len() - 1);
 
@@ -99,21 +123,7 @@ fn a_log_that_was_cut_short_is_refused() {
         let acknowledged = std::fs::read(newest_segment(temp.path())).unwrap();
         match is_closed {
             true => probe.log.close().unwrap(),
-            false => {
-                probe.append_all(&[batch(1, "in the last round, which may be torn")]);
-                // Dropping the probe closes the log, which a crash does not.
-                let end = temp.path().join("log-end");
-                // The idle writer records the last round but one.
-                let recorded = probe.log.rounds() - 1;
-                let began = Instant::now();
-                while HintFile::read(&end).unwrap().map(|[_, round]| round) != Some(recorded) {
-                    assert!(began.elapsed() < Duration::from_secs(60), "never recorded");
-                    std::thread::sleep(Duration::from_millis(10));
-                }
-                let at_crash = std::fs::read(&end).unwrap();
-                drop(probe);
-                std::fs::write(end, at_crash).unwrap();
-            }
+            false => crash_when_idle(probe, temp.path()),
         }
         let file = newest_segment(temp.path());
         for length in 0..acknowledged.len() {
