@@ -31,6 +31,7 @@ use quorate::{
 };
 use quorate_test_dir::DataDir;
 use register::{Command, Config, Output, Register};
+use service::inventory; // where the guides expect it
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;

@@ -11,7 +11,7 @@ mod observers;
 
 #[path = "../../../../../examples/inventory/src/lib.rs"]
 #[allow(unreachable_pub)]
-mod inventory;
+pub(crate) mod inventory;
 
 use inventory::{Command, Goods, Inventory, Response};
 use quorate::raft::Raft;

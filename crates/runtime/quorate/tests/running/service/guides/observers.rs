@@ -1,6 +1,6 @@
 //! A shop with three members, and an observer that serves reads elsewhere.
 
-use crate::service::inventory::{Command, Goods, Inventory, Response};
+use crate::inventory::{Command, Goods, Inventory, Response};
 use quorate::testing::Cluster;
 use quorate::{GroupId, Observer, ObserverAccess, ObserverOptions, Replica, Tuning};
 use std::error::Error;

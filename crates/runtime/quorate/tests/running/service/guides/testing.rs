@@ -1,6 +1,6 @@
 //! An order is fulfilled once, although the leader fails and the customer orders again.
 
-use crate::service::inventory::{Command, Goods, Inventory, Response};
+use crate::inventory::{Command, Goods, Inventory, Response};
 use quorate::testing::Cluster;
 use quorate::{GroupId, Replica, Tuning};
 use std::error::Error;
