@@ -121,8 +121,23 @@ async fn network_faults(cluster: &Cluster, writer: &Writer) {
     writer.more(20).await;
 }
 
+/// On a busy machine a member may postpone calls, and the specification cannot judge such a recording. Only then is another
+/// one made. A finding in any recording fails the test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_members_record_under_faults_conforms_to_the_specification() {
+    const RECORDINGS_MAX: usize = 6;
+    for recording in 1..=RECORDINGS_MAX {
+        let Some(why) = record_and_check().await else {
+            return;
+        };
+        if recording == RECORDINGS_MAX || !why.contains("postponed calls") {
+            return quorate_skip::skip("the check against the specification", &why);
+        }
+    }
+}
+
+/// Returns the reason if the recording could not be checked against the specification.
+async fn record_and_check() -> Option<String> {
     let mut cluster = recording_cluster();
     let writer = Writer::start(&cluster);
     crashes_and_stops(&mut cluster, &writer).await;
@@ -147,8 +162,8 @@ async fn what_members_record_under_faults_conforms_to_the_specification() {
         assert!(member["incarnations"].as_u64() >= Some(2));
     }
     let specification = &report["specification"];
-    if let Some(why) = specification["skipped"].as_str() {
-        quorate_skip::skip("the check against the specification", why);
+    let skipped = specification["skipped"].as_str().map(str::to_owned);
+    if skipped.is_some() {
         assert_eq!(checked.status.code(), Some(1), "undecided is not well");
     } else {
         let checked_steps = &specification["checked"];
@@ -158,6 +173,7 @@ async fn what_members_record_under_faults_conforms_to_the_specification() {
     assert!(report["matched"].as_u64() > Some(500) && report["committed"].as_u64() > Some(100));
 
     altered_logs_do_not(&cluster);
+    skipped
 }
 
 /// Each of these is one line of one log.

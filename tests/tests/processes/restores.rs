@@ -2,8 +2,8 @@
 
 use crate::backups::run;
 use quorate::{
-    GroupId, MembersChange, MembersListener, Node, NodeId, NodeOptions, Replica, RestoreError,
-    Tuning, View,
+    GroupId, MembersChange, MembersListener, Network, Node, NodeId, NodeOptions, Replica,
+    RestoreError, Tuning, View,
 };
 use quorate_coordination::saga;
 use quorate_kv::backup::RESTORING;
@@ -342,13 +342,19 @@ async fn a_member_is_not_restored_while_the_membership_changes() {
     })
     .await;
 
-    let refused = Node::restore(options(3, "new")).await.err().unwrap();
+    // A child that another test is just starting shares this process's listeners, so a closed port may still be in use.
+    let restore = || {
+        let mut network = Network::new();
+        network.listen = Some("127.0.0.1:0".to_owned());
+        Node::restore_in(options(3, "new"), network)
+    };
+    let refused = restore().await.err().unwrap();
     assert!(
         matches!(refused, RestoreError::MembershipChanging),
         "{refused}"
     );
     settle.send_replace(1);
-    let restored = Node::restore(options(3, "new")).await.unwrap();
+    let restored = restore().await.unwrap();
     for node in replicas.iter().map(Replica::node).chain([&restored]) {
         node.clone().shutdown().await.unwrap();
     }

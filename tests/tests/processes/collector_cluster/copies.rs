@@ -4,6 +4,7 @@ use std::fs;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
 use quorate_tests::nemesis::Clock;
@@ -42,15 +43,22 @@ fn restart_with(cluster: &mut CollectorCluster, node: usize, keys: &str) {
     cluster.launch(node);
 }
 
+/// Makes a node delete all its traces, with a short retention.
+async fn delete_early(cluster: &mut CollectorCluster, node: usize) {
+    // Stores whose ages differ by up to 3 s may count as equal.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    restart_with(cluster, node, "max_age = \"1s\"");
+    let has_deleted = || metric(cluster, node, "quorate_store_traces") == Some(0);
+    until("the node has deleted its traces", has_deleted).await;
+}
+
 #[tokio::test]
 async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
     cluster.send(0, &spans(TRACES, 1)).await;
     cluster.all_sealed().await;
     let (short, other) = (cluster.id(1), cluster.id(2));
-    restart_with(&mut cluster, 1, "max_age = \"1s\"");
-    let has_deleted = || metric(&cluster, 1, "quorate_store_traces") == Some(0);
-    until("the node has deleted its traces", has_deleted).await;
+    delete_early(&mut cluster, 1).await;
     let is_reported = |status: &Value| {
         let nodes = status["nodes"].as_array().unwrap();
         node_with(status, short)["shortSlots"].as_u64() > Some(0)
@@ -99,9 +107,7 @@ async fn a_new_owner_gets_earlier_revisions_from_a_holder_that_still_has_them() 
     cluster.all_sealed().await;
     cluster.send(0, &spans(TRACES, 1)).await;
     cluster.all_sealed().await;
-    restart_with(&mut cluster, 1, "max_age = \"1s\"");
-    let has_deleted = || metric(&cluster, 1, "quorate_store_traces") == Some(0);
-    until("the node has deleted its traces", has_deleted).await;
+    delete_early(&mut cluster, 1).await;
     cluster.launch(2);
     let is_owner = |status: &Value| {
         node_with(status, 3)["ownedSlots"].as_u64() > Some(0)
