@@ -132,7 +132,7 @@ impl Ended {
     }
 }
 
-/// A search with the optimised program that `.ci/run` has built.
+/// A search with the optimised program that `.ci/release` has built.
 fn optimised(selection: &'static [&'static str]) -> Search {
     let program = std::env::var_os("QUORATE_TEST_CHECKER");
     Search {
