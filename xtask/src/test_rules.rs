@@ -87,8 +87,9 @@ fn filters(script: &str) -> BTreeSet<String> {
         let is_argument = |word: &&str| !word.starts_with(['&', '|', ';', '#', '>']);
         arguments.split_whitespace().take_while(is_argument)
     });
+    // These options narrow the selection. They count as names, so that they are reported.
     words
-        .filter(|word| !word.starts_with('-'))
+        .filter(|word| !word.starts_with('-') || ["--skip", "--exact"].contains(word))
         .map(str::to_owned)
         .collect()
 }
@@ -179,6 +180,16 @@ mod tests {
         let found = complaints("a/tests/disk/full.rs", "#[ignore]", script);
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[1].contains("`--ignored disk::full::slow` selects no test"));
+    }
+
+    #[test]
+    fn options_that_narrow_the_selection_are_reported() {
+        for script in [
+            "tests -- --ignored --skip slow",
+            "tests -- --ignored --exact slo",
+        ] {
+            assert_eq!(complaints("a/tests/all.rs", "#[ignore]", script).len(), 1);
+        }
     }
 
     #[test]
