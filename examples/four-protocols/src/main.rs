@@ -1,7 +1,7 @@
 //! Checks causal broadcast, two-phase commit, Paxos and Raft.
 //!
 //! The commands are those of `quorate-checker`, which has all built-in protocols and takes longer to build. That program also
-//! compares Paxos and Raft with their proved rules.
+//! has the mutants and the proofs, and compares Paxos and Raft with their proved rules.
 
 use std::process::ExitCode;
 
@@ -10,6 +10,15 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|word| word == "prove")
+    {
+        eprintln!(
+            "the proofs are in another program: cargo run --release -p quorate-checker -- prove"
+        );
+        return ExitCode::from(2);
+    }
     // The shortest checks come first.
     let protocols = [
         &quorate_verify_broadcast::ENTRY,
