@@ -43,8 +43,8 @@ fn a_specification_without_an_action_is_found_out() {
 #[test]
 #[ignore = "needs TLC"]
 fn a_specification_that_does_not_note_its_leader_is_found_out() {
-    let from = "        u == Follow(caught, m.from)\n";
-    let report = against("Raft.tla", from, "        u == caught\n");
+    let from = "u == Follow(caught, m.from)\n        matched ==";
+    let report = against("Raft.tla", from, "u == caught\n        matched ==");
     assert_eq!(found(&report).name, "ReceivesAppend");
     let nearest = &found(&report).choices[0].from_rust;
     assert!(
@@ -119,7 +119,7 @@ impl Subject for Changed {
         }
         let text = value
             .to_string()
-            .replace("commit |-> 1, lead", "commit |-> 0, lead");
+            .replace("commit |-> 1, incoming", "commit |-> 0, incoming");
         Ok(text.parse().unwrap())
     }
 }
