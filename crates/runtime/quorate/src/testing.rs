@@ -39,18 +39,25 @@
 //! # }
 //! ```
 //!
-//! Time is real and threads are scheduled by the system, so two runs of a test can differ. Do not pause tokio's clock.
+//! Time is real and threads are scheduled by the system, so two runs of a test can differ. With the feature `simulation`,
+//! `simulate` runs the same test in virtual time, with power failures and a seed that replays it. Do not pause tokio's clock.
 
 mod error;
 pub(crate) mod files;
 mod group;
+mod host;
 mod process;
+#[cfg(feature = "simulation")]
+mod simulation;
 
 pub use error::ClusterError;
 pub use group::Group;
+#[cfg(feature = "simulation")]
+pub use simulation::simulate;
 
 use crate::{GroupId, Node, NodeId, NodeOptions, ObserverOptions};
 use files::TempDir;
+use host::{Host, is_simulated};
 use parking_lot::RwLock;
 use process::{Launch, Mode, Process};
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,6 +131,7 @@ struct Member<T> {
     dir: PathBuf,
     /// How the node is opened at the next start.
     mode: Mode,
+    host: Host,
     running: Option<Running<T>>,
 }
 
@@ -187,9 +195,11 @@ impl<T: Send + 'static> Cluster<T> {
         addresses: BTreeMap<NodeId, String>,
         mode: Mode,
     ) -> Result<(), ClusterError> {
+        let dir = self.root.create_dir(id)?;
         let member = Member {
             addresses,
-            dir: self.root.create_dir(id)?,
+            host: Host::named(&dir.to_string_lossy()),
+            dir,
             mode,
             running: None,
         };
@@ -212,6 +222,7 @@ impl<T: Send + 'static> Cluster<T> {
         let launch = Launch {
             options,
             mode: member.mode,
+            host: member.host,
             dir: member.dir.clone(),
             cuts: self.cuts.clone(),
             start: self.start.clone(),
@@ -344,7 +355,7 @@ impl<T> Cluster<T> {
     /// Drops all messages between `a` and `b`, in both directions, until the link is healed. A cut outlasts restarts.
     ///
     /// A cut affects the messages of all groups. Requests on connections of their own, such as those of a restore,
-    /// still pass.
+    /// still pass in real time. In a simulation, a cut holds up all connections between the two members.
     pub fn cut(&self, a: NodeId, b: NodeId) {
         self.cut_one_way(a, b);
         self.cut_one_way(b, a);
@@ -352,8 +363,7 @@ impl<T> Cluster<T> {
 
     /// Like [`Cluster::cut`], but only for the messages that `from` sends to `to`.
     pub fn cut_one_way(&self, from: NodeId, to: NodeId) {
-        let link = self.link(from, to);
-        self.cuts.write().insert(link);
+        self.set_cut(from, to, true);
     }
 
     /// Cuts the links between `id` and all other current members.
@@ -370,13 +380,16 @@ impl<T> Cluster<T> {
 
     /// Lets messages pass between `a` and `b` again, in both directions.
     pub fn heal(&self, a: NodeId, b: NodeId) {
-        let links = [self.link(a, b), self.link(b, a)];
-        self.cuts.write().retain(|cut| !links.contains(cut));
+        self.set_cut(a, b, false);
+        self.set_cut(b, a, false);
     }
 
     /// Heals all links.
     pub fn heal_all(&self) {
-        self.cuts.write().clear();
+        let cuts = self.cuts.read().clone();
+        for (from, to) in cuts {
+            self.set_cut(from, to, false);
+        }
     }
 
     /// Waits until `condition` returns true. `what` describes the condition in the error.
@@ -425,11 +438,16 @@ impl<T> Cluster<T> {
         a == b || !(cuts.contains(&(a, b)) || cuts.contains(&(b, a)))
     }
 
-    /// The key of a link in [`Cuts`], after checking that both members exist.
-    fn link(&self, from: NodeId, to: NodeId) -> (NodeId, NodeId) {
-        self.member(from);
-        self.member(to);
-        (from, to)
+    #[track_caller]
+    fn set_cut(&self, from: NodeId, to: NodeId, is_cut: bool) {
+        let (sender, receiver) = (self.member(from).host, self.member(to).host);
+        match is_cut {
+            true => self.cuts.write().insert((from, to)),
+            false => self.cuts.write().remove(&(from, to)),
+        };
+        if is_simulated() {
+            sender.cut(receiver, is_cut);
+        }
     }
 
     #[track_caller]

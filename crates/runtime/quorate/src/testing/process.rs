@@ -1,5 +1,6 @@
 //! The stand-in for a member's process: a thread with a runtime of its own, which can be stopped between two polls.
 
+use super::host::{Host, is_simulated};
 use super::{ClusterError, Cuts, Running, StartFn, files};
 use crate::{Network, Node, NodeId, NodeOptions};
 use std::path::PathBuf;
@@ -19,6 +20,7 @@ pub(super) enum Mode {
 pub(super) struct Launch<T> {
     pub(super) options: NodeOptions,
     pub(super) mode: Mode,
+    pub(super) host: Host,
     pub(super) dir: PathBuf,
     pub(super) cuts: Cuts,
     pub(super) start: StartFn<T>,
@@ -28,6 +30,7 @@ pub(super) struct Launch<T> {
 #[derive(Default)]
 struct Exit {
     is_graceful: bool,
+    loses_power: bool,
     copy_to: Option<PathBuf>,
 }
 
@@ -72,6 +75,11 @@ impl<T: Send + 'static> Launch<T> {
         report_start: oneshot::Sender<(Node, T)>,
         exit_requested: oneshot::Receiver<Exit>,
     ) -> Result<(), ClusterError> {
+        self.host.enter();
+        if is_simulated() {
+            // The cluster has created the service's directory, so a power failure must not remove it.
+            std::fs::File::open(&self.dir)?.sync_all()?;
+        }
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let node = runtime.block_on(self.open())?;
         let _closer = Closer(node.clone());
@@ -92,8 +100,12 @@ impl<T: Send + 'static> Launch<T> {
             Ok::<_, ClusterError>(exit)
         })?;
         // No task is polled from here on, and none has been dropped yet.
-        if let Some(copy) = exit.copy_to {
-            files::copy_consistently(&self.dir, &copy)?;
+        match exit.copy_to {
+            Some(copy) if is_simulated() => {
+                self.host.copy_files(&self.dir, &copy, exit.loses_power);
+            }
+            Some(copy) => files::copy_consistently(&self.dir, &copy)?,
+            None => {}
         }
         Ok(())
     }
@@ -143,20 +155,30 @@ impl Drop for Closer {
 impl Process {
     /// Stops the member at once, and copies its files to `copy`.
     pub(super) async fn crash(self, copy: PathBuf) -> Result<(), ClusterError> {
-        let (is_graceful, copy_to) = (false, Some(copy));
         self.exit(Exit {
-            is_graceful,
-            copy_to,
+            copy_to: Some(copy),
+            ..Exit::default()
+        })
+        .await
+    }
+
+    /// Stops the member at once, and copies what a power failure leaves of its files to `copy`.
+    #[cfg(feature = "simulation")]
+    pub(super) async fn lose_power(self, copy: PathBuf) -> Result<(), ClusterError> {
+        self.exit(Exit {
+            loses_power: true,
+            copy_to: Some(copy),
+            ..Exit::default()
         })
         .await
     }
 
     /// Shuts the node down, and copies the member's files to `copy`.
     pub(super) async fn shut_down(self, copy: PathBuf) -> Result<(), ClusterError> {
-        let (is_graceful, copy_to) = (true, Some(copy));
         self.exit(Exit {
-            is_graceful,
-            copy_to,
+            is_graceful: true,
+            copy_to: Some(copy),
+            ..Exit::default()
         })
         .await
     }

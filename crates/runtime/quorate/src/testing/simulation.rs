@@ -1,0 +1,93 @@
+//! Tests in virtual time, and the faults that only a simulation can inject.
+
+use super::process::Process;
+use super::{Cluster, ClusterError};
+use crate::NodeId;
+use quorate_lockstep::{Host, is_simulated};
+use std::io::Write;
+use std::process::Termination;
+use std::time::Duration;
+
+/// Runs a test in a deterministic simulation, once for each seed from 1 to `seeds`.
+///
+/// The test's threads run one at a time in virtual time, in an order that the seed chooses. Its sockets, its files below
+/// [`std::env::temp_dir`] and its random numbers are simulated too, whichever library uses them. A failure prints a command
+/// with `QUORATE_SEED` that replays the run exactly.
+///
+/// ```no_run
+/// #[test]
+/// fn orders_survive_power_failures() {
+///     quorate::testing::simulate(100, async || {
+///         // A test with `Cluster`, which can now call `lose_power`.
+///     });
+/// }
+/// ```
+///
+/// `test` may return `()` or a `Result`. It runs on a single-threaded tokio runtime, in a new process for each seed. So create
+/// everything that it needs inside it. The simulation needs Linux on x86-64 with glibc; elsewhere `test` runs once in real
+/// time, and a notice says so.
+///
+/// # Panics
+///
+/// At the first seed with which the test fails, waits for ever, or takes more than an hour of virtual time.
+#[allow(clippy::test_attr_in_doctest, reason = "the example shows a test")]
+#[track_caller]
+pub fn simulate<R: Termination>(seeds: u64, test: impl AsyncFnOnce() -> R) {
+    quorate_lockstep::simulate(seeds, || {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build();
+        runtime.expect("a runtime can be built").block_on(test())
+    });
+}
+
+/// These faults need [`simulate`]. In real time, they print a notice and have no effect, unless stated otherwise.
+impl<T: Send + 'static> Cluster<T> {
+    /// Like [`Cluster::crash`], but writes that the member has not synced are lost, kept or torn at a sector. Files that were
+    /// created, renamed or removed may return to their old state, unless their directory was synced. The other members'
+    /// connections to it stay silent. In real time, this is a crash.
+    ///
+    /// # Errors
+    ///
+    /// See [`Cluster::crash`].
+    pub async fn lose_power(&mut self, id: NodeId) -> Result<(), ClusterError> {
+        if !self.is_running(id) || self.simulated_host(id, "lose_power").is_none() {
+            return self.crash(id).await;
+        }
+        let copy = self.root.create_dir(id)?;
+        self.end(id, copy, Process::lose_power).await
+    }
+
+    /// Makes each sync of a member take `delay` longer, also after a restart. [`Duration::ZERO`] ends that.
+    pub fn slow_disk(&self, id: NodeId, delay: Duration) {
+        if let Some(host) = self.simulated_host(id, "slow_disk") {
+            host.slow_disk(delay);
+        }
+    }
+
+    /// Adds `time` to the latency of all connections between `a` and `b`, in each direction. [`Duration::ZERO`] ends that.
+    pub fn delay(&self, a: NodeId, b: NodeId, time: Duration) {
+        if let Some(host) = self.simulated_host(a, "delay") {
+            host.delay(self.member(b).host, time);
+            self.member(b).host.delay(host, time);
+        }
+    }
+
+    /// Moves a member's wall clock by `seconds`, backwards if the number is negative. Its monotonic clock is not affected.
+    pub fn jump_clock(&self, id: NodeId, seconds: i64) {
+        if let Some(host) = self.simulated_host(id, "jump_clock") {
+            host.jump_wall_clock(seconds.saturating_mul(1000));
+        }
+    }
+
+    #[track_caller]
+    fn simulated_host(&self, id: NodeId, method: &str) -> Option<Host> {
+        let host = self.member(id).host;
+        if is_simulated() {
+            return Some(host);
+        }
+        // The test harness would discard what `eprintln!` prints.
+        let notice = "cannot inject its fault, because the test runs in real time";
+        let _ = writeln!(std::io::stderr(), "Cluster::{method} {notice}");
+        None
+    }
+}

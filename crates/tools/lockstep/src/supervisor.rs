@@ -1,0 +1,184 @@
+//! The supervisor: it sets a run up, watches it in real time, and repeats it.
+//!
+//! `world` is the scheduler. `calls` passes each system call to `waiting`, `processes`, `sockets`, `files`, `system` or `control`.
+//! The faults are in `network`, `disk` and `clock`, which know nothing of `ptrace`.
+
+mod calls;
+mod clock;
+mod control;
+mod descriptors;
+mod disk;
+mod exec;
+mod files;
+mod filter;
+mod network;
+mod poller;
+mod processes;
+mod sockets;
+mod system;
+mod trace;
+mod tracee;
+mod waiting;
+mod world;
+
+use crate::{Report, Simulation};
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::personality::{self, Persona};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use rustix::process::{Resource, getrlimit, getuid, setrlimit};
+use std::fs::{self, DirBuilder, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use trace::Trace;
+use world::World;
+
+/// Why a run cannot continue.
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// Virtual time in nanoseconds.
+type Time = u64;
+
+const NEVER: Time = Time::MAX;
+const MICROSECOND: Time = 1_000;
+const MILLISECOND: Time = 1_000_000;
+const SECOND: Time = 1_000_000_000;
+
+/// What the watchdog shares with the supervisor.
+#[derive(Default)]
+struct Progress {
+    steps: AtomicU64,
+    running_thread: AtomicI32,
+    is_stuck: AtomicBool,
+}
+
+pub(crate) fn run(simulation: &Simulation) -> Report {
+    let progress = Arc::new(Progress::default());
+    let (is_running, has_ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        // Tracing, the choice of a core and the layout of addresses are properties of a thread.
+        let supervisor = scope.spawn(|| {
+            let _is_running = is_running;
+            supervise(simulation, &progress).unwrap_or_else(|error| Report {
+                failure: Some(format!("the simulation cannot start: {error}")),
+                ..Report::default()
+            })
+        });
+        let mut seen = 0;
+        while has_ended.recv_timeout(simulation.watchdog) == Err(mpsc::RecvTimeoutError::Timeout) {
+            let (steps, thread) = (
+                progress.steps.load(Relaxed),
+                progress.running_thread.load(Relaxed),
+            );
+            if std::mem::replace(&mut seen, steps) == steps && thread > 0 {
+                progress.is_stuck.store(true, Relaxed);
+                // This fails only if the thread has ended, which wakes the supervisor too.
+                let _ = kill(Pid::from_raw(thread), Signal::SIGSTOP);
+            }
+        }
+        let report = supervisor.join();
+        report.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+fn supervise(simulation: &Simulation, progress: &Arc<Progress>) -> Result<Report> {
+    // Addresses seed some hash tables.
+    personality::set(personality::get()? | Persona::ADDR_NO_RANDOMIZE).map_err(|error| {
+        format!("address randomisation cannot be switched off ({error}). {IN_CONTAINERS}")
+    })?;
+    // The supervisor has two descriptors for each connection, and one for each unsynced file.
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    let _ = setrlimit(Resource::Nofile, limit);
+    let _core = claim_core();
+
+    let scratch = Scratch::lock(simulation)?;
+    let run = |trace| World::run(simulation, scratch.emptied()?, trace, progress.clone());
+    let (mut report, trace) = run(Trace::new(simulation)?)?;
+    if simulation.repeats && report.failure.is_none() {
+        let (second, _) = run(trace.for_repetition(simulation)?)?;
+        let is_same = second.trace == report.trace;
+        let difference = (!is_same).then(|| "the second run has ended differently".to_owned());
+        report.failure = second.failure.or(difference);
+    }
+    Ok(report)
+}
+
+const IN_CONTAINERS: &str = "Docker needs the option `--security-opt seccomp=unconfined`.";
+
+/// Binds the calling thread and its future children to the core with the fewest simulations. Waking a thread on another core
+/// takes a third longer. The returned socket is the claim, which other processes see too.
+fn claim_core() -> Option<UnixDatagram> {
+    let this_thread = Pid::from_raw(0);
+    let allowed = sched_getaffinity(this_thread).ok()?;
+    let cores = (0..CpuSet::count()).filter(|core| allowed.is_set(*core) == Ok(true));
+    let mut places = (0..64).flat_map(|rank| cores.clone().map(move |core| (rank, core)));
+    places.find_map(|(rank, core)| {
+        let name = format!("quorate-lockstep/core/{core}/{rank}");
+        let claim = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name).ok()?).ok()?;
+        let mut only = CpuSet::new();
+        only.set(core).ok()?;
+        sched_setaffinity(this_thread, &only).ok()?;
+        Some(claim)
+    })
+}
+
+/// The directory of a run. Programs see its path, so a replay must get the same one, and waits while that is in use.
+struct Scratch {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Scratch {
+    fn lock(simulation: &Simulation) -> Result<Self> {
+        let (user, mut name) = (getuid().as_raw(), DefaultHasher::new());
+        let (program, arguments) = (&simulation.program, &simulation.arguments);
+        (user, program, arguments, simulation.seed).hash(&mut name);
+        let memory = rustix::fs::statvfs("/dev/shm");
+        let parent = match memory.is_ok_and(|it| it.f_blocks * it.f_frsize >= 1 << 30) {
+            true => PathBuf::from("/dev/shm"),
+            false => std::env::temp_dir(),
+        };
+        let path = parent.join(format!("lockstep-{:016x}", name.finish()));
+        loop {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&path)?;
+            let lock = File::open(&path)?;
+            lock.lock()?;
+            // The previous holder has deleted the directory.
+            if lock.metadata()?.nlink() == 0 {
+                continue;
+            }
+            let entry = fs::symlink_metadata(&path)?;
+            if !entry.is_dir() || entry.uid() != user {
+                return Err(format!("{} belongs to another user", path.display()).into());
+            }
+            return Ok(Scratch { path, _lock: lock });
+        }
+    }
+
+    fn emptied(&self) -> Result<&Path> {
+        for part in ["tmp", "trash", "system"].map(|name| self.path.join(name)) {
+            if part.exists() {
+                fs::remove_dir_all(&part)?;
+            }
+            fs::create_dir(part)?;
+        }
+        Ok(&self.path)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // A leftover temporary file is no reason to fail a test.
+        let _ = fs::remove_dir_all(&self.path);
+    }
+}

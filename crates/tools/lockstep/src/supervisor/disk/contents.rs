@@ -1,0 +1,219 @@
+//! The unsynced changes of one file, and what a power failure leaves of them.
+
+use super::Stamp;
+use crate::supervisor::Result;
+use fastrand::Rng;
+use rustix::fs::{SeekFrom, seek};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::ops::Range;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+/// The unit that a disk writes wholly or not at all.
+const SECTOR_BYTES: u64 = 512;
+
+/// The unit of the kernel's cache.
+const PAGE_BYTES: u64 = 4096;
+
+/// A write, or a change of the size.
+struct Change {
+    stamp: Stamp,
+    /// The bytes that were written. For a change of the size, the range is empty and begins at the new size.
+    range: Range<u64>,
+    /// What the file had from the start of the range on. Zeros at the end may be omitted.
+    old_bytes: Vec<u8>,
+    old_size: u64,
+}
+
+pub(super) struct Contents {
+    pub(super) first: Stamp,
+    /// Open only for reading, because a program that is open for writing cannot be run.
+    file: File,
+    changes: Vec<Change>,
+    /// What the disk really has in the pages that a failed sync has marked as clean, by their offset.
+    stale_pages: BTreeMap<u64, Vec<u8>>,
+}
+
+/// What a power failure leaves of a file's unsynced changes.
+#[derive(Clone, Copy)]
+enum Survivors {
+    /// The changes before this index, and some leading sectors of the one at it.
+    Prefix(usize),
+    /// Each sector in the state after any of the changes.
+    Scattered,
+}
+
+fn read(file: &File, range: Range<u64>) -> Result<Vec<u8>> {
+    let mut bytes = vec![0; range.end.saturating_sub(range.start) as usize];
+    file.read_exact_at(&mut bytes, range.start)?;
+    Ok(bytes)
+}
+
+/// Reads from `offset` to the end, except for a hole there. Logs are often large files with little data.
+pub(super) fn read_data(file: &File, offset: u64) -> Result<Vec<u8>> {
+    let mut end = offset;
+    while let Ok(data) = seek(file, SeekFrom::Data(end)) {
+        end = seek(file, SeekFrom::Hole(data))?;
+    }
+    read(file, offset..end)
+}
+
+/// The parts of `range` that lie in one unit each, with the offsets of their units.
+fn split(range: Range<u64>, unit: u64) -> impl Iterator<Item = (u64, Range<u64>)> {
+    let starts = (range.start / unit * unit..range.end).step_by(unit as usize);
+    let parts =
+        starts.map(move |start| (start, start.max(range.start)..(start + unit).min(range.end)));
+    parts.filter(|(_, part)| !part.is_empty())
+}
+
+impl Contents {
+    pub(super) fn new(file: File, first: Stamp) -> Self {
+        Contents {
+            first,
+            file,
+            changes: Vec::new(),
+            stale_pages: BTreeMap::new(),
+        }
+    }
+
+    /// A path that is valid even if the file has been renamed or removed.
+    pub(super) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
+    }
+
+    pub(super) fn before_write(&mut self, range: Range<u64>, stamp: Stamp) -> Result<()> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        let old_size = self.file.metadata()?.len();
+        for (page, _) in split(range.clone(), PAGE_BYTES) {
+            self.stale_pages.remove(&page);
+        }
+        self.changes.push(Change {
+            stamp,
+            old_bytes: read(&self.file, range.start..range.end.min(old_size))?,
+            range,
+            old_size,
+        });
+        Ok(())
+    }
+
+    /// Returns the number of bytes of data that the change cuts off.
+    pub(super) fn before_resize(&mut self, size: u64, stamp: Stamp) -> Result<u64> {
+        let old_bytes = read_data(&self.file, size)?;
+        let freed = old_bytes.len() as u64;
+        self.stale_pages.retain(|page, _| page + PAGE_BYTES <= size);
+        self.changes.push(Change {
+            stamp,
+            range: size..size,
+            old_bytes,
+            old_size: self.file.metadata()?.len(),
+        });
+        Ok(freed)
+    }
+
+    /// Forgets the changes that have become durable. Returns whether anything is left to lose.
+    pub(super) fn settle(&mut self, is_durable: impl Fn(Stamp) -> bool) -> bool {
+        self.changes.retain(|change| !is_durable(change.stamp));
+        !self.changes.is_empty() || !self.stale_pages.is_empty()
+    }
+
+    /// Marks the changed pages as clean although the disk lacks them, as Linux does (Rebello et al., "Can Applications
+    /// Recover from fsync Failures?", USENIX ATC 2020).
+    pub(super) fn fail_sync(&mut self) -> Result<()> {
+        let size = self.file.metadata()?.len();
+        while let Some(change) = self.changes.pop() {
+            for (page, part) in split(change.range.clone(), PAGE_BYTES) {
+                if !self.stale_pages.contains_key(&page) {
+                    let mut bytes = read(&self.file, page..size.min(page + PAGE_BYTES))?;
+                    bytes.resize(PAGE_BYTES as usize, 0);
+                    self.stale_pages.insert(page, bytes);
+                }
+                let bytes = self.stale_pages.entry(page).or_default();
+                for offset in part {
+                    let old = change.old_bytes.get((offset - change.range.start) as usize);
+                    bytes[(offset - page) as usize] = old.copied().unwrap_or(0);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a power failure to the file at `path`, which is this file or a copy. Returns the number of changes that are
+    /// lost or torn.
+    pub(super) fn lose(&self, path: &Path, dice: &mut Rng) -> Result<u64> {
+        let file = File::options().read(true).write(true).open(path)?;
+        let (count, last_size) = (self.changes.len(), file.metadata()?.len());
+        let mut written = Vec::new();
+        for change in self.changes.iter().rev() {
+            // A write that has failed may have left the file shorter.
+            let end = change.range.end.min(file.metadata()?.len());
+            written.push(read(&file, change.range.start..end)?);
+            file.write_all_at(&change.old_bytes, change.range.start)?;
+            file.set_len(change.old_size)?;
+        }
+        let survivors = match dice.u8(..8) {
+            0..3 => None,
+            3 => Some(Survivors::Prefix(count)),
+            4..6 => Some(Survivors::Prefix(dice.usize(..count.max(1)))),
+            _ => Some(Survivors::Scattered),
+        };
+        let mut lost = count as u64;
+        if let Some(survivors) = survivors {
+            lost -= self.repeat(&file, written, survivors, dice)?;
+            // The new size can reach the disk without the data.
+            if matches!(survivors, Survivors::Scattered) && dice.bool() {
+                file.set_len(last_size)?;
+            }
+        }
+        let size = file.metadata()?.len();
+        for (page, bytes) in self.stale_pages.range(..size) {
+            file.write_all_at(&bytes[..PAGE_BYTES.min(size - page) as usize], *page)?;
+        }
+        Ok(lost + self.stale_pages.len() as u64)
+    }
+
+    /// Makes the surviving changes again. `written` has their bytes, the latest first. Returns how many survive whole.
+    fn repeat(
+        &self,
+        file: &File,
+        written: Vec<Vec<u8>>,
+        survivors: Survivors,
+        dice: &mut Rng,
+    ) -> Result<u64> {
+        let (mut whole, count) = (0, self.changes.len());
+        // For each sector, the index of the first change that it lacks.
+        let mut versions = BTreeMap::new();
+        for (index, (change, bytes)) in self.changes.iter().zip(written.iter().rev()).enumerate() {
+            let (start, end) = (change.range.start, change.range.start + bytes.len() as u64);
+            let tear = match survivors {
+                Survivors::Prefix(torn) if index > torn => break,
+                Survivors::Prefix(torn) if index == torn && bytes.is_empty() => break,
+                Survivors::Prefix(torn) if index == torn => dice.u64(start..end),
+                _ => end,
+            };
+            if change.range.is_empty() {
+                file.set_len(start)?;
+            }
+            let mut is_whole = true;
+            for (sector, part) in split(start..end, SECTOR_BYTES) {
+                let version = match survivors {
+                    Survivors::Scattered => *versions
+                        .entry(sector)
+                        .or_insert_with(|| dice.usize(index..=count)),
+                    Survivors::Prefix(_) => count,
+                };
+                if index < version && part.end <= tear {
+                    let within = (part.start - start) as usize..(part.end - start) as usize;
+                    file.write_all_at(&bytes[within], part.start)?;
+                } else {
+                    is_whole = false;
+                }
+            }
+            whole += u64::from(is_whole);
+        }
+        Ok(whole)
+    }
+}

@@ -1,0 +1,212 @@
+//! What a power failure leaves, and the other faults of a disk.
+
+use crate::{SECOND, timed};
+use quorate_lockstep::{Host, Simulation, simulate};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+
+fn sync(path: impl AsRef<Path>) {
+    File::open(path).unwrap().sync_all().unwrap();
+}
+
+/// The files below `dir` as `name=contents`, with one letter for each sector of the contents.
+fn listing(dir: &Path) -> String {
+    let paths = BTreeSet::from_iter(dir.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+    let describe = |path: &Path| match fs::read(path) {
+        Ok(bytes) => String::from_iter(bytes.chunks(512).map(|sector| match sector {
+            _ if sector.iter().any(|byte| *byte != sector[0]) => '?',
+            [0, ..] => '0',
+            _ => char::from(sector[0]),
+        })),
+        Err(_) => format!("[{}]", listing(path)),
+    };
+    let name = |path: &Path| path.file_name().unwrap().display().to_string();
+    Vec::from_iter(
+        paths
+            .iter()
+            .map(|path| format!("{}={}", name(path), describe(path))),
+    )
+    .join(" ")
+}
+
+/// One sector for each letter.
+fn sectors(letters: &str) -> Vec<u8> {
+    Vec::from_iter(letters.bytes().flat_map(|letter| [letter; 512]))
+}
+
+/// Requires that power failures after `action` leave each of the `expected` states, and no other. The directory begins with
+/// the durable file `f=aa`. Copies and real power failures must agree.
+fn assert_outcomes(expected: &[&str], action: impl Fn()) {
+    simulate(1, || {
+        let mut seen = [BTreeSet::new(), BTreeSet::new()];
+        for round in 0..300 {
+            let (host, root) = (
+                Host::named("a"),
+                std::env::temp_dir().join(round.to_string()),
+            );
+            let (dir, copy) = (root.join("dir"), root.join("copy"));
+            fs::create_dir_all(&dir).unwrap();
+            std::env::set_current_dir(&dir).unwrap();
+            fs::write("f", sectors("aa")).unwrap();
+            ["f", "."].into_iter().for_each(sync);
+            host.run(&action);
+            let before = listing(&dir);
+            match round % 2 {
+                0 => host.lose_power(),
+                _ => host.copy_files(&dir, &copy, true),
+            }
+            seen[round % 2].insert(listing([&dir, &copy][round % 2]));
+            assert!(round % 2 == 0 || listing(&dir) == before);
+        }
+        for states in seen {
+            assert_eq!(
+                BTreeSet::from_iter(states.iter().map(String::as_str)),
+                expected.iter().copied().collect()
+            );
+        }
+    });
+}
+
+fn write_at(sector: u64, letters: &str) -> File {
+    let file = File::options().write(true).open("f").unwrap();
+    file.write_all_at(&sectors(letters), 512 * sector).unwrap();
+    file
+}
+
+#[test]
+fn a_synced_write_survives() {
+    assert_outcomes(&["f=abb"], || write_at(1, "bb").sync_data().unwrap());
+}
+
+#[test]
+fn an_unsynced_write_is_lost_kept_or_torn() {
+    assert_outcomes(&["f=aa", "f=ba", "f=ab", "f=bb"], || {
+        drop(write_at(0, "bb"))
+    });
+}
+
+#[test]
+fn an_append_can_leave_zeros() {
+    let states = ["f=aa", "f=aab", "f=aabc", "f=aa0c", "f=aab0", "f=aa00"];
+    assert_outcomes(&states, || {
+        let mut file = File::options().append(true).open("f").unwrap();
+        file.write_all(&sectors("b")).unwrap();
+        file.write_all(&sectors("c")).unwrap();
+    });
+}
+
+#[test]
+fn a_file_that_is_rewritten_in_place_can_be_empty() {
+    assert_outcomes(&["f=aa", "f=", "f=0", "f=b"], || {
+        fs::write("f", sectors("b")).unwrap()
+    });
+}
+
+#[test]
+fn a_sync_does_not_cover_a_write_that_is_made_while_it_runs() {
+    assert_outcomes(&["f=ba", "f=bc"], || {
+        let (file, host) = (write_at(0, "b"), Host::named("a"));
+        host.slow_disk(SECOND / 5);
+        let syncing = thread::spawn(move || file.sync_data().unwrap());
+        thread::sleep(SECOND / 10);
+        write_at(1, "c");
+        syncing.join().unwrap();
+    });
+}
+
+#[test]
+fn a_rename_needs_a_sync_of_the_directory() {
+    assert_outcomes(&["f=aa", "f=aa new=b", "f=b"], || {
+        fs::write("new", sectors("b")).unwrap();
+        sync("new");
+        fs::rename("new", "f").unwrap();
+    });
+}
+
+#[test]
+fn a_rename_needs_a_sync_of_the_file() {
+    assert_outcomes(&["f=", "f=0", "f=b"], || {
+        fs::write("new", sectors("b")).unwrap();
+        fs::rename("new", "f").unwrap();
+        sync(".");
+    });
+}
+
+#[test]
+fn a_removal_and_a_new_directory_can_be_undone() {
+    assert_outcomes(&["f=aa", "", "d=[g=b]"], || {
+        fs::remove_file("f").unwrap();
+        fs::create_dir("d").unwrap();
+        fs::write("d/g", sectors("b")).unwrap();
+        ["d/g", "d"].into_iter().for_each(sync);
+    });
+}
+
+#[test]
+fn a_failed_sync_loses_its_writes_although_the_next_one_succeeds() {
+    assert_outcomes(&["f=aa"], || {
+        let file = write_at(0, "b");
+        Host::named("a").fail_next_sync(true);
+        assert_eq!(file.sync_data().unwrap_err().raw_os_error(), Some(5));
+        file.sync_data().unwrap();
+        assert_eq!(fs::read("f").unwrap(), sectors("ba"));
+    });
+}
+
+#[test]
+fn power_fails_at_a_chosen_call() {
+    simulate(1, || {
+        let (host, dir) = (Host::named("a"), tempfile::tempdir().unwrap());
+        host.lose_power_after(Some(2));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "for name in 1 2 3 4; do : >$name; echo $name; done"]);
+        let output = host.run(|| shell.current_dir(&dir).output()).unwrap();
+        assert_eq!(output.stdout, b"1\n2\n");
+    });
+}
+
+#[test]
+fn a_disk_can_be_stuck_failing_or_full() {
+    simulate(1, || {
+        let (host, path) = (Host::named("a"), std::env::temp_dir().join("f"));
+        host.enter();
+        let mut file = File::create(&path).unwrap();
+        host.fail_next_write(true);
+        assert_eq!(file.write(b"x").unwrap_err().raw_os_error(), Some(5));
+
+        host.limit_disk(Some(8192));
+        file.write_all(&[1; 8192]).unwrap();
+        assert_eq!(file.write(b"x").unwrap_err().kind(), ErrorKind::StorageFull);
+        file.write_all_at(b"x", 0).unwrap();
+        fs::remove_file(&path).unwrap();
+        fs::write(&path, [1; 8192]).unwrap();
+
+        host.slow_disk(std::time::Duration::MAX);
+        let syncing = thread::spawn(move || timed(|| file.sync_all().unwrap()).1);
+        thread::sleep(SECOND * 61 / 2);
+        host.slow_disk(SECOND);
+        assert_eq!(syncing.join().unwrap(), 30);
+    });
+}
+
+#[test]
+fn syncs_have_names_by_which_they_can_be_ignored() {
+    let mut simulation = Simulation::new("/bin/sh", 1);
+    let script = "cd $TMPDIR; cp $0 0012.log; sync 0012.log . 0012.log .";
+    simulation.arguments = vec!["-c".into(), script.into()];
+    let counts = |simulation: &Simulation| format!("{:?}", simulation.run().syncs);
+    assert_eq!(
+        counts(&simulation),
+        r#"{"entry tmp/#.log": 1, "file tmp/#.log": 1}"#
+    );
+    simulation.ignored_sync = Some("file tmp/#.log".to_owned());
+    assert_eq!(
+        counts(&simulation),
+        r#"{"entry tmp/#.log": 1, "file tmp/#.log": 2}"#
+    );
+}
