@@ -26,18 +26,27 @@ pub fn space(path: &Path) -> Option<Space> {
 }
 
 /// Creates a directory with mode 700, so that other users cannot read the data in it. Missing parents are created with
-/// the default mode. Every new directory survives a power failure once this returns. An existing directory keeps its
-/// mode, which its owner may have chosen.
+/// the default mode. The directory survives a power failure once this returns. An existing directory keeps its mode,
+/// which its owner may have chosen.
 ///
 /// # Errors
 ///
 /// If a directory cannot be created or synced.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
-    create_dir(path, 0o700)
+    if path.as_os_str().is_empty() {
+        return Ok(());
+    }
+    create_dir(path, 0o700)?;
+    // An operator or a process that was killed may have created a directory on the path without a sync. Directories of other
+    // users may be unreadable or on a file system without syncs, so errors are ignored.
+    for dir in path.canonicalize()?.ancestors().skip(1) {
+        let _ = sync_dir(dir);
+    }
+    Ok(())
 }
 
 fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
-    if path.is_dir() || path.as_os_str().is_empty() {
+    if path.is_dir() {
         return Ok(());
     }
     // A parent that is a file is reported by the creation below, as "not a directory".
