@@ -92,3 +92,13 @@ fn the_disk_keeps_the_contract_and_equals_the_table_in_memory() {
     let commands = commands.map(|kind| Proto(Command { kind }));
     check_store(Disk::open, commands, contents).unwrap();
 }
+
+/// fjall creates its journal before the file that marks the database as complete.
+#[test]
+fn the_disk_opens_after_an_interrupted_first_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("store");
+    std::fs::create_dir(&store).unwrap();
+    std::fs::write(store.join("0.jnl"), "").unwrap();
+    Disk::open(dir.path()).unwrap();
+}

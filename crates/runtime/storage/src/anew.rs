@@ -38,7 +38,7 @@ pub fn write_journal_anew(dir: &Path) -> io::Result<()> {
     file.sync_all()
 }
 
-fn newest_journal(dir: &Path) -> io::Result<Option<PathBuf>> {
+pub(crate) fn newest_journal(dir: &Path) -> io::Result<Option<PathBuf>> {
     let mut newest = None;
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();

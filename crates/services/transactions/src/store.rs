@@ -32,7 +32,9 @@ use bytes::Bytes;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
-use quorate::storage::{AppendError, HintFile, ReadError, RecordLog, write_journal_anew};
+use quorate::storage::{
+    AppendError, HintFile, ReadError, RecordLog, open_fjall, sync_keyspaces, write_journal_anew,
+};
 use quorate::{GroupId, Malformed, Node};
 use quorate_commit::{Decision, TxnId};
 use state::{Changes, Prepared, Record, Refused, State};
@@ -126,7 +128,10 @@ impl Store {
     /// If files or records cannot be read, or are not the store's.
     pub fn open(node: &Node, group: GroupId) -> Result<(Self, EmbeddedStore), StoreError> {
         let dir = node.options().data.join(format!("store-{}", group.0));
-        Self::open_in(&dir, node, group).map_err(|error| damage::locate(error, &dir))
+        // `check_checkpoint` refuses a journal that was cut before the last checkpoint.
+        let opened = open_fjall(&dir, || Self::open_in(&dir, node, group));
+        let opened = opened.unwrap_or_else(|error| Err(fjall::Error::from(error).into()));
+        opened.map_err(|error| damage::locate(error, &dir))
     }
 
     fn open_in(
@@ -141,7 +146,9 @@ impl Store {
             .open()?;
         write_journal_anew(dir).map_err(fjall::Error::from)?;
         let files = db.keyspace("values", KeyspaceCreateOptions::default)?;
+        sync_keyspaces(dir).map_err(fjall::Error::from)?;
         let own = db.keyspace("own", KeyspaceCreateOptions::default)?;
+        sync_keyspaces(dir).map_err(fjall::Error::from)?;
         let mut state = State::new(files);
         let checkpoint = own
             .get(CHECKPOINT)?

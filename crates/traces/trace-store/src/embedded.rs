@@ -56,7 +56,7 @@ use bytes::{Bytes, BytesMut};
 use fjall::config::CompressionPolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use parking_lot::{Mutex, RwLock};
-use quorate_storage::write_journal_anew;
+use quorate_storage::{open_fjall, sync_keyspaces, write_journal_anew};
 use quorate_trace::wire::{SpanKind, Value, encode, encoded_size};
 use quorate_trace::{SpanId, SpanKey, TraceId};
 use std::collections::{BTreeMap, HashSet};
@@ -138,6 +138,11 @@ struct Writer {
 
 impl Tree {
     fn open(dir: &Path) -> Result<Tree, StoreError> {
+        open_fjall(dir, || Tree::open_once(dir))?
+    }
+
+    /// The [`Mark`] refuses a journal that was cut before the last put.
+    fn open_once(dir: &Path) -> Result<Tree, StoreError> {
         journals::check(dir)?;
         let oldest = Arc::new(AtomicU32::new(0));
         let expired = Arc::new(ExpiredHeads {
@@ -145,7 +150,6 @@ impl Tree {
         });
         let filters =
             move |keyspace: &str| (keyspace == "traces").then(|| Arc::clone(&expired) as Arc<_>);
-        quorate_process::disk::create_private_dir(dir).map_err(fjall::Error::from)?;
         let opened = Database::builder(dir)
             .cache_size(CACHE_BYTES)
             .max_journaling_size(JOURNAL_BYTES)
@@ -161,7 +165,9 @@ impl Tree {
         })?;
         write_journal_anew(dir)?;
         let heads = db.keyspace("traces", small_values)?;
+        sync_keyspaces(dir)?;
         let names_keyspace = db.keyspace("names", small_values)?;
+        sync_keyspaces(dir)?;
         let mut partitions = Partition::open_all(&db)?;
         let names = Names::open(&names_keyspace, &partitions)?;
         let mark = Mark::open(dir, &partitions)?;

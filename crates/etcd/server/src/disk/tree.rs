@@ -8,6 +8,7 @@ use fjall::{
     Readable, Slice, Snapshot,
 };
 use parking_lot::Mutex;
+use quorate::storage::{open_fjall, sync_keyspaces, write_journal_anew};
 use quorate_etcd_core::{Error, Result, Table, TableMut, Visitor};
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
@@ -39,13 +40,19 @@ pub(super) struct Tree {
 }
 
 impl Tree {
+    /// A journal may be cut anywhere, because the replica catches up from its log or from an image.
     pub(super) fn open(dir: &Path) -> Result<Self> {
+        open_fjall(dir, || Tree::open_once(dir))?
+    }
+
+    fn open_once(dir: &Path) -> Result<Self> {
         let database = Database::builder(dir)
             .cache_size(CACHE_BYTES)
             .max_journaling_size(JOURNAL_BYTES)
             // The first worker only flushes. It spins while a request for compaction finds no other worker idle.
             .worker_threads(3);
         let database = database.open().map_err(failed)?;
+        write_journal_anew(dir)?;
         let options = || {
             let separation = KvSeparationOptions::default()
                 .separation_threshold(SEPARATED_BYTES)
@@ -55,6 +62,7 @@ impl Tree {
                 .with_kv_separation(Some(separation))
         };
         let keyspace = database.keyspace("table", options).map_err(failed)?;
+        sync_keyspaces(dir)?;
         Ok(Tree {
             database,
             keyspace,

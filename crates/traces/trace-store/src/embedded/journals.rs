@@ -2,11 +2,8 @@
 //!
 //! The latest writes are in a journal and in no other file. The tree treats a directory without journals as one with no
 //! such writes: it would open, and the traces would be lost silently.
-//!
-//! The tree creates its first journal before it marks itself as created. After a crash between the two, it would find
-//! the journal at each later start, and refuse it.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -15,18 +12,16 @@ use crate::StoreError;
 /// Written when the tree has been created completely, its first journal included.
 const CREATED: &str = "version";
 const JOURNAL: &str = "jnl";
-const FIRST_JOURNAL: &str = "0.jnl";
-const LOCK: &str = "lock";
 /// The folder of everything but the journals. Empty until the tree has been created.
 const KEYSPACES: &str = "keyspaces";
 
-/// Refuses a directory in which a journal is missing, and prepares one in which the first start was interrupted.
+/// Refuses a directory in which a journal is missing.
 ///
 /// Journals are numbered one after the other and removed from the oldest on, so there is always at least one, and none
 /// is missing between two others.
 pub(super) fn check(dir: &Path) -> Result<(), StoreError> {
     if !is_created(dir)? {
-        return begin_anew(dir);
+        return check_is_new(dir);
     }
     let mut numbers = Vec::<u64>::new();
     for entry in fs::read_dir(dir)? {
@@ -60,34 +55,13 @@ fn is_created(dir: &Path) -> Result<bool, StoreError> {
     }
 }
 
-/// Removes what an interrupted first start has left.
-fn begin_anew(dir: &Path) -> Result<(), StoreError> {
-    let journal = dir.join(FIRST_JOURNAL);
-    if !journal.try_exists()? {
-        return Ok(());
-    }
-    // Another process may be creating the tree now.
-    let lock = File::options().write(true).open(dir.join(LOCK))?;
-    match lock.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            let dir = dir.to_owned();
-            return Err(StoreError::InUse { dir });
-        }
-        Err(TryLockError::Error(error)) => return Err(error.into()),
-    }
-    if is_created(dir)? {
-        return Ok(());
-    }
-    if fs::read_dir(dir.join(KEYSPACES))?.next().is_some() {
+/// A directory without the file [`CREATED`] is new, unless it has keyspaces.
+fn check_is_new(dir: &Path) -> Result<(), StoreError> {
+    if fs::read_dir(dir.join(KEYSPACES)).is_ok_and(|mut it| it.next().is_some()) {
         let dir = dir.display();
         return Err(StoreError::damaged(format!(
             "{dir} has lost the file {CREATED}; restore it, or move the directory away to begin with an empty store"
         )));
     }
-    match fs::remove_file(dir.join(CREATED)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-        _ => {}
-    }
-    Ok(fs::remove_file(journal)?)
+    Ok(())
 }

@@ -6,6 +6,7 @@
 use fjall::config::CompressionPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, OwnedWriteBatch};
 use parking_lot::RwLock;
+use quorate_process::disk::sync_dir;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -88,6 +89,8 @@ impl Partition {
         more: impl FnOnce(&mut OwnedWriteBatch, &Keyspace),
     ) -> Result<Partition, StoreError> {
         let keyspace = db.keyspace(&name(number), options)?;
+        // fjall does not sync the name of the keyspace's directory.
+        sync_dir(&keyspace.path().join(".."))?;
         let since_1970 = begun.duration_since(SystemTime::UNIX_EPOCH);
         let seconds = since_1970.unwrap_or_default().as_secs();
         let mut batch = db.batch().durability(Some(fjall::PersistMode::SyncAll));

@@ -128,6 +128,26 @@ fn a_torn_put_is_cut_off_whole() {
     }
 }
 
+/// The sectors of a write reach the disk in any order.
+#[test]
+fn a_put_that_lacks_a_sector_in_its_middle_is_cut_off_whole() {
+    let temp = tempfile::tempdir().unwrap();
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    store.put(&fragments(0)).unwrap();
+    let mark = temp.path().join("last-block");
+    let mark_before = std::fs::read(&mark).unwrap();
+    store.put(&fragments_with(1, 4000)).unwrap();
+    drop(store);
+    let journal = temp.path().join("0.jnl");
+    let mut bytes = std::fs::read(&journal).unwrap();
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    bytes[end - 20_000..][..512].fill(0);
+    std::fs::write(&journal, bytes).unwrap();
+    std::fs::write(&mark, mark_before).unwrap();
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    assert_eq!(puts_that_are_there(&store), [0]);
+}
+
 #[test]
 fn a_store_without_a_journal_is_refused() {
     let temp = tempfile::tempdir().unwrap();
