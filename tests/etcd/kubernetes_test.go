@@ -61,9 +61,7 @@ func startAPIServer(t *testing.T, store *Cluster, c *Certificates) *apiserver {
 	Eventually(t, "kube-apiserver is not ready", func(ctx context.Context) error {
 		select {
 		case <-a.Done():
-			// It gives up if its first writes take too long, as they may on a busy machine.
-			t.Logf("restarting kube-apiserver, which has exited with %d", a.Wait())
-			a.Start()
+			t.Fatalf("kube-apiserver has exited with %d", a.Wait())
 		default:
 		}
 		_, err := a.request(ctx, "GET", "/readyz", "")

@@ -355,7 +355,8 @@ impl<T> Cluster<T> {
     /// Drops all messages between `a` and `b`, in both directions, until the link is healed. A cut outlasts restarts.
     ///
     /// A cut affects the messages of all groups. Requests on connections of their own, such as those of a restore,
-    /// still pass in real time. In a simulation, a cut holds up all connections between the two members.
+    /// still pass in real time. In a simulation, a cut holds up all connections between the two members, and healing it
+    /// closes them.
     pub fn cut(&self, a: NodeId, b: NodeId) {
         self.cut_one_way(a, b);
         self.cut_one_way(b, a);
@@ -441,12 +442,16 @@ impl<T> Cluster<T> {
     #[track_caller]
     fn set_cut(&self, from: NodeId, to: NodeId, is_cut: bool) {
         let (sender, receiver) = (self.member(from).host, self.member(to).host);
-        match is_cut {
+        let has_changed = match is_cut {
             true => self.cuts.write().insert((from, to)),
             false => self.cuts.write().remove(&(from, to)),
         };
         if is_simulated() {
             sender.cut(receiver, is_cut);
+            // A simulated link holds the bytes, which must be lost as they are in real time.
+            if has_changed && !is_cut {
+                sender.reset_connections(receiver);
+            }
         }
     }
 

@@ -29,6 +29,7 @@ use nix::unistd::Pid;
 use rustix::process::{Resource, getrlimit, getuid, setrlimit};
 use std::fs::{self, DirBuilder, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::ErrorKind;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -129,6 +130,27 @@ fn claim_core() -> Option<UnixDatagram> {
     })
 }
 
+const SCRATCH_PREFIX: &str = "quorate-lockstep-";
+
+/// Deletes the directories that runs have left when they were interrupted, which would otherwise fill the memory.
+fn remove_abandoned(parent: &Path) {
+    for entry in parent.read_dir().into_iter().flatten().flatten() {
+        if entry
+            .file_name()
+            .to_string_lossy()
+            .starts_with(SCRATCH_PREFIX)
+            && entry
+                .metadata()
+                .is_ok_and(|it| it.is_dir() && it.uid() == getuid().as_raw())
+            && let Ok(lock) = File::open(entry.path())
+            && lock.try_lock().is_ok()
+            && lock.metadata().is_ok_and(|it| it.nlink() > 0)
+        {
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}
+
 /// The directory of a run. Programs see its path, so a replay must get the same one, and waits while that is in use.
 struct Scratch {
     path: PathBuf,
@@ -145,15 +167,19 @@ impl Scratch {
             true => PathBuf::from("/dev/shm"),
             false => std::env::temp_dir(),
         };
-        let path = parent.join(format!("lockstep-{:016x}", name.finish()));
+        let path = parent.join(format!("{SCRATCH_PREFIX}{:016x}", name.finish()));
+        remove_abandoned(&parent);
         loop {
             DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
                 .create(&path)?;
-            let lock = File::open(&path)?;
+            let lock = match File::open(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                opened => opened?,
+            };
             lock.lock()?;
-            // The previous holder has deleted the directory.
+            // Another run has deleted the directory.
             if lock.metadata()?.nlink() == 0 {
                 continue;
             }

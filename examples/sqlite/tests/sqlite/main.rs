@@ -1,4 +1,5 @@
-//! Tests of the store alone, and of members as processes.
+//! Tests of the store alone, of power failures, and of members as processes.
 
+mod power;
 mod processes;
 mod store;

@@ -6,7 +6,7 @@ use quorate::testing::Cluster;
 use replicated_sqlite::{Database, Outcome, Reader, Statement};
 use serde_json::json;
 
-fn sql(sql: &str) -> Statement {
+pub(crate) fn sql(sql: &str) -> Statement {
     let (sql, params) = (sql.to_owned(), Vec::new());
     Statement { sql, params }
 }

@@ -22,5 +22,7 @@ impl Host {
 
     pub(super) fn cut(self, _: Host, _: bool) {}
 
+    pub(super) fn reset_connections(self, _: Host) {}
+
     pub(super) fn copy_files(self, _: &std::path::Path, _: &std::path::Path, _: bool) {}
 }

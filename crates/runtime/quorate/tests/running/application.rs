@@ -21,8 +21,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// Longer than anything here takes on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(300);
+/// The virtual time within which each test ends.
+const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Counts commands. It has no `size_bytes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

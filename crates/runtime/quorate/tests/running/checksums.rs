@@ -6,6 +6,7 @@ use quorate::raft::Raft;
 use quorate::{Comparison, Consensus, Index, NodeId, Reads, Replica, StateMachine};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use quorate_zab::Zab;
 use std::hash::Hasher;
 use std::time::Duration;
@@ -54,7 +55,7 @@ where
     let writing = async {
         while !found().iter().all(is_final) {
             let _ = members[0].apply(1).await;
-            sleep(Duration::from_millis(2)).await;
+            sleep(Duration::from_millis(50)).await;
         }
     };
     timeout(Duration::from_secs(180), writing)
@@ -79,17 +80,17 @@ async fn differences_are_reported<M: Consensus<Tally> + DrivenMachine>() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn an_apply_that_is_not_deterministic_is_reported_with_raft() {
     differences_are_reported::<Raft<Tally>>().await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn an_apply_that_is_not_deterministic_is_reported_with_multi_paxos() {
     differences_are_reported::<MultiPaxos<Tally>>().await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn an_apply_that_is_not_deterministic_is_reported_with_zab() {
     differences_are_reported::<Zab<Tally>>().await;
 }

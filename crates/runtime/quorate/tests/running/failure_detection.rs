@@ -4,6 +4,7 @@ use crate::{NODES, open, peers};
 use quorate::transport::PROTOCOL_VERSIONS;
 use quorate::{GroupId, Node, NodeId, PeerState};
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
@@ -50,7 +51,7 @@ async fn until_state(node: &Node, peer: NodeId, state: PeerState) {
 }
 
 /// Neither peer answers a ping. Only the one that has announced a version with SWIM is declared dead for that.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_of_an_earlier_release_is_alive_while_it_is_connected() {
     let [first, released, silent] = NODES;
     let folder = DataDir::new().unwrap();

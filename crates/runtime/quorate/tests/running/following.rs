@@ -5,12 +5,13 @@ use quorate::{
     RoleName, StateMachine, Tuning,
 };
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Longer than anything here takes on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(180);
+/// The limit of each wait, in virtual time.
+const DEADLINE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Sum(u64);
@@ -142,7 +143,7 @@ impl Cluster {
 }
 
 /// Both votes are needed to remove one of two members, so the member must stay connected until all groups have done so.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn the_leader_of_a_following_group_is_removed_from_two_members() {
     let mut cluster = Cluster::found(2).await;
     let removed = eventually("a leader", async || Some(cluster.leader(1)?.id().0)).await;
@@ -155,7 +156,7 @@ async fn the_leader_of_a_following_group_is_removed_from_two_members() {
     assert_eq!(direct, Err(ChangeError::Follows));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn all_members_are_replaced_in_one_change() {
     let mut cluster = Cluster::found(3).await;
     for id in 4..=6 {
@@ -168,7 +169,7 @@ async fn all_members_are_replaced_in_one_change() {
     cluster.assert_members().await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_new_member_that_the_followers_cannot_add_can_be_removed_and_its_number_reused() {
     let mut cluster = Cluster::found(3).await;
     // This node runs only the first group, so the change never ends.

@@ -5,6 +5,7 @@ use quorate::{
     StateMachine, Tuning,
 };
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
@@ -102,7 +103,7 @@ async fn soon<T>(future: impl Future<Output = T>) -> T {
         .expect("soon")
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_cluster_is_founded_once_all_members_are_there() {
     let mut cluster = Cluster::new();
     cluster.start(1, &[]).await;
@@ -123,7 +124,7 @@ async fn a_cluster_is_founded_once_all_members_are_there() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_node_without_its_directory_takes_no_part_until_it_is_readmitted() {
     let mut cluster = Cluster::new();
     for id in 1..=3 {
@@ -157,7 +158,7 @@ async fn a_node_without_its_directory_takes_no_part_until_it_is_readmitted() {
 }
 
 /// One member is told to do without the third; the other one accepts it.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_the_cluster_was_founded_without_has_no_memory() {
     let mut cluster = Cluster::new();
     cluster.start(1, &[3]).await;

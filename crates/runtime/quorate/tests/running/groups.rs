@@ -7,6 +7,7 @@ use quorate::{
     RequestError, StartError, Tuning,
 };
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use quorate_zab::Zab;
 use std::fs;
 use std::path::Path;
@@ -66,7 +67,7 @@ fn has_traces(node: &Node, group: u64) -> bool {
     has_file || node.log().groups().contains(&GroupId(group))
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_group_is_created_and_removed_through_any_member() {
     let cluster = cluster(3).await;
     create(&cluster, IDS[1], "a", 5).await;
@@ -101,7 +102,7 @@ async fn a_group_is_created_and_removed_through_any_member() {
     assert_eq!(read(&cluster, IDS[0], "a").await, Some(7));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_was_down_creates_and_removes_what_it_has_missed() {
     let mut cluster = cluster(3).await;
     for name in ["kept", "removed", "replaced"] {
@@ -126,7 +127,7 @@ async fn a_member_that_was_down_creates_and_removes_what_it_has_missed() {
     );
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn groups_follow_the_members_and_a_new_one_needs_no_founder() {
     let mut cluster = cluster(1).await;
     create(&cluster, IDS[0], "old", 1).await;
@@ -151,7 +152,8 @@ async fn groups_follow_the_members_and_a_new_one_needs_no_founder() {
     }
 }
 
-/// Only the second member has the write besides the one that loses its disk.
+/// Only the second member has the write besides the one that loses its disk. The test runs in real time, where a restore
+/// passes through cuts.
 #[tokio::test]
 async fn a_restored_member_gets_its_groups_back_with_their_records() {
     let mut cluster = cluster(3).await;
@@ -177,7 +179,7 @@ async fn alone(dir: &Path) -> Node {
     Node::open(options).await.unwrap()
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_set_reports_a_failed_start_a_bad_range_and_its_last_number() {
     let dir = DataDir::new().unwrap();
     let node = alone(dir.path()).await;
@@ -222,7 +224,7 @@ async fn a_set_reports_a_failed_start_a_bad_range_and_its_last_number() {
 }
 
 /// If the records went first, the group would now start without its votes.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_group_keeps_its_records_until_its_tombstone_is_durable() {
     let dir = DataDir::new().unwrap();
     let obstacle = dir.path().join("removed-groups.new");
@@ -254,7 +256,7 @@ async fn a_group_keeps_its_records_until_its_tombstone_is_durable() {
     node.shutdown().await.unwrap();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_start_completes_a_removal_that_a_crash_has_interrupted() {
     let dir = DataDir::new().unwrap();
     let node = alone(dir.path()).await;
@@ -271,7 +273,7 @@ async fn a_start_completes_a_removal_that_a_crash_has_interrupted() {
     node.shutdown().await.unwrap();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_removed_follower_no_longer_holds_up_membership_changes() {
     let cluster = Cluster::start(1, |node, _| {
         let first = start(node, 1)?;
@@ -286,7 +288,7 @@ async fn a_removed_follower_no_longer_holds_up_membership_changes() {
     cluster.add_member().await.unwrap();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_late_group_takes_no_request_until_it_has_the_present_voters() {
     let mut cluster = Cluster::start(1, |node, _| Ok(start(node, 1)?))
         .await
@@ -317,7 +319,7 @@ async fn a_late_group_takes_no_request_until_it_has_the_present_voters() {
     assert_eq!(others[1].apply(1).await, Ok(1));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_group_that_does_not_run_holds_back_only_its_own_bytes() {
     const OWN: GroupId = GroupId(9);
     let dir = DataDir::new().unwrap();

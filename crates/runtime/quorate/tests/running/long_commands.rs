@@ -5,10 +5,11 @@ use quorate::{
     StateMachine, Tuning, WriteError,
 };
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use std::time::Duration;
 
-/// Longer than anything here takes on a busy machine.
-const TEST_TIMEOUT: Duration = Duration::from_secs(180);
+/// The limit of each wait, in virtual time.
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 const COMMANDS: u64 = 60;
 const COMMAND_BYTES: usize = 300_000;
@@ -37,7 +38,7 @@ async fn start(options: NodeOptions) -> Replica<Sum> {
     replica
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_was_away_gets_more_than_fits_a_message() {
     let temp = DataDir::new().unwrap();
     let peers = crate::peers();

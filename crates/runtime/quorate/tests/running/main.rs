@@ -30,6 +30,7 @@ use quorate::{
     Running, StateMachine, SubmitError, Tuning,
 };
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use register::{Command, Config, Output, Register};
 use service::inventory; // where the guides expect it
 use std::collections::BTreeMap;
@@ -80,7 +81,7 @@ async fn next(node: &mut Running<Register>) -> Output {
     next.expect("an output soon").expect("a running node")
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_write_survives_its_primary_and_every_process() {
     let folder = DataDir::new().unwrap();
     let peers = peers();
@@ -105,7 +106,7 @@ async fn a_write_survives_its_primary_and_every_process() {
 }
 
 /// Its records are the only ones of what it has promised: with an empty disk it would promise something else.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_group_that_cannot_be_restored_does_not_start_on_another_disk() {
     let folder = DataDir::new().unwrap();
     let peers = peers();
@@ -133,7 +134,7 @@ async fn a_group_that_cannot_be_restored_does_not_start_on_another_disk() {
 
 /// Two groups of one protocol and a third of another share logs, connections and processes; each has its own
 /// records after a restart.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn groups_share_a_node_and_nothing_else() {
     const OTHER: GroupId = GroupId(2);
     const SUM: GroupId = GroupId(3);
@@ -212,7 +213,7 @@ impl StateMachine for Sum {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_group_whose_application_does_not_listen_stops() {
     let folder = DataDir::new().unwrap();
     let peers = peers();
@@ -230,7 +231,7 @@ async fn a_group_whose_application_does_not_listen_stops() {
     node.shutdown().await.unwrap();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_stranger_and_a_taken_port_are_refused() {
     let folder = DataDir::new().unwrap();
     let mut peers = peers();
@@ -246,7 +247,7 @@ async fn a_stranger_and_a_taken_port_are_refused() {
 }
 
 /// Others need not miss it: one of them stands before it is gone.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_leader_that_is_asked_to_or_stops_hands_over() {
     let folder = DataDir::new().unwrap();
     let peers = peers();

@@ -10,13 +10,14 @@ use quorate::{
 };
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use quorate_zab::Zab;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Longer than anything here takes on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(180);
+/// The limit of each wait, in virtual time.
+const DEADLINE: Duration = Duration::from_secs(30);
 
 type Start = fn(&Node, GroupId, Reads) -> Result<Replica<Sum>, ConsensusError>;
 
@@ -103,7 +104,7 @@ async fn add_through_each(members: &[Replica<Sum>], mut total: u64) -> u64 {
     total
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn every_member_serves_while_a_majority_runs() {
     let run = async |size: u32, (name, start): (&str, Start)| {
         let cluster = Cluster::new(size);
@@ -127,7 +128,7 @@ async fn every_member_serves_while_a_majority_runs() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn features_of_raft_fail_with_unsupported() {
     for (name, start) in OTHERS {
         let lacks = |feature| Unsupported::check(name, feature).unwrap_err();
@@ -157,7 +158,7 @@ async fn features_of_raft_fail_with_unsupported() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn the_records_of_a_group_open_only_with_their_protocol() {
     let all = [("raft", RAFT), OTHERS[0], OTHERS[1]];
     for (name, start) in all {

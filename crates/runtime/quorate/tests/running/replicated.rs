@@ -6,14 +6,15 @@ use quorate::{
     Replica, RequestError, RoleName, StateMachine, Status, Tuning,
 };
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use std::collections::BTreeMap;
 use std::ops::RangeFrom;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Longer than anything here takes on a busy machine.
-const TEST_TIMEOUT: Duration = Duration::from_secs(180);
+/// The limit of each wait, in virtual time.
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often each number was given as a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -160,7 +161,7 @@ impl Load {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn any_member_takes_commands_and_queries() {
     let members = Cluster::new().serve().await;
     let mut numbers = 1..;
@@ -176,7 +177,7 @@ async fn any_member_takes_commands_and_queries() {
 }
 
 /// Answers are lost, and the next leader is given the same commands.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_command_is_applied_once_though_its_leader_is_cut_off() {
     let members = Cluster::new().serve().await;
     let leader = members[0].status().leader;
@@ -194,7 +195,7 @@ async fn a_command_is_applied_once_though_its_leader_is_cut_off() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn what_was_answered_before_a_shutdown_is_there_after_it() {
     let cluster = Cluster::new();
     let members = cluster.serve().await;
@@ -209,7 +210,7 @@ async fn what_was_answered_before_a_shutdown_is_there_after_it() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_is_not_ready_says_why() {
     let mut cluster = Cluster::new();
     // Requests wait five election timeouts for a leader.
@@ -255,7 +256,7 @@ async fn a_member_that_is_not_ready_says_why() {
 }
 
 /// As clients do that find the leader themselves.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_write_that_is_repeated_is_applied_once() {
     let members = Cluster::new().serve().await;
     let written = async {
@@ -285,7 +286,7 @@ async fn a_write_that_is_repeated_is_applied_once() {
 }
 
 /// Two members with data of release 0.1 do not know yet whether the third has left that release.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_may_run_the_first_release_is_given_no_commands() {
     let cluster = Cluster::new();
     for id in cluster.peers.keys() {

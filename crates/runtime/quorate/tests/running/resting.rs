@@ -3,6 +3,7 @@
 use crate::Sum;
 use quorate::testing::Cluster;
 use quorate::{GroupId, NodeId, Reads, Replica, RoleName, Tuning};
+use quorate_test_macros::simulated;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -100,7 +101,7 @@ async fn has_applied(cluster: &Groups, member: NodeId, sum: u64) {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn idle_groups_send_nothing_and_wake_for_requests() {
     let cluster = resting_cluster().await;
     write(&cluster, IDS[1], 2).await;
@@ -112,7 +113,7 @@ async fn idle_groups_send_nothing_and_wake_for_requests() {
     rest(&cluster).await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_dead_leader_is_replaced_and_catches_up_after_its_restart() {
     let mut cluster = resting_cluster().await;
     let [dead, others @ ..] = sides(&cluster);
@@ -125,7 +126,7 @@ async fn a_dead_leader_is_replaced_and_catches_up_after_its_restart() {
     rest(&cluster).await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_restarts_at_once_is_replaced_as_leader_and_resumes_as_follower() {
     let mut cluster = resting_cluster().await;
     let [restarted, ..] = sides(&cluster);
@@ -135,7 +136,7 @@ async fn a_member_that_restarts_at_once_is_replaced_as_leader_and_resumes_as_fol
     rest(&cluster).await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_cut_off_leader_steps_down_answers_no_stale_read_and_catches_up() {
     let cluster = resting_cluster().await;
     let [cut_off, others @ ..] = sides(&cluster);
@@ -155,7 +156,7 @@ async fn a_cut_off_leader_steps_down_answers_no_stale_read_and_catches_up() {
     rest(&cluster).await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_leader_that_only_sends_or_only_receives_is_replaced() {
     let cluster = resting_cluster().await;
     for is_deaf in [true, false] {
@@ -172,7 +173,7 @@ async fn a_leader_that_only_sends_or_only_receives_is_replaced() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_leader_that_stops_on_a_running_node_is_replaced() {
     let cluster = resting_cluster().await;
     let [leader, others @ ..] = sides(&cluster);
@@ -184,7 +185,7 @@ async fn a_leader_that_stops_on_a_running_node_is_replaced() {
         .unwrap();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_resting_leader_hands_over_to_a_member_that_is_alive() {
     let mut cluster = resting_cluster().await;
     // Without better knowledge, Raft would choose the lower id.
@@ -196,7 +197,7 @@ async fn a_resting_leader_hands_over_to_a_member_that_is_alive() {
     assert_eq!(cluster[leader][0].hand_over(None).await, Ok(()));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn groups_with_leases_keep_their_heartbeats() {
     let cluster = cluster(Reads::Leased, false).await;
     // Groups that rest send about 500 messages before they do, and then their nodes send 60 a second.
@@ -208,7 +209,7 @@ async fn groups_with_leases_keep_their_heartbeats() {
         .unwrap();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_member_that_returns_gets_its_share_of_the_leaders_back() {
     let mut cluster = cluster(Reads::Confirmed, true).await;
     cluster.crash(IDS[1]).await.unwrap();

@@ -8,6 +8,7 @@ mod encodings;
 mod guides;
 mod leadership;
 mod observers;
+mod simulated_faults;
 
 #[path = "../../../../../examples/inventory/src/lib.rs"]
 #[allow(unreachable_pub)]
@@ -33,17 +34,17 @@ const ZAB: Protocol = start::<Zab<Inventory>>;
 macro_rules! on_each_protocol {
     ($name:ident) => {
         mod $name {
-            #[tokio::test]
+            #[quorate_test_macros::simulated(flavor = "current_thread")]
             async fn raft() {
                 super::$name(crate::service::RAFT).await;
             }
 
-            #[tokio::test]
+            #[quorate_test_macros::simulated(flavor = "current_thread")]
             async fn multi_paxos() {
                 super::$name(crate::service::MULTI_PAXOS).await;
             }
 
-            #[tokio::test]
+            #[quorate_test_macros::simulated(flavor = "current_thread")]
             async fn zab() {
                 super::$name(crate::service::ZAB).await;
             }

@@ -23,8 +23,8 @@ use std::time::Duration;
 
 const GROUP: GroupId = GroupId(1);
 
-/// Longer than anything here takes on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(120);
+/// The limit of each wait, in virtual time.
+const DEADLINE: Duration = Duration::from_secs(30);
 
 type Replica = StoredReplica<List>;
 type Protocol = fn(&Node, GroupId, StoreOptions, List) -> Result<Replica, StoreStartError>;
@@ -37,17 +37,17 @@ const ZAB: Protocol = Replica::start_on::<Zab<Ordered>>;
 macro_rules! on_each_protocol {
     ($name:ident) => {
         mod $name {
-            #[tokio::test]
+            #[quorate_test_macros::simulated(flavor = "current_thread")]
             async fn raft() {
                 super::$name(crate::stored::RAFT).await;
             }
 
-            #[tokio::test]
+            #[quorate_test_macros::simulated(flavor = "current_thread")]
             async fn multi_paxos() {
                 super::$name(crate::stored::MULTI_PAXOS).await;
             }
 
-            #[tokio::test]
+            #[quorate_test_macros::simulated(flavor = "current_thread")]
             async fn zab() {
                 super::$name(crate::stored::ZAB).await;
             }

@@ -2,13 +2,14 @@
 
 use crate::support::Cluster;
 use futures_util::future::try_join_all;
+use quorate_test_macros::simulated;
 use tokio::runtime::{Builder, Runtime};
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_lone_put_takes_one_sync_of_each_member() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
@@ -25,13 +26,13 @@ async fn a_lone_put_takes_one_sync_of_each_member() {
         }
         counts.push(syncs() - before);
     }
-    // The median leaves out an election. A slow follower shares its syncs, and may still owe one to the puts before.
-    counts.sort_unstable();
-    assert!((40..=61).contains(&counts[5]), "{counts:?}");
+    // A slow follower shares its syncs, and may still owe some to the puts before.
+    let is_expected = |count| (40..=62).contains(count);
+    assert!(counts.iter().all(is_expected), "{counts:?}");
     cluster.stop().await;
 }
 
-#[test]
+#[simulated]
 fn a_put_in_a_batch_of_64_takes_few_allocations() {
     const BATCH: u64 = 64;
     // The members run on this thread, whose allocations are counted. Their disk threads allocate only for a whole batch.
@@ -55,9 +56,7 @@ fn a_put_in_a_batch_of_64_takes_few_allocations() {
             counts.push(counted.count_total as f64 / BATCH as f64);
         });
     }
-    // On a busy machine, a batch may be split or meet heartbeats.
-    counts.sort_by(f64::total_cmp);
-    let allocations = counts[counts.len() / 4];
+    let allocations = counts[100..].iter().sum::<f64>() / 100.0;
     assert!((1.0..=8.0).contains(&allocations), "{allocations}");
     members.block_on(cluster.stop());
 }

@@ -60,9 +60,7 @@ impl World<'_> {
                 Descriptor::File(Rc::new(OpenFile::new(fd, &stat, flags)))
             }
             FileType::CharacterDevice if matches!(device, (1, 8 | 9)) => Descriptor::Random,
-            FileType::Directory | FileType::CharacterDevice => Descriptor::Other,
-            // Some kernels give an eventfd the type of a file. It has no position.
-            FileType::RegularFile if stat.st_size > 0 || rustix::fs::tell(&fd).is_ok() => {
+            FileType::RegularFile | FileType::Directory | FileType::CharacterDevice => {
                 Descriptor::Other
             }
             _ if flags.contains(OFlags::NONBLOCK) => Descriptor::Other,

@@ -7,9 +7,10 @@ use super::world::{Wait, World};
 use super::{MICROSECOND, Result, Time};
 use nix::libc;
 use rustix::fs::{FileType, OFlags, SeekFrom, Stat, seek, tell};
-use std::fs::File;
+use std::fs::{self, File};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// The time of a sync on a healthy disk.
@@ -279,7 +280,7 @@ impl World<'_> {
             file.file.set_len(end)?;
             if self.host().device.free_bytes.is_some() {
                 let zeros = vec![0; (end - size) as usize];
-                std::os::unix::fs::FileExt::write_all_at(&file.file, &zeros, size)?;
+                file.file.write_all_at(&zeros, size)?;
             }
         }
         Ok(Action::Return(0))
@@ -308,6 +309,14 @@ impl World<'_> {
         }
         if self.simulation.ignored_sync.as_ref() != Some(&name) {
             self.disk.sync(file.inode, covered);
+            // fjall 3.1 relies on the sync of a new blob file to make its name durable, as it does on ext4, XFS and btrfs.
+            if name.starts_with("file blobs/")
+                && let path = fs::read_link(file.path())?
+                && path.iter().nth_back(3) == Some("keyspaces".as_ref())
+            {
+                let directory = path.with_file_name(".").metadata()?;
+                self.disk.sync(directory.ino(), covered);
+            }
         }
         *self.report.syncs.entry(name).or_default() += 1;
         Ok(Action::Return(0))

@@ -3,6 +3,7 @@
 use super::{Call, Cluster, GROUP, QUICK, on_each_protocol};
 use crate::failure_detection::pose_as_released;
 use quorate::{Bytes, GroupId, Malformed, NodeId, RequestError, RoleName, SubmitError};
+use quorate_test_macros::simulated;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -21,7 +22,7 @@ fn evaluators(id: u64) -> Vec<String> {
     same.map(|(_, member)| member.clone()).collect()
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_query_is_evaluated_once_by_the_member_that_was_asked() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).start().await;
@@ -42,7 +43,7 @@ async fn a_query_is_evaluated_once_by_the_member_that_was_asked() {
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_panic_in_a_query_fails_only_that_request() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).with_event_logs().start().await;
@@ -77,7 +78,7 @@ impl quorate::transport::Inbound for Collector {
 
 const RELAY: GroupId = GroupId(GROUP.0 ^ (1 << 63));
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_leader_confirms_the_read_of_an_older_follower_without_evaluating_it() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).start().await;
@@ -100,7 +101,7 @@ async fn a_leader_confirms_the_read_of_an_older_follower_without_evaluating_it()
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn an_older_leader_is_sent_a_query_that_fits_into_a_message() {
     on_each_protocol(async |protocol| {
         // Member 1 dials the others through proxies, and takes both for members of release 0.2.

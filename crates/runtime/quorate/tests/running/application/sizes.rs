@@ -7,6 +7,7 @@ use quorate::replicated::batch::is_small_log;
 use quorate::replicated::{Command, Config, Payload};
 use quorate::{Bytes, Consensus, Effects, Event, Machine, NodeId, RoleName, SessionId, Wire};
 use quorate_multi_paxos::MultiPaxos;
+use quorate_test_macros::simulated;
 use quorate_zab::Zab;
 use std::collections::VecDeque;
 
@@ -151,7 +152,7 @@ fn a_snapshot_waits_until_one_step_can_write_the_entries_after_it() {
 }
 
 /// The commands arrive at once, so they share records and messages. One member catches up, and one is restored.
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn members_replicate_catch_up_and_are_restored() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 2);

@@ -2,33 +2,24 @@
 
 use super::{Call, Cluster, DEADLINE, QUICK, apply_at_once, on_each_protocol};
 use quorate::{RoleName, Term};
+use quorate_test_macros::simulated;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// Longer than the longest election timeout.
 const STALL_MS: u64 = 3_000;
 
-/// An overloaded machine can cause an election by itself, so one of these attempts is enough. If the driver did not
-/// deal with the slow calls, all would fail.
-const ATTEMPTS: usize = 4;
-
-/// Runs `test` on each protocol. It returns the term that must have lasted until its end, or `None` if it lost its leader.
-async fn assert_no_election(workers: usize, test: impl AsyncFn(&mut Cluster) -> Option<Term>) {
+/// Runs `test` on each protocol. It returns the term that must have lasted until its end.
+async fn assert_no_election(workers: usize, test: impl AsyncFn(&mut Cluster) -> Term) {
     on_each_protocol(async |protocol| {
-        for _ in 0..ATTEMPTS {
-            let mut cluster = Cluster::new(protocol, workers).start().await;
-            let has_lasted = test(&mut cluster).await == Some(cluster.term());
-            cluster.stop().await;
-            if has_lasted {
-                return;
-            }
-        }
-        panic!("every attempt had an election");
+        let mut cluster = Cluster::new(protocol, workers).start().await;
+        assert_eq!(test(&mut cluster).await, cluster.term());
+        cluster.stop().await;
     })
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_backlog_of_slow_commands_is_applied_between_heartbeats() {
     assert_no_election(0, async |cluster| {
         let (replicas, term) = (Vec::from_iter(cluster.replicas().cloned()), cluster.term());
@@ -38,12 +29,12 @@ async fn a_backlog_of_slow_commands_is_applied_between_heartbeats() {
         for replica in &replicas {
             assert_eq!(replica.query(QUICK).await, Ok(1_056));
         }
-        Some(term)
+        term
     })
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_slow_replay_after_a_restart_needs_only_one_election() {
     assert_no_election(0, async |cluster| {
         let leader = cluster.with_role(RoleName::Leader).await;
@@ -57,12 +48,12 @@ async fn a_slow_replay_after_a_restart_needs_only_one_election() {
             replica.ready(DEADLINE).await.unwrap();
             assert_eq!(replica.query(QUICK).await, Ok(150));
         }
-        Some(term)
+        term
     })
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_backlog_of_slow_queries_is_answered_between_heartbeats() {
     assert_no_election(0, async |cluster| {
         let (leader, term) = (cluster.with_role(RoleName::Leader).await, cluster.term());
@@ -73,20 +64,20 @@ async fn a_backlog_of_slow_queries_is_answered_between_heartbeats() {
                 let (leader, slow) = (leader.clone(), Call::Sleep { ms: 100 });
                 callers.spawn(async move {
                     match in_step {
-                        true => leader.read(slow).await.ok(),
-                        false => leader.query(slow).await.ok(),
+                        true => leader.read(slow).await.unwrap(),
+                        false => leader.query(slow).await.unwrap(),
                     }
                 });
             }
-            Option::<Vec<u64>>::from_iter(callers.join_all().await)?;
+            assert!(callers.join_all().await.iter().all(|count| *count == 0));
         }
         assert_eq!(leader.apply(QUICK).await, Ok(1));
-        Some(term)
+        term
     })
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn steps_that_postponed_commands_replay() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).with_event_logs().start().await;
@@ -103,40 +94,44 @@ async fn steps_that_postponed_commands_replay() {
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn peers_wait_for_a_member_that_is_in_one_long_call() {
     assert_no_election(2, async |cluster| {
         let (leader, term) = (cluster.with_role(RoleName::Leader).await, cluster.term());
         let stall = Call::Sleep { ms: STALL_MS };
         assert_eq!(leader.query(stall.clone()).await, Ok(0));
-        leader.apply(stall).await.ok()?;
-        assert_eq!(leader.apply(QUICK).await.ok()?, 2);
-        Some(term)
+        leader.apply(stall).await.unwrap();
+        assert_eq!(leader.apply(QUICK).await.unwrap(), 2);
+        term
     })
     .await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_leader_waits_for_its_only_follower_to_load_a_snapshot() {
     assert_no_election(2, async |cluster| {
         let away = cluster.with_role(RoleName::Follower).await.id();
         let away = cluster.stop_member(away).await;
         let leader = cluster.with_role(RoleName::Leader).await;
         // Two checks of the quorum fall into this time.
-        leader.apply(Call::SlowLoad { ms: 4_500 }).await.ok()?;
+        leader.apply(Call::SlowLoad { ms: 4_500 }).await.unwrap();
         for _ in 0..12 {
             let megabyte = Call::Data(vec![0; 1 << 20].into());
-            leader.apply(megabyte).await.ok()?;
+            leader.apply(megabyte).await.unwrap();
         }
         let term = cluster.term();
-        let other = cluster.replicas().find(|it| it.id() != leader.id())?.id();
+        let other = cluster
+            .replicas()
+            .find(|it| it.id() != leader.id())
+            .unwrap()
+            .id();
         let returned = cluster.start_member(away, false).await.id();
         while !leader.node().transport().stats()[&returned].connected {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         cluster.stop_member(other).await;
-        assert_eq!(leader.apply(QUICK).await.ok()?, 14);
-        Some(term)
+        assert_eq!(leader.apply(QUICK).await.unwrap(), 14);
+        term
     })
     .await;
 }

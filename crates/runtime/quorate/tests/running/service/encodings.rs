@@ -5,6 +5,7 @@ use quorate::{
     Bytes, BytesMut, GroupId, Index, Malformed, Reads, Replica, StateMachine, Tuning, Wire,
 };
 use quorate_multi_paxos::MultiPaxos;
+use quorate_test_macros::simulated;
 use quorate_zab::Zab;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -40,7 +41,7 @@ impl StateMachine for Stateless {
     fn query(&self, (): &()) {}
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_command_is_encoded_for_each_log_and_once_for_all_followers() {
     for (protocol, counters) in ENCODINGS.chunks(COMMANDS).enumerate() {
         let cluster = Cluster::start(3, move |node, _dir| {
@@ -60,9 +61,7 @@ async fn a_command_is_encoded_for_each_log_and_once_for_all_followers() {
                 member.query(()).await.unwrap();
             }
         }
-        // The median leaves out what is sent again on a busy machine.
-        let mut counts = Vec::from_iter(counters.iter().map(|it| it.load(Ordering::Relaxed)));
-        counts.sort_unstable();
-        assert_eq!(counts[COMMANDS / 2], 4, "protocol {protocol}: {counts:?}");
+        let counts = Vec::from_iter(counters.iter().map(|it| it.load(Ordering::Relaxed)));
+        assert_eq!(counts, [4; COMMANDS], "protocol {protocol}");
     }
 }

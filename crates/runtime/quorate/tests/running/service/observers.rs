@@ -10,6 +10,7 @@ use quorate::{
 };
 use quorate_certificates::Authority;
 use quorate_test_dir::DataDir;
+use quorate_test_macros::simulated;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -18,8 +19,8 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::StreamExt;
 use tonic::service::Routes;
 
-/// Longer than anything here takes on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(120);
+/// The limit of each wait, in virtual time.
+const DEADLINE: Duration = Duration::from_secs(30);
 
 async fn observable(protocol: Protocol, members: u32, access: ObserverAccess) -> Cluster<Shop> {
     let cluster = Cluster::start(members, move |node, _| {
@@ -107,7 +108,7 @@ async fn late_observer_loads_a_snapshot(protocol: Protocol) {
     assert!(observer.state().unwrap().0 == shop.state().await.unwrap().0);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn concurrent_commands_are_applied_once_although_their_leader_crashes() {
     const WRITERS: i64 = 8;
     const EACH: i64 = 25;
@@ -137,7 +138,7 @@ async fn concurrent_commands_are_applied_once_although_their_leader_crashes() {
     assert_eq!(totals, Vec::from_iter(1..=WRITERS * EACH));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn observer_is_no_member_and_does_not_replace_a_majority() {
     let mut cluster = observable(RAFT, 2, ObserverAccess::read_write()).await;
     let observer = observe(cluster.observer_options(GROUP));
@@ -160,7 +161,7 @@ async fn observer_is_no_member_and_does_not_replace_a_majority() {
     assert_eq!(observed_apples(&observer).await, 5);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn observer_follows_a_member_that_it_was_not_configured_with() {
     let mut cluster = observable(RAFT, 1, ObserverAccess::read_write()).await;
     let observer = observe(cluster.observer_options(GROUP));
@@ -174,7 +175,7 @@ async fn observer_follows_a_member_that_it_was_not_configured_with() {
     assert_eq!(observer.status().source, new);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn refused_commands_have_no_effect() {
     let cluster = observable(RAFT, 1, ObserverAccess::read_only()).await;
     let observer = observe(cluster.observer_options(GROUP));
@@ -186,7 +187,7 @@ async fn refused_commands_have_no_effect() {
     assert_eq!(observed_apples(&observer).await, 0);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn refusals_name_their_reason() {
     let cluster = cluster(RAFT).await;
     let mut options = cluster.observer_options(GROUP);
@@ -203,7 +204,7 @@ async fn refusals_name_their_reason() {
     assert_fails(&observer, "its release has no observers").await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn invalid_options_are_refused() {
     let start = |options| Observer::start(options, Inventory::default()).err();
     let mut options = ObserverOptions::new("test", GROUP, [(NodeId(7), "no port")]);
@@ -216,7 +217,7 @@ async fn invalid_options_are_refused() {
     assert_eq!(start(options), Some(ObserverStartError::NoMembers));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn log_of_a_stored_replica_refuses_observers() {
     let cluster = Cluster::start(1, |node, _| {
         let genesis = quorate::stored::Ordered::default();
@@ -242,7 +243,7 @@ async fn found(address: &str, network: Network, access: ObserverAccess) -> Shop 
     shop
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn log_of_a_rebuilt_cluster_is_not_mixed_in() {
     let address = quorate_process::ports::reserve().unwrap().to_string();
     let old = found(&address, Network::new(), ObserverAccess::read_write()).await;
@@ -259,7 +260,7 @@ async fn log_of_a_rebuilt_cluster_is_not_mixed_in() {
     new.node().clone().shutdown().await.unwrap();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn with_tls_only_the_listed_names_are_admitted() {
     let dir = DataDir::new().unwrap();
     let authority = Authority::new(dir.path(), "ca");

@@ -4,6 +4,7 @@ use crate::stored::{
     DEADLINE, Protocol, RAFT, append, cluster, numbers, on_each_protocol, outrun, roles, short_log,
 };
 use quorate::{NotReady, Outcome};
+use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ async fn a_restored_member_is_not_ready_before_its_import(protocol: Protocol) {
     assert_eq!(numbers(&cluster, lost).await, Vec::from_iter(0..next));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_transfer_resumes_after_a_crash_and_a_damaged_image_is_fetched_again() {
     const PADDING: u64 = 8 << 20;
     for is_damaged in [false, true] {
@@ -117,7 +118,7 @@ async fn a_member_that_cannot_get_an_image_does_not_block_commands(protocol: Pro
     );
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_new_member_votes_only_after_its_import() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let next = outrun(&cluster, 0).await;

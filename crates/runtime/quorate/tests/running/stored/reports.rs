@@ -8,6 +8,7 @@ use crate::stored::{
 use quorate::stored::StoreOptions;
 use quorate::testing::Cluster;
 use quorate::{NodeId, Reads, Term};
+use quorate_test_macros::simulated;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -85,7 +86,7 @@ async fn one_image_is_enough_although_commands_continue(protocol: Protocol) {
     outrun(&cluster, next).await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn one_image_is_enough_although_the_leader_changes() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let (behind, next) = leave_behind(&mut cluster).await;
@@ -103,7 +104,7 @@ async fn one_image_is_enough_although_the_leader_changes() {
     assert_eq!(cluster[behind].store_status().imported_images, 1);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn one_image_is_enough_for_a_new_member() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let next = outrun(&cluster, 0).await;
@@ -127,7 +128,7 @@ async fn one_image_is_enough_for_a_new_member() {
     outrun(&cluster, next).await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_restored_member_needs_one_image_and_none_after_a_crash() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let next = outrun(&cluster, 0).await;
@@ -142,7 +143,7 @@ async fn a_restored_member_needs_one_image_and_none_after_a_crash() {
     assert_eq!(controls.imports.load(Relaxed), 1);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_slow_export_is_not_repeated_for_two_members() {
     let (mut cluster, controls) = cluster_of(5, RAFT, short_log()).await;
     let leader = cluster.leader().await.unwrap();
@@ -186,7 +187,7 @@ async fn block_first_export(
     (behind, source, next)
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn another_source_is_asked_while_an_export_is_stuck() {
     let mut options = short_log();
     options.stall_timeout = impatient().stall_timeout;
@@ -196,7 +197,7 @@ async fn another_source_is_asked_while_an_export_is_stuck() {
     controls.blocked_exports.lock().clear();
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn another_source_is_asked_after_a_partition() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let (behind, source, next) = block_first_export(&mut cluster, &controls).await;
@@ -229,7 +230,7 @@ async fn a_leader_with_a_stuck_store_is_replaced(protocol: Protocol) {
     replace_stuck_leader(protocol, impatient()).await;
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_leader_with_a_lease_and_a_stuck_store_is_replaced() {
     let mut options = impatient();
     options.reads = Reads::Leased;
@@ -254,7 +255,7 @@ async fn replace_stuck_leader(protocol: Protocol, options: StoreOptions) {
     assert_eq!(numbers(&cluster, stuck).await, Vec::from_iter(0..30));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_follower_with_a_stuck_store_does_not_block_commands() {
     let (cluster, controls) = cluster(RAFT, impatient()).await;
     let (leader, stuck) = roles(&cluster).await;
@@ -264,7 +265,7 @@ async fn a_follower_with_a_stuck_store_does_not_block_commands() {
     assert_eq!(numbers(&cluster, stuck).await, Vec::from_iter(0..300));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_read_that_delays_an_import_does_not_block_commands() {
     let (cluster, _) = cluster(RAFT, impatient()).await;
     let (leader, behind) = roles(&cluster).await;
@@ -295,7 +296,7 @@ async fn a_read_that_delays_an_import_does_not_block_commands() {
     assert_eq!(numbers(&cluster, behind).await, Vec::from_iter(0..300));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_job_starts_once_although_the_leader_changes_while_it_waits_for_the_store() {
     let (cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, slow) = roles(&cluster).await;
@@ -317,7 +318,7 @@ async fn a_job_starts_once_although_the_leader_changes_while_it_waits_for_the_st
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn an_import_that_fails_after_it_took_effect_doubles_no_command() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let (behind, next) = leave_behind(&mut cluster).await;
@@ -340,7 +341,7 @@ async fn end_import_during<T>(controls: &Controls, stop: impl Future<Output = T>
     timeout(DEADLINE, stop).await.unwrap()
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_shutdown_waits_for_an_import() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let (behind, next) = leave_behind(&mut cluster).await;
@@ -352,7 +353,7 @@ async fn a_shutdown_waits_for_an_import() {
     assert_eq!(controls.imports.load(Relaxed), 1);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn removing_a_group_waits_for_an_import_and_deletes_the_image() {
     let (mut cluster, controls) = cluster(RAFT, short_log()).await;
     let (behind, _) = leave_behind(&mut cluster).await;
@@ -366,7 +367,7 @@ async fn removing_a_group_waits_for_an_import_and_deletes_the_image() {
     assert!(!images.exists());
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_failed_backup_leaves_no_files() {
     let (cluster, controls) = cluster_of(1, RAFT, StoreOptions::default()).await;
     let dir = tempfile::tempdir().unwrap();
@@ -376,7 +377,7 @@ async fn a_failed_backup_leaves_no_files() {
     assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_backup_replaces_the_files_of_a_crashed_one_but_not_of_a_running_one() {
     let (cluster, controls) = cluster_of(1, RAFT, StoreOptions::default()).await;
     let (replica, dir) = (cluster[NodeId(1)].clone(), tempfile::tempdir().unwrap());

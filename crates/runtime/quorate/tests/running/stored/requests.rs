@@ -5,6 +5,7 @@ use crate::stored::{
 };
 use quorate::stored::StoreOptions;
 use quorate::{NotReady, Outcome, RequestError};
+use quorate_test_macros::simulated;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -43,7 +44,7 @@ async fn a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer(protoc
 on_each_protocol!(a_slow_store_causes_no_election_and_no_failure);
 async fn a_slow_store_causes_no_election_and_no_failure(protocol: Protocol) {
     let mut options = StoreOptions::default();
-    // Longer than a pause of a busy machine, and shorter than the work that waits for each store.
+    // Shorter than the work that waits for each store.
     options.tuning.election_ticks = 180..=200;
     let (cluster, controls) = cluster(protocol, options).await;
     let (ids, mut answers) = (cluster.ids(), Vec::new());
@@ -67,7 +68,7 @@ async fn a_slow_store_causes_no_election_and_no_failure(protocol: Protocol) {
     assert!(cluster.running().all(|(_, it)| it.status().term == term));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_read_waits_for_the_store_of_its_member() {
     let (cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;
@@ -100,7 +101,7 @@ async fn the_backlog_of_a_stuck_follower_is_bounded(protocol: Protocol) {
     assert_eq!(numbers(&cluster, follower).await, Vec::from_iter(0..200));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn commands_wait_while_the_store_of_the_leader_is_stuck() {
     let mut options = short_log();
     options.tuning.max_waiting_bytes = 1024;
@@ -121,7 +122,7 @@ async fn commands_wait_while_the_store_of_the_leader_is_stuck() {
     assert_eq!(cluster[follower].apply(0).await, Ok(before + 1));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_failing_store_stops_only_its_member_and_a_panicking_read_stops_nothing() {
     let (mut cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;
@@ -142,7 +143,7 @@ async fn a_failing_store_stops_only_its_member_and_a_panicking_read_stops_nothin
     assert_eq!(numbers(&cluster, leader).await, [0, 1, 2]);
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_job_of_a_new_leader_sees_all_earlier_commands() {
     let (mut cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;

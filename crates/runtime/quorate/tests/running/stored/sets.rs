@@ -4,9 +4,10 @@ use crate::stored::list::{Controls, List};
 use crate::stored::{DEADLINE, GROUP, Replica, short_log};
 use quorate::testing::{Cluster, StartFailure};
 use quorate::{GroupSet, NewGroup, Tuning};
+use quorate_test_macros::simulated;
 use std::sync::Arc;
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
     let controls = Arc::new(Controls::default());
     let shared = controls.clone();

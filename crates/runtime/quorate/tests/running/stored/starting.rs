@@ -5,6 +5,7 @@ use crate::stored::{DEADLINE, GROUP, RAFT, Replica, append, cluster, numbers, ou
 use quorate::stored::{Store, StoreOptions};
 use quorate::testing::{Cluster, ClusterError};
 use quorate::{NodeId, NotReady};
+use quorate_test_macros::simulated;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,7 +29,7 @@ async fn from(
     cluster.await
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_backup_seeds_a_new_cluster_only_on_request_and_reaches_its_new_members() {
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
     append(&old, FIRST, 0..5).await;
@@ -53,7 +54,7 @@ async fn a_backup_seeds_a_new_cluster_only_on_request_and_reaches_its_new_member
     assert_eq!(numbers(&new, second).await, Vec::from_iter(0..6));
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn first_members_never_begin_with_different_data() {
     let (old, _) = cluster(RAFT, StoreOptions::default()).await;
     let dir = tempfile::tempdir().unwrap();
@@ -94,7 +95,7 @@ async fn first_members_never_begin_with_different_data() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn the_store_of_another_cluster_is_refused_even_without_any_command() {
     let (other, _) = cluster(RAFT, StoreOptions::default()).await;
     let (mut cluster, _) = cluster(RAFT, StoreOptions::default()).await;
@@ -108,11 +109,15 @@ async fn the_store_of_another_cluster_is_refused_even_without_any_command() {
     assert!(format!("{refused:?}").contains("Foreign"), "{refused:?}");
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_store_that_is_older_than_the_log_is_replaced_by_an_image() {
     let (mut cluster, _) = cluster(RAFT, short_log()).await;
     let older = fs::read(cluster.dir(FIRST).join("list")).unwrap();
     let next = outrun(&cluster, 0).await;
+    // The image of a store that is behind the leader's log would not be enough.
+    for id in cluster.ids() {
+        numbers(&cluster, id).await;
+    }
     for replacement in [Some(older), None] {
         cluster.stop(FIRST).await.unwrap();
         let file = cluster.dir(FIRST).join("list");
@@ -125,7 +130,7 @@ async fn a_store_that_is_older_than_the_log_is_replaced_by_an_image() {
     }
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn a_sole_member_with_an_older_store_stops() {
     let mut cluster = from(None, short_log()).await.unwrap();
     let older = fs::read(cluster.dir(FIRST).join("list")).unwrap();
@@ -140,7 +145,7 @@ async fn a_sole_member_with_an_older_store_stops() {
     );
 }
 
-#[tokio::test]
+#[simulated(flavor = "current_thread")]
 async fn invalid_options_are_refused() {
     let mut options = StoreOptions::default();
     options.log_bytes_max = 2 * options.log_bytes;
