@@ -1,29 +1,31 @@
 //! What tests leave to chance, and how much they do.
 //!
-//! Which member is killed and when, and what clients ask, comes from a seed that a failing test prints. Processes
-//! and their disks are not deterministic, so the same seed makes the same things happen but not at quite the same
-//! moments.
+//! The member that is killed, the moment and the clients' requests come from a seed that a failing test prints. In a
+//! simulation, that seed replays the run exactly. In real time it gives the same choices, but not the same timing.
 
 use std::env;
 use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Names the seed of a test's dice in place of a random one.
+/// Names the seed of a test in real time, in place of a random one.
 const SEED: &str = "QUORATE_TEST_SEED";
 
 /// How many times as much as by default a test is to do.
 const SCALE: &str = "QUORATE_TEST_SCALE";
 
-/// For how many minutes a test with rounds continues.
+/// For how many minutes a test with rounds in real time continues.
 const MINUTES: &str = "QUORATE_TEST_MINUTES";
 
-/// The seed of a test, printed so that a failure shows it.
+/// The seed of the simulation. In real time it is a random one, printed so that a failure shows it.
 ///
 /// # Panics
 ///
 /// If the environment names one that is no number.
 pub fn seed() -> u64 {
+    if let Some(seed) = quorate_lockstep::seed() {
+        return seed;
+    }
     let seed = variable(SEED).unwrap_or_else(rand::random);
     eprintln!("{SEED}={seed}");
     seed

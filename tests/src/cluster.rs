@@ -1,12 +1,14 @@
 //! Members as processes.
 
 use crate::binary;
+use crate::links::Links;
 use crate::namespaces::Namespaces;
 pub use crate::process::Ended;
-use crate::process::{Process, free_addresses};
+use crate::process::{Process, free_addresses, host_of};
 use crate::wait::eventually;
 use quorate_kv::proto::StatusResponse;
 use quorate_kv::{Client, ClientOptions};
+use quorate_lockstep::Host;
 use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -82,10 +84,15 @@ impl Cluster {
 
     /// Three members with configurations, none of which runs.
     pub fn create(setup: Setup) -> Self {
-        Self::create_with(setup, free_addresses::<3>(), None)
+        Self::create_at(setup, free_addresses())
     }
 
-    /// The same, each in a network namespace of its own.
+    /// The same, with these addresses for peers and for clients.
+    pub fn create_at(setup: Setup, addresses: [[String; 2]; 3]) -> Self {
+        Self::create_with(setup, addresses, None)
+    }
+
+    /// The same, each in a network namespace of its own, for a test in real time.
     pub fn create_in(setup: Setup, network: Namespaces) -> Self {
         Self::create_with(setup, network.addresses(), Some(network))
     }
@@ -259,13 +266,14 @@ impl Cluster {
         }
     }
 
-    /// Runs `quorate member restore` for member `id`.
+    /// Runs `quorate member restore` on the host of member `id`.
     pub fn restore(&self, id: u32) -> Output {
         let mut command = self.quorate_at(id);
         command
             .args(["member", "restore", "--config"])
             .arg(self.config(id));
-        command.output().expect("the program can be run")
+        let output = self.host(id).run(|| command.output());
+        output.expect("the program can be run")
     }
 
     /// The process id of member `id`, if it runs.
@@ -289,10 +297,51 @@ impl Cluster {
         self.network.as_ref()
     }
 
-    /// Ends member `id` with SIGKILL.
+    /// The host of member `id` in a simulation.
+    pub fn host(&self, id: u32) -> Host {
+        host_of(&self.log_path(id))
+    }
+
+    /// The links of a simulation between member `id` and the members `others`.
+    pub fn links(&self, id: u32, others: &[u32]) -> Links {
+        let others = Vec::from_iter(others.iter().map(|other| self.host(*other)));
+        Links::between(&[self.host(id)], &others)
+    }
+
+    /// The links of a simulation between all members.
+    pub fn all_links(&self) -> Links {
+        Links::among(&Vec::from_iter(
+            self.ids().into_iter().map(|id| self.host(id)),
+        ))
+    }
+
+    /// Cuts member `id` off from the other members but not from clients, or ends that. This needs a simulation.
+    pub fn partition(&self, id: u32, is_cut: bool) {
+        self.links(id, &self.others(id)).cut(is_cut);
+    }
+
+    /// Ends member `id` with [`Process::crash`]. A member with event logs is only killed, because these are not synced.
     pub fn kill(&mut self, id: u32) {
+        let process = self.take_process(id);
+        if !self.setup.event_log {
+            process.crash();
+        }
+    }
+
+    /// Ends member `id` with SIGKILL, so that its files keep all that it has written.
+    pub fn kill_process(&mut self, id: u32) {
+        drop(self.take_process(id));
+    }
+
+    /// Cuts the power of member `id` in a simulation. Its host is silent until the member starts again.
+    pub fn lose_power(&mut self, id: u32) {
+        self.host(id).lose_power();
+        self.kill_process(id);
+    }
+
+    fn take_process(&mut self, id: u32) -> Process {
         let process = self.member_mut(id).process.take();
-        drop(process.expect("a member that is killed runs"));
+        process.unwrap_or_else(|| panic!("member {id} was not started"))
     }
 
     /// Sends a signal to member `id`.
@@ -305,8 +354,7 @@ impl Cluster {
 
     /// Waits until the process of member `id` has ended by itself.
     pub async fn ended(&mut self, id: u32) -> Ended {
-        let process = self.member_mut(id).process.take();
-        process.expect("a member that ends runs").ended().await
+        self.take_process(id).ended().await
     }
 
     /// Whether the process of member `id` runs.
@@ -463,7 +511,7 @@ impl Cluster {
             let Some(process) = &self.member(id).process else {
                 continue;
             };
-            // A member that was started last may not have got far on a busy machine.
+            // A member that was started last may not have got that far.
             eventually("a member handles signals", || async {
                 process.is_ready_for_sigterm().then_some(())
             })

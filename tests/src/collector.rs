@@ -1,8 +1,8 @@
 //! A collector as a process.
 
 use crate::binary;
-use crate::process::{Ended, Process, free_addresses};
-use crate::wait::DEADLINE;
+use crate::process::{Ended, Process, free_addresses, host_of};
+use quorate_lockstep::Host;
 use rustix::process::Signal;
 use std::fs;
 use std::io;
@@ -21,6 +21,8 @@ pub type Answer = (u16, String);
 /// ends, and if the test fails its log is printed.
 pub struct Collector {
     process: Option<Process>,
+    /// Event logs are not synced, so a power failure would leave gaps in them.
+    has_event_log: bool,
     agent: ureq::Agent,
     /// `host:port` of OTLP over gRPC.
     pub grpc: String,
@@ -59,13 +61,10 @@ impl Collector {
             dir.path().join("data")
         );
         fs::write(dir.path().join("collector.toml"), config).expect("a configuration is written");
-        let agent = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .timeout_global(Some(Duration::from_secs(20)))
-            .build();
         Collector {
             process: None,
-            agent: agent.into(),
+            has_event_log: sections.contains("event_log"),
+            agent: new_agent(),
             grpc,
             http,
             query,
@@ -89,14 +88,20 @@ impl Collector {
     ///
     /// If it runs already.
     pub fn launch(&mut self) {
-        self.launch_under(&["env"]);
+        self.start_process(Command::new(binary::quorate()));
     }
 
     /// Like [`Collector::launch`], as the last argument of the command `outer`, which must `exec` it.
     pub fn launch_under(&mut self, outer: &[&str]) {
-        assert!(self.process.is_none(), "the collector runs");
         let mut command = Command::new(outer[0]);
         command.args(&outer[1..]).arg(binary::quorate());
+        self.start_process(command);
+    }
+
+    fn start_process(&mut self, mut command: Command) {
+        assert!(self.process.is_none(), "the collector runs");
+        // After a power failure, the earlier connections would seem to be open.
+        self.agent = new_agent();
         command.arg("collector").arg("--config");
         command.arg(self.dir.path().join("collector.toml"));
         self.process = Some(Process::start(&mut command, &self.log()));
@@ -136,6 +141,11 @@ impl Collector {
         self.dir.path().join("log")
     }
 
+    /// Its host in a simulation.
+    pub fn host(&self) -> Host {
+        host_of(&self.log())
+    }
+
     /// Where it keeps its data.
     pub fn data(&self) -> PathBuf {
         self.dir.path().join("data")
@@ -160,9 +170,11 @@ impl Collector {
         self.process.as_ref().is_some_and(Process::runs)
     }
 
-    /// Ends the process as `kill -9` does.
+    /// Ends the process, if there is one, with [`Process::crash`]. A collector with event logs is only killed.
     pub fn kill(&mut self) {
-        drop(self.process.take());
+        if let Some(process) = self.process.take().filter(|_| !self.has_event_log) {
+            process.crash();
+        }
     }
 
     /// Sends a signal.
@@ -255,7 +267,7 @@ impl Collector {
     /// If it is not within the deadline.
     pub async fn sealed(&self, trace: &str) -> serde_json::Value {
         let path = format!("/api/quorate/traces/{trace}");
-        let what = format!("trace {trace} is sealed within {DEADLINE:?}");
+        let what = format!("trace {trace} is sealed");
         self.eventually(&what, || async {
             self.json(&path).filter(|found| found["phase"] == "sealed")
         })
@@ -272,9 +284,17 @@ impl Collector {
     }
 }
 
+fn new_agent() -> ureq::Agent {
+    let config = ureq::Agent::config_builder().http_status_as_error(false);
+    config
+        .timeout_global(Some(Duration::from_secs(20)))
+        .build()
+        .into()
+}
+
 impl Drop for Collector {
     fn drop(&mut self) {
-        self.kill();
+        self.process = None;
         if std::thread::panicking() {
             let text = self.log_text().unwrap_or_default();
             let lines: Vec<&str> = text.lines().collect();

@@ -2,6 +2,7 @@
 
 use crate::binary;
 use crate::collector::Collector;
+use crate::links::Links;
 use crate::namespaces::Namespaces;
 use crate::process::free_addresses;
 use crate::wait::eventually;
@@ -37,15 +38,24 @@ impl CollectorCluster {
 
     /// Starts `count` nodes with these further `sections`, and these `keys` in the section `[cluster]`.
     pub async fn with(count: usize, sections: &str, keys: &str) -> Self {
-        let mut cluster = CollectorCluster::create(count, sections, keys, None);
+        let mut cluster = CollectorCluster::create(count, sections, keys);
         (0..count).for_each(|node| cluster.launch(node));
         cluster.settled().await;
         cluster
     }
 
-    /// Nodes that do not run yet, on loopback or each in a namespace of `network`. Node 0 founds the cluster, and the
-    /// others join any node.
-    pub fn create(count: usize, sections: &str, keys: &str, network: Option<Namespaces>) -> Self {
+    /// Nodes that do not run yet. Node 0 founds the cluster, and the others join any node.
+    pub fn create(count: usize, sections: &str, keys: &str) -> Self {
+        CollectorCluster::create_in(count, sections, keys, None)
+    }
+
+    /// Like [`CollectorCluster::create`], with each node in a namespace of `network` if there is one.
+    pub fn create_in(
+        count: usize,
+        sections: &str,
+        keys: &str,
+        network: Option<Namespaces>,
+    ) -> Self {
         let addresses = |node: usize| match &network {
             Some(network) => {
                 [1, 2, 3, 4].map(|port| format!("{}:400{port}", network.host(node as u32 + 1)))
@@ -99,7 +109,7 @@ impl CollectorCluster {
         fs::remove_dir_all(self.nodes[node].data()).expect("a data directory can be deleted");
     }
 
-    /// Cuts a node off from the other nodes, but not from clients, or ends that. Without namespaces its process is
+    /// In real time, cuts a node off from the other nodes but not from clients, or ends that. Without namespaces its process is
     /// paused instead, which the test must have reported through [`Namespaces::create`].
     pub fn partition(&self, node: usize, is_cut: bool) {
         let Some(network) = &self.network else {
@@ -111,11 +121,9 @@ impl CollectorCluster {
         }
     }
 
-    /// Drops all packets between two nodes, which must run in namespaces.
+    /// Cuts the link between two nodes of a simulation.
     pub fn break_link(&self, one: usize, other: usize) {
-        let network = self.network.as_ref().expect("the nodes run in namespaces");
-        network.deafen(one as u32 + 1, other as u32 + 1, true);
-        network.deafen(other as u32 + 1, one as u32 + 1, true);
+        Links::between(&[self.nodes[one].host()], &[self.nodes[other].host()]).cut(true);
     }
 
     /// The nodes whose processes run.

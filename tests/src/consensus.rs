@@ -1,7 +1,7 @@
 //! The process tests that every consensus protocol must pass under the key-value store.
 //!
 //! [`consensus_suite!`](crate::consensus_suite) declares them as a module of tests. Each starts three members as
-//! processes and injects faults while clients work. It then checks that no acknowledged write is lost, and that the
+//! processes in a simulation, and injects faults while clients work. It then checks that no acknowledged write is lost, and that the
 //! history of the clients is linearizable.
 //!
 //! ```ignore
@@ -27,7 +27,7 @@ use quorate_kv::{Client, ClientOptions};
 use std::time::Duration;
 
 /// Declares the module `$name` with all tests of [`consensus`](crate::consensus). `$consensus` is the value of the
-/// members' key `consensus`, or `None` to leave it out. The calling crate needs `tokio` with its macros.
+/// members' key `consensus`, or `None` to leave it out. The calling crate needs `quorate-lockstep`, and `tokio` with its macros.
 #[macro_export]
 macro_rules! consensus_suite {
     ($name:ident, $consensus:expr) => {
@@ -52,13 +52,13 @@ macro_rules! consensus_suite {
                 slow_disks::disks_slower_than_the_election_timeout_still_elect_and_serve
             }
 
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[$crate::simulated]
             #[ignore = "a hundred thousand writes take a while"]
             async fn a_follower_a_hundred_thousand_entries_behind_catches_up_while_writes_go_on() {
                 $crate::consensus::recovery::catch_up(setup(), 100_000, 64).await;
             }
 
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[$crate::simulated]
             async fn the_store_accepts_no_older_token_after_a_newer_one() {
                 $crate::consensus::locks::hand_over_under_faults(setup(), module_path!()).await;
             }
@@ -71,7 +71,7 @@ macro_rules! consensus_suite {
         }
     };
     (@tests $($module:ident :: $test:ident),*) => {$(
-        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[$crate::simulated]
         async fn $test() {
             $crate::consensus::$module::$test(setup()).await;
         }

@@ -6,11 +6,10 @@ use quorate_kv::client::Swapped;
 use quorate_kv::{Client, ClientError, Expected, Item};
 use rand::Rng;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-use crate::wait::eventually;
+use crate::progress::Progress;
 
 /// The clock of all clients of one history.
 #[derive(Clone, Copy, Debug)]
@@ -33,20 +32,14 @@ impl Clock {
 pub struct Recording {
     /// Their clock.
     pub clock: Clock,
-    shared: Arc<Shared>,
+    progress: Arc<Progress>,
     clients: Vec<JoinHandle<Vec<Recorded>>>,
-}
-
-#[derive(Default)]
-struct Shared {
-    stop: AtomicBool,
-    operations: AtomicUsize,
 }
 
 impl Recording {
     /// Lets each of `clients` get, put and swap random ones of `keys` keys, one after the other.
     pub fn start(clients: Vec<Client>, keys: usize) -> Self {
-        let (clock, shared) = (Clock::default(), Arc::new(Shared::default()));
+        let (clock, progress) = (Clock::default(), Arc::new(Progress::default()));
         let spawn = |(number, client)| {
             let worker = Worker {
                 number,
@@ -55,19 +48,19 @@ impl Recording {
                 written: 0,
                 seen: vec![None; keys],
             };
-            tokio::spawn(worker.work(shared.clone()))
+            tokio::spawn(worker.work(progress.clone()))
         };
         let clients = clients.into_iter().enumerate().map(spawn).collect();
         Recording {
             clock,
-            shared,
+            progress,
             clients,
         }
     }
 
     /// How many operations have been answered, or given up with an unknown outcome.
     pub fn operations(&self) -> usize {
-        self.shared.operations.load(Ordering::Relaxed)
+        self.progress.count()
     }
 
     /// Waits until there are `count` more operations than now.
@@ -76,14 +69,9 @@ impl Recording {
     ///
     /// If a client has ended.
     pub async fn more(&self, count: usize) {
-        let target = self.operations() + count;
-        let what = format!("{target} operations are recorded");
-        eventually(&what, || async {
-            let ended = self.clients.iter().any(JoinHandle::is_finished);
-            assert!(!ended, "a client has ended early");
-            (self.operations() >= target).then_some(())
-        })
-        .await;
+        self.progress.more(count).await;
+        let ended = self.clients.iter().any(JoinHandle::is_finished);
+        assert!(!ended, "a client has ended early");
     }
 
     /// Ends the history.
@@ -92,7 +80,7 @@ impl Recording {
     ///
     /// If a client has.
     pub async fn stop(mut self) -> Vec<Recorded> {
-        self.shared.stop.store(true, Ordering::Relaxed);
+        self.progress.stop();
         let mut history = Vec::new();
         for client in self.clients.drain(..) {
             history.extend(client.await.expect("a client that asks"));
@@ -103,7 +91,7 @@ impl Recording {
 
 impl Drop for Recording {
     fn drop(&mut self) {
-        self.shared.stop.store(true, Ordering::Relaxed);
+        self.progress.stop();
     }
 }
 
@@ -139,9 +127,9 @@ struct Worker {
 }
 
 impl Worker {
-    async fn work(mut self, shared: Arc<Shared>) -> Vec<Recorded> {
+    async fn work(mut self, progress: Arc<Progress>) -> Vec<Recorded> {
         let mut history = Vec::new();
-        while !shared.stop.load(Ordering::Relaxed) {
+        while progress.proceed().await {
             let key = rand::rng().random_range(0..self.seen.len());
             let operation = self.choose(key);
             let called = self.clock.now();
@@ -150,7 +138,7 @@ impl Worker {
                 Err(ClientError::Unknown { .. }) => None,
                 // Nothing happened: if it did, somebody reads what nobody has written.
                 Err(ClientError::Unavailable { .. }) => continue,
-                Err(error) if crate::disks::is_full(&error) => continue,
+                Err(error) if crate::load::is_full(&error) => continue,
                 Err(error) => panic!("client {}: {operation:?}: {error}", self.number),
             };
             if let Some(Answer::Got(value) | Answer::Mismatched(value)) = answer {
@@ -164,7 +152,7 @@ impl Worker {
                 called,
                 returned: answer.map(|answer| (now, answer)),
             });
-            shared.operations.fetch_add(1, Ordering::Relaxed);
+            progress.record();
         }
         history
     }

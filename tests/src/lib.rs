@@ -1,8 +1,8 @@
 //! Tests over real processes, and what they need.
 //!
-//! The tests are in `tests/processes`: members of the `quorate` binary on loopback ports, with their disks
-//! in temporary directories, killed, stopped, damaged and talked nonsense to. This library is what they
-//! share:
+//! The tests are in `tests/processes`. They start the `quorate` binary, and kill, pause, partition and damage its processes.
+//! Most are marked [`macro@simulated`], and run in virtual time with a [`Host`] for each server. This library works in real time
+//! too, except for the faults that need a host.
 //!
 //! - [`cluster`]: members as processes that end with the test, whatever becomes of it, and whose logs are
 //!   printed when it fails.
@@ -11,16 +11,16 @@
 //!   what they asked and were answered.
 //! - [`registers`]: the same for write-once registers.
 //! - [`feed`]: what readers were told, held against what publishers had read.
+//! - [`progress`]: the pace of all these clients.
 //! - [`chance`]: the seed of what is left to chance, and how much is done.
 //! - [`linearizability`]: the check of such a record by `quorate-history`.
-//! - [`namespaces`]: a network of the kernel's for each member, and what happens to it.
+//! - [`links`]: cut and slow links in a simulation.
+//! - [`namespaces`] and [`faketime`]: faults of links and clocks for the tests in real time.
 //! - [`nemesis`]: a cluster with kills, pauses, partitions and clock jumps; [`process`]: a client as a process.
 //! - [`collector`]: a trace collector as a process, and [`spans`] for it.
 //! - [`collector_cluster`]: several of them as a cluster.
 //! - [`operations`]: the test that plays the operator, for any kind of cluster.
 //! - [`released`]: the program of an earlier release.
-//! - [`disks`]: full and slow disks.
-//! - [`throttle`]: links with a limited rate.
 //! - [`manual`]: the code blocks and links of the manual.
 //! - [`wait`]: nothing sleeps and hopes; what is expected is waited for, with a deadline.
 
@@ -31,19 +31,23 @@ pub mod collector;
 pub mod collector_cluster;
 pub mod consensus;
 pub mod console;
-pub mod disks;
+pub mod faketime;
 pub mod feed;
 pub mod history;
 pub mod linearizability;
+pub mod links;
 pub mod load;
 pub mod manual;
 pub mod namespaces;
 pub mod nemesis;
 pub mod operations;
 pub mod process;
+pub mod progress;
 pub mod registers;
 pub mod released;
 pub mod s3;
 pub mod spans;
-pub mod throttle;
 pub mod wait;
+
+pub use quorate_lockstep::Host;
+pub use quorate_test_macros::simulated;

@@ -103,7 +103,7 @@ pub(crate) fn timed(
 }
 
 pub(crate) fn require_linearizable(history: &History) -> Result<(), Verdict> {
-    // An unoptimised build on a busy machine must not reach the limit.
+    // The limit is in real time outside a simulation, and an unoptimised build must not reach it.
     let mut limits = Limits::default();
     limits.time = Duration::from_secs(600);
     match check_within(history, Level::Linearizable, &limits).expect("every operation has times") {

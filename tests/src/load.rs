@@ -4,11 +4,9 @@ use bytes::Bytes;
 use quorate_kv::{Client, ClientError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::task::JoinHandle;
 
-use crate::disks::is_full;
-use crate::wait::until;
+use crate::progress::Progress;
 
 /// Keys with their values.
 pub type Items = BTreeMap<Bytes, Bytes>;
@@ -16,38 +14,30 @@ pub type Items = BTreeMap<Bytes, Bytes>;
 /// Writers at work, each of which sets keys of its own, one after the other, to values of their own.
 /// Dropped, they end.
 pub struct Load {
-    shared: Arc<Shared>,
+    progress: Arc<Progress>,
     writers: Vec<JoinHandle<Items>>,
-}
-
-#[derive(Default)]
-struct Shared {
-    stop: AtomicBool,
-    acknowledged: AtomicUsize,
 }
 
 impl Load {
     /// Starts `writers` writers; a `name` of its own keeps a load's keys apart from another's.
     pub fn start(client: &Client, name: &str, writers: usize) -> Self {
-        let shared = Arc::new(Shared::default());
+        let progress = Arc::new(Progress::default());
         let writer = |number| {
             let prefix = format!("{name}/{number}");
-            tokio::spawn(write(client.clone(), prefix, shared.clone()))
+            tokio::spawn(write(client.clone(), prefix, progress.clone()))
         };
         let writers = (0..writers).map(writer).collect();
-        Load { shared, writers }
+        Load { progress, writers }
     }
 
     /// How many writes have been acknowledged.
     pub fn acknowledged(&self) -> usize {
-        self.shared.acknowledged.load(Ordering::Relaxed)
+        self.progress.count()
     }
 
     /// Waits until `count` more writes than now have been acknowledged.
     pub async fn more(&self, count: usize) {
-        let target = self.acknowledged() + count;
-        let what = format!("{target} writes are acknowledged");
-        until(&what, || self.acknowledged() >= target).await;
+        self.progress.more(count).await;
     }
 
     /// Ends the writing; what was acknowledged.
@@ -56,7 +46,7 @@ impl Load {
     ///
     /// If a writer has.
     pub async fn stop(mut self) -> Items {
-        self.shared.stop.store(true, Ordering::Relaxed);
+        self.progress.stop();
         let mut all = Items::new();
         for writer in self.writers.drain(..) {
             all.append(&mut writer.await.expect("a writer that writes"));
@@ -67,21 +57,21 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.shared.stop.store(true, Ordering::Relaxed);
+        self.progress.stop();
     }
 }
 
-async fn write(client: Client, prefix: String, shared: Arc<Shared>) -> Items {
+async fn write(client: Client, prefix: String, progress: Arc<Progress>) -> Items {
     let mut acknowledged = Items::new();
     for number in 0_u64.. {
-        if shared.stop.load(Ordering::Relaxed) {
+        if !progress.proceed().await {
             break;
         }
         let key = Bytes::from(format!("{prefix}/{number}"));
         let value = Bytes::from(format!("value {number} of {prefix}"));
         match client.put(key.clone(), value.clone()).await {
             Ok(_) => {
-                shared.acknowledged.fetch_add(1, Ordering::Relaxed);
+                progress.record();
                 acknowledged.insert(key, value);
             }
             // Nothing was promised.
@@ -91,6 +81,11 @@ async fn write(client: Client, prefix: String, shared: Arc<Shared>) -> Items {
         }
     }
     acknowledged
+}
+
+/// Whether a write was refused, without any effect, for lack of space.
+pub(crate) fn is_full(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unexpected(why) if why.contains("is nearly full"))
 }
 
 /// Everything in the store.

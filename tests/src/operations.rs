@@ -10,7 +10,10 @@ mod script;
 pub use operator::Operator;
 pub use script::{Check, Script};
 
+use quorate_lockstep::Host;
 use std::fmt::Debug;
+use std::process::Command;
+use std::time::Duration;
 
 /// The result of asking one node for the acknowledged data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,9 +45,14 @@ pub trait Deployment: Sized {
     const CIRCUMSTANCES: &[Self::Circumstance];
     /// The command that shows the status, for the transcript.
     const STATUS_COMMAND: &str;
+    /// The virtual time after the loss of a node from which on the others must answer in full.
+    const FAILOVER: Duration;
 
     /// The dice and the transcript of this run.
     fn script(&mut self) -> &mut Script;
+
+    /// The host on which the operator runs a command: that of a node if the command works on its data directory.
+    fn host_for(&self, command: &Command) -> Host;
 
     /// Writes new data until it is acknowledged.
     fn write(&mut self, data: Self::Data);

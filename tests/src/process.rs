@@ -1,15 +1,20 @@
 //! One process, and the addresses that it needs.
 
 use crate::wait::eventually;
+use quorate_lockstep::{Host, is_simulated};
 use quorate_process::ports;
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::RefCell;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 /// The number of lines of a log that are shown when a wait fails.
 const LINES_SHOWN: usize = 20;
+
+/// The virtual time within which a server has installed its signal handlers.
+const START_TIME: Duration = Duration::from_millis(300);
 
 /// How a process has ended by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,25 +27,32 @@ pub struct Ended {
 pub struct Process {
     child: RefCell<Child>,
     log: PathBuf,
+    started: Instant,
 }
 
 impl Process {
-    /// Starts a command whose log is appended to the file at `log`.
+    /// Starts a command whose log is appended to the file at `log`. In a simulation, it runs on [`host_of`] that file.
     pub fn start(command: &mut Command, log: &Path) -> Self {
         let file = File::options().create(true).append(true).open(log);
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(file.expect("a log can be opened"))
-            .spawn();
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        command.stderr(file.expect("a log can be opened"));
+        let child = host_of(log).run(|| command.spawn());
         Process {
             child: RefCell::new(child.expect("the binary can be run")),
             log: log.to_owned(),
+            started: Instant::now(),
         }
     }
 
-    /// Sends a signal. After SIGSTOP, waits a while until the process has stopped: on a busy machine, its other threads
-    /// keep answering until the one that gets the signal runs.
+    /// Kills the process. In a simulation, its host [may lose power](maybe_lose_power).
+    pub fn crash(self) {
+        if self.runs() && maybe_lose_power(host_of(&self.log)) {
+            eprintln!("power failure: {}", self.log.display());
+        }
+    }
+
+    /// Sends a signal. After SIGSTOP in real time, waits a while until the process has stopped: its other threads keep
+    /// answering until the one that gets the signal runs.
     pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.borrow().id()).ok();
         let pid = pid.and_then(Pid::from_raw).expect("a process has an id");
@@ -49,14 +61,18 @@ impl Process {
             let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()));
             stat.is_ok_and(|stat| stat.contains(") R ") || stat.contains(") S "))
         };
-        let polls = if signal == Signal::STOP { 5000 } else { 0 };
+        let must_wait = signal == Signal::STOP && !is_simulated();
+        let polls = if must_wait { 5000 } else { 0 };
         for _ in (0..polls).take_while(|_| is_active()) {
-            std::thread::sleep(std::time::Duration::from_millis(1));
+            std::thread::sleep(Duration::from_millis(1));
         }
     }
 
     /// Whether the process has installed its handler of SIGTERM, or has exited. Before that, the signal would kill it.
     pub(crate) fn is_ready_for_sigterm(&self) -> bool {
+        if is_simulated() {
+            return self.started.elapsed() > START_TIME;
+        }
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()));
         let status = status.unwrap_or_default();
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
@@ -137,6 +153,34 @@ impl Drop for Process {
         // Fails only if it has ended already. SIGKILL ends a stopped process, too.
         let _ = child.kill();
         let _ = child.wait();
+    }
+}
+
+/// The host of the processes that write this log. So a server keeps its host when it restarts.
+pub fn host_of(log: &Path) -> Host {
+    Host::named(&log.to_string_lossy())
+}
+
+/// In half of the calls in a simulation, cuts the power of `host` and restores it at once. Returns whether it has.
+pub(crate) fn maybe_lose_power(host: Host) -> bool {
+    let loses_power = is_simulated() && rand::random();
+    if loses_power {
+        host.lose_power();
+        host.run(|| ());
+    }
+    loses_power
+}
+
+/// Renames a data directory, or a part of one. In a simulation, no later power failure undoes the writes that it has.
+pub fn move_data(from: &Path, to: &Path) {
+    flush_disks();
+    std::fs::rename(from, to).expect("a data directory can be moved");
+}
+
+/// Makes the writes of all hosts of a simulation durable, as the time would that an operator needs to move files.
+pub fn flush_disks() {
+    if is_simulated() {
+        rustix::fs::sync();
     }
 }
 

@@ -6,12 +6,11 @@ use quorate_register::{Client, ClientError, Held};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 use crate::linearizability::{require_linearizable, timed};
-use crate::wait::until;
+use crate::progress::Progress;
 
 /// Registers that are asked for at the same time.
 const AT_ONCE: usize = 8;
@@ -36,8 +35,7 @@ pub struct Recorded {
 #[derive(Debug)]
 struct Shared {
     began: Instant,
-    stop: AtomicBool,
-    operations: AtomicUsize,
+    progress: Progress,
 }
 
 /// Clients at work. Dropped, they end.
@@ -52,8 +50,7 @@ impl Recording {
     pub fn start(clients: Vec<Client>, seed: u64) -> Self {
         let shared = Arc::new(Shared {
             began: Instant::now(),
-            stop: AtomicBool::new(false),
-            operations: AtomicUsize::new(0),
+            progress: Progress::default(),
         });
         let worker = |(number, client)| Worker {
             client,
@@ -72,15 +69,9 @@ impl Recording {
     ///
     /// If a client has.
     pub async fn more(&self, count: usize) {
-        let operations = || self.shared.operations.load(Ordering::Relaxed);
-        let target = operations() + count;
-        let what = format!("{target} operations have ended");
-        until(&what, || {
-            let ended = self.clients.iter().any(JoinHandle::is_finished);
-            assert!(!ended, "a client has ended early");
-            operations() >= target
-        })
-        .await;
+        self.shared.progress.more(count).await;
+        let ended = self.clients.iter().any(JoinHandle::is_finished);
+        assert!(!ended, "a client has ended early");
     }
 
     /// Ends the clients' work; what they have recorded, and what goes on recording in the same history.
@@ -89,7 +80,7 @@ impl Recording {
     ///
     /// If a client has.
     pub async fn stop(mut self) -> History {
-        self.shared.stop.store(true, Ordering::Relaxed);
+        self.shared.progress.stop();
         let mut recorded = Vec::new();
         for client in self.clients.drain(..) {
             recorded.extend(client.await.expect("a client that asks"));
@@ -103,7 +94,7 @@ impl Recording {
 
 impl Drop for Recording {
     fn drop(&mut self) {
-        self.shared.stop.store(true, Ordering::Relaxed);
+        self.shared.progress.stop();
     }
 }
 
@@ -132,7 +123,7 @@ struct Worker {
 impl Worker {
     async fn work(mut self) -> Vec<Recorded> {
         let mut history = Vec::new();
-        while !self.shared.stop.load(Ordering::Relaxed) {
+        while self.shared.progress.proceed().await {
             let register = self.choose();
             let proposed = self.dice.random_bool(0.6).then(|| self.fresh());
             let called = self.shared.began.elapsed();
@@ -150,13 +141,13 @@ impl Worker {
                 called,
                 answered: answer.map(|value| (now, value)),
             });
-            self.shared.operations.fetch_add(1, Ordering::Relaxed);
+            self.shared.progress.record();
         }
         history
     }
 
     fn choose(&mut self) -> usize {
-        let first = self.shared.operations.load(Ordering::Relaxed) / OPERATIONS_EACH;
+        let first = self.shared.progress.count() / OPERATIONS_EACH;
         match self.dice.random_bool(0.1) {
             true => self.dice.random_range(0..=first),
             false => first + self.dice.random_range(0..AT_ONCE),

@@ -1,33 +1,45 @@
 //! Waiting for what must happen.
 
+use quorate_lockstep::is_simulated;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Long enough for a machine that does a lot besides; a test waits as long only if it fails.
+/// A timeout for clients that must not give up, and the [`deadline`] in real time, where other programs share the machine.
 pub const DEADLINE: Duration = Duration::from_secs(180);
 
-/// How often something is looked at.
-const POLL: Duration = Duration::from_millis(10);
+/// Virtual time does not depend on the machine, so a longer wait is a fault of the program.
+const SIMULATED_DEADLINE: Duration = Duration::from_secs(30);
+
+/// The time after which a wait fails.
+pub fn deadline() -> Duration {
+    match is_simulated() {
+        true => SIMULATED_DEADLINE,
+        false => DEADLINE,
+    }
+}
+
+/// The pause before the next attempt of a wait. It grows, because an attempt may cost a whole process.
+pub(crate) fn pause_after(waited: Duration) -> Duration {
+    (waited / 4).clamp(Duration::from_millis(10), Duration::from_millis(250))
+}
 
 /// Makes `attempt` until it gives something.
 ///
 /// # Panics
 ///
-/// With `what`, if nothing came within [`DEADLINE`].
+/// With `what`, if nothing came within [`deadline`].
 pub async fn eventually<T, F>(what: &str, mut attempt: impl FnMut() -> F) -> T
 where
     F: Future<Output = Option<T>>,
 {
-    let began = Instant::now();
+    let (began, deadline) = (Instant::now(), deadline());
     loop {
         if let Some(found) = attempt().await {
             return found;
         }
-        assert!(
-            began.elapsed() < DEADLINE,
-            "not within {DEADLINE:?}: {what}"
-        );
-        sleep(POLL).await;
+        let waited = began.elapsed();
+        assert!(waited < deadline, "not within {deadline:?}: {what}");
+        sleep(pause_after(waited)).await;
     }
 }
 
@@ -35,7 +47,7 @@ where
 ///
 /// # Panics
 ///
-/// With `what`, if it does not within [`DEADLINE`].
+/// With `what`, if it does not within [`deadline`].
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
     eventually(what, || async { condition().then_some(()) }).await;
 }

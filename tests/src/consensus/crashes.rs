@@ -4,8 +4,9 @@ use super::Workload;
 use crate::cluster::{Cluster, Setup};
 use crate::nemesis::{Fault, Nemesis};
 use rustix::process::Signal;
+use std::time::Duration;
 
-/// Two leaders in a row are killed. The first one is then needed for a majority.
+/// One leader is killed, and the next one loses power. The first one is then needed for a majority.
 pub async fn a_killed_leader_takes_nothing_with_it_and_returns(setup: Setup) {
     let mut cluster = Cluster::start(setup);
     let first = cluster.leader().await;
@@ -18,7 +19,7 @@ pub async fn a_killed_leader_takes_nothing_with_it_and_returns(setup: Setup) {
     workload.more(200).await;
     cluster.start_member(first.id);
     workload.more(100).await;
-    cluster.kill(second.id);
+    cluster.lose_power(second.id);
     workload.more(200).await;
     workload.verify(&cluster).await;
     cluster.finish().await;
@@ -79,16 +80,15 @@ pub async fn a_partitioned_or_paused_member_serves_no_stale_read(setup: Setup) {
         nemesis.during(fault, id, workload.more(200)).await;
     }
     let cluster = nemesis.cluster;
-    if let Some(network) = cluster.network() {
-        let leader = cluster.leader().await.id;
-        let follower = cluster.others(leader)[0];
-        for is_cut in [true, false] {
-            network.deafen(leader, follower, is_cut);
-            network.deafen(follower, leader, is_cut);
-            workload.more(400).await;
-        }
-        cluster.caught_up(follower, cluster.applied().await).await;
-    }
+    let leader = cluster.leader().await.id;
+    let follower = cluster.others(leader)[0];
+    cluster.links(leader, &[follower]).cut(true);
+    // The follower needs an election timeout to miss its leader.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    workload.more(200).await;
+    cluster.links(leader, &[follower]).cut(false);
+    workload.more(200).await;
+    cluster.caught_up(follower, cluster.applied().await).await;
     workload.verify(&cluster).await;
     cluster.finish().await;
 }

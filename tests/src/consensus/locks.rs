@@ -7,7 +7,7 @@ use crate::chance;
 use crate::cluster::Setup;
 use crate::nemesis::{FAULTS, Nemesis};
 use crate::process::Process;
-use crate::wait::{DEADLINE, eventually, until};
+use crate::wait::{deadline, eventually, until};
 use bytes::Bytes;
 use quorate_coordination::{Counter, Error, Session};
 use quorate_kv::client::{is_not_held, key_after};
@@ -37,7 +37,7 @@ pub async fn holder() {
     };
     let options = ClientOptions {
         // Shorter than the deadline of the test, which then shows what each member answered.
-        timeout: DEADLINE / 2,
+        timeout: deadline() / 2,
         attempt_timeout: Duration::from_millis(500),
         ..ClientOptions::default()
     };
@@ -156,7 +156,6 @@ pub async fn hand_over_under_faults(setup: Setup, module: &str) {
             fs::write(marker(paused), "resume").unwrap();
             holders[paused].signal(Signal::CONT);
             let has_written = || {
-                // A stopped process can get SIGHUP when the shell that started the test exits.
                 assert!(holders[paused].runs(), "the holder has exited: {}", log());
                 !marker(paused).exists()
             };

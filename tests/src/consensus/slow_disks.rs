@@ -1,13 +1,10 @@
-//! Members whose syncs take longer than the election timeout. `strace` delays the syncs; without it the tests report a skip.
+//! Members whose syncs take longer than the election timeout.
 
 use super::Workload;
 use crate::cluster::{Cluster, Setup};
-use crate::disks::slow_down;
 use crate::wait::DEADLINE;
 use quorate_kv::ClientOptions;
 use std::time::Duration;
-
-const SKIPPED: &str = "slow disks (syncs are not delayed)";
 
 /// The leader steps down, although it still sends heartbeats.
 pub async fn a_leader_with_the_only_slow_disk_is_replaced(setup: Setup) {
@@ -15,10 +12,10 @@ pub async fn a_leader_with_the_only_slow_disk_is_replaced(setup: Setup) {
     let workload = Workload::start(&cluster);
     workload.more(100).await;
     let leader = cluster.leader().await;
-    if let Some(_slow) = slow_down(&cluster, leader.id, Duration::from_secs(3), SKIPPED) {
-        cluster.leader_after(leader.term).await;
-        workload.more(100).await;
-    }
+    cluster.host(leader.id).slow_disk(Duration::from_secs(3));
+    cluster.leader_after(leader.term).await;
+    workload.more(100).await;
+    cluster.host(leader.id).slow_disk(Duration::ZERO);
     cluster.caught_up(leader.id, cluster.applied().await).await;
     workload.verify(&cluster).await;
     cluster.finish().await;
@@ -35,13 +32,16 @@ pub async fn disks_slower_than_the_election_timeout_still_elect_and_serve(setup:
     client.put("before", "fast").await.unwrap();
     let leader = cluster.leader().await.id;
     let delay = Duration::from_millis(u64::from(setup.election_ticks[1]) * 10 + 200);
-    let mut slow = Vec::new();
-    for id in cluster.others(leader) {
-        slow.extend(slow_down(&cluster, id, delay, SKIPPED));
-    }
+    let slow = Vec::from_iter(
+        cluster
+            .others(leader)
+            .into_iter()
+            .map(|id| cluster.host(id)),
+    );
+    slow.iter().for_each(|host| host.slow_disk(delay));
     cluster.kill(leader);
     client.put("after", "slow").await.unwrap();
     assert_eq!(client.get("before").await.unwrap().unwrap().value, "fast");
-    drop(slow);
+    slow.iter().for_each(|host| host.slow_disk(Duration::ZERO));
     cluster.finish().await;
 }

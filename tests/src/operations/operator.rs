@@ -1,7 +1,9 @@
 //! The operator's waits and commands, which make the generic checks.
 
 use super::{Check, Deployment, Reading};
-use crate::wait::DEADLINE;
+use crate::process::maybe_lose_power;
+use crate::wait::{deadline, pause_after};
+use quorate_lockstep::{Host, is_simulated};
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::path::Path;
@@ -9,10 +11,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// A circumstance ends when it has kept the operator waiting for so long. No verdict depends on this time.
+/// A circumstance ends when it has kept the operator waiting for so long.
 const CIRCUMSTANCE_WAIT: Duration = Duration::from_secs(8);
-
-const POLL: Duration = Duration::from_millis(200);
 
 /// The pause between checks of the answers during a wait.
 const READ_PAUSE: Duration = Duration::from_secs(2);
@@ -24,11 +24,12 @@ struct Running {
 }
 
 impl Running {
-    fn start(command: &mut Command) -> Self {
+    fn start(host: Host, command: &mut Command) -> Self {
         let output = tempfile::tempfile().expect("a temporary file");
         let stream = || output.try_clone().expect("a second handle of a file");
         command.stdin(Stdio::null());
-        let child = command.stdout(stream()).stderr(stream()).spawn();
+        command.stdout(stream()).stderr(stream());
+        let child = host.run(|| command.spawn());
         let child = child.expect("the binary can be run");
         Running { child, output }
     }
@@ -65,17 +66,18 @@ pub trait Operator: Deployment {
         mut attempt: impl FnMut(&mut Self) -> Result<T, String>,
     ) -> T {
         let (begun, mut read_at) = (Instant::now(), Instant::now());
+        let deadline = CIRCUMSTANCE_WAIT + deadline();
         loop {
             if let Err(finding) = self.supervise() {
                 self.script().violation(Check::Recovers, &finding);
             }
             match attempt(self) {
                 Ok(result) => return result,
-                Err(reason) if begun.elapsed() > DEADLINE => {
-                    let finding = format!("after {DEADLINE:?}, {reason}");
+                Err(reason) if begun.elapsed() > deadline => {
+                    let finding = format!("after {deadline:?}, {reason}");
                     self.script().violation(check, &finding)
                 }
-                Err(_) => sleep(POLL),
+                Err(_) => sleep(pause_after(begun.elapsed())),
             }
             if read_at.elapsed() > READ_PAUSE {
                 // The dice stay out of this, because the number of polls differs between runs.
@@ -110,7 +112,7 @@ pub trait Operator: Deployment {
     fn run(&mut self, command: &mut Command) -> Result<String, String> {
         let line = shell_line(command);
         self.script().step(&line);
-        let mut running = Running::start(command);
+        let mut running = Running::start(self.host_for(command), command);
         let result = self.wait_for(|_| running.result().ok_or(format!("`{line}` still runs")));
         if let Err(output) = &result {
             self.script().note(&format!("failed: {:?}", output.trim()));
@@ -118,13 +120,17 @@ pub trait Operator: Deployment {
         result
     }
 
-    /// Kills a command at a random moment. Returns its output if it has succeeded before.
+    /// Kills a command at a random moment, on a node's host also by a power failure. Returns its output if it has succeeded before.
     fn interrupt(&mut self, command: &mut Command) -> Option<String> {
         self.script().step(&format!("{} &", shell_line(command)));
-        let mut running = Running::start(command);
+        let mut running = Running::start(self.host_for(command), command);
         self.script().sleep_up_to(600);
         self.script().step("kill -9 $!");
-        running.result()?.ok()
+        let (result, host) = (running.result(), self.host_for(command));
+        if result.is_none() && host != Host::TEST && maybe_lose_power(host) {
+            self.script().note("the command's host has lost power");
+        }
+        result?.ok()
     }
 
     /// Repeats `attempt` until its command succeeds, and then requires at once that the command `has_done` its work.
@@ -156,22 +162,31 @@ pub trait Operator: Deployment {
         }
     }
 
+    /// Requires that every running node returns all data.
+    fn check_complete(&mut self) {
+        for node in self.running() {
+            if !is_simulated() {
+                // In real time, another program can delay a probe or a query at any moment.
+                self.insist(Check::GreenIsTrue, |this| this.ask(node));
+            } else if let Err(lack) = self.ask(node) {
+                self.script().violation(Check::GreenIsTrue, &lack);
+            }
+        }
+    }
+
     /// Checks that a green status is true, by killing a node as soon as the status is green.
     fn check_green(&mut self) {
-        // A busy machine can delay a probe or a query at any moment, so an answer with a warning is asked for again.
-        let check_all = |this: &mut Self| {
-            for node in this.running() {
-                this.insist(Check::GreenIsTrue, |this| this.ask(node));
-            }
-        };
         let nodes = self.running();
         let node = self.script().pick(&nodes);
         self.kill(node);
-        check_all(self);
+        self.script()
+            .step(&format!("sleep {}", Self::FAILOVER.as_secs()));
+        sleep(Self::FAILOVER);
+        self.check_complete();
         self.start(node);
         self.wait_until_green();
         self.insist(Check::GreenIsTrue, Self::delivered);
-        check_all(self);
+        self.check_complete();
     }
 }
 

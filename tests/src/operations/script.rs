@@ -4,6 +4,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::fmt;
+use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// The promises that hold for every deployment.
@@ -30,21 +32,66 @@ impl fmt::Display for Check {
     }
 }
 
-/// The source of all choices of a run. The same seed gives the same rounds, but processes do not repeat their timing.
+/// A late fault begins within this time, which most procedures outlast.
+const LATE_MS_MAX: u64 = 1_500;
+
+/// The source of all choices of a run.
 pub struct Script {
     seed: u64,
     dice: StdRng,
     begun: Instant,
+    has_late_faults: bool,
+    /// The thread that waits to begin a fault. It ends when the sender is dropped.
+    late_fault: Option<(SyncSender<()>, JoinHandle<()>)>,
 }
 
 impl Script {
-    /// Begins a transcript with its seed.
+    /// A script whose faults begin before their procedures.
     pub fn new(seed: u64) -> Self {
-        eprintln!("export QUORATE_TEST_SEED={seed}");
         Script {
             seed,
             dice: StdRng::seed_from_u64(seed),
             begun: Instant::now(),
+            has_late_faults: false,
+            late_fault: None,
+        }
+    }
+
+    /// A script in which half of the faults begin during their procedures.
+    pub fn with_late_faults(seed: u64) -> Self {
+        Script {
+            has_late_faults: true,
+            ..Script::new(seed)
+        }
+    }
+
+    /// Calls `fault` now and returns true, or calls it at a drawn moment unless [`Script::cancel_fault`] comes first.
+    pub fn begin_fault(&mut self, fault: impl FnOnce() + Send + 'static) -> bool {
+        if !(self.has_late_faults && self.dice.random()) {
+            fault();
+            return true;
+        }
+        let delay = Duration::from_millis(self.dice.random_range(0..LATE_MS_MAX));
+        self.note(&format!("the fault begins in {delay:?}"));
+        let (cancel, cancelled) = mpsc::sync_channel(0);
+        let thread = thread::spawn(move || {
+            if cancelled.recv_timeout(delay) == Err(RecvTimeoutError::Timeout) {
+                fault();
+            }
+        });
+        self.late_fault = Some((cancel, thread));
+        false
+    }
+
+    /// Keeps a fault that has not begun from beginning.
+    ///
+    /// # Panics
+    ///
+    /// If the fault has panicked.
+    pub fn cancel_fault(&mut self) {
+        if let Some((cancel, thread)) = self.late_fault.take() {
+            drop(cancel);
+            thread.join().expect("a fault can be injected");
         }
     }
 

@@ -4,6 +4,7 @@ use crate::backups::run;
 use quorate::{GroupId, Index, NodeId, Replica, StateMachine};
 use quorate_server::{Config, Server};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{eventually, until};
 use std::hash::{Hash, Hasher};
 use std::time::{Duration, Instant};
@@ -125,7 +126,7 @@ impl Program {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_backup_includes_the_machines_that_describe_their_state() {
     let old = Program::start("cache", false).await;
     let new = Program::start("orders", true).await;
@@ -163,8 +164,8 @@ async fn a_backup_includes_the_machines_that_describe_their_state() {
     tokio::join!(old.stop(), new.stop());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_apply_that_is_not_deterministic_fails_the_status_within_a_minute() {
+#[simulated]
+async fn an_apply_that_is_not_deterministic_fails_the_status_within_seconds() {
     let program = Program::start("cache", false).await;
     program.set(&["random"]).await;
     let written = Instant::now();
@@ -173,12 +174,12 @@ async fn an_apply_that_is_not_deterministic_fails_the_status_within_a_minute() {
         code == 3 && said.contains("shelf: the copies of members")
     })
     .await;
-    // The first round comes after five seconds, so this holds on a slow machine too.
-    assert!(written.elapsed() < Duration::from_secs(60));
+    // The first round comes after five seconds.
+    assert!(written.elapsed() < Duration::from_secs(15));
     program.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_leader_whose_copy_differs_hands_over() {
     let program = Program::start("cache", false).await;
     let leader = || program.shelves[2].status().leader;

@@ -1,6 +1,7 @@
 //! One backup of all services, and commands that name what they leave out or would discard.
 
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -33,7 +34,7 @@ async fn messages(cluster: &Cluster) -> Vec<String> {
     texts.collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn all_services_are_restored_from_a_cluster_and_from_a_survivor() {
     let mut old = Cluster::start(Setup::default());
     done(&old, &old, "kv put key value");
@@ -110,7 +111,7 @@ async fn all_services_are_restored_from_a_cluster_and_from_a_survivor() {
     assert!(errors.contains("not in the file: registers"), "{errors}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_stopped_member_is_removed_only_by_force() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.leader().await;

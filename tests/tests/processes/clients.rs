@@ -3,6 +3,7 @@
 
 use quorate_kv::proto::{WatchRequest, kv_client::KvClient};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, until};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -65,7 +66,7 @@ impl Drop for Running {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_range_of_several_pages_is_printed_whole() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -94,7 +95,7 @@ async fn a_range_of_several_pages_is_printed_whole() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_watch_goes_on_over_restarts_with_each_change_once() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -154,7 +155,7 @@ async fn a_watch_goes_on_over_restarts_with_each_change_once() {
 }
 
 /// Members keep the latest changes up to 16 MiB.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_watch_from_changes_that_are_not_kept_is_refused() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -174,7 +175,7 @@ async fn a_watch_from_changes_that_are_not_kept_is_refused() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_without_a_majority_ends_its_watches_and_commands_say_why() {
     let mut cluster = Cluster::start(Setup::default());
     let endpoints = cluster.endpoints();
@@ -224,7 +225,7 @@ async fn a_member_without_a_majority_ends_its_watches_and_commands_say_why() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_address_of_something_else_is_named() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -248,7 +249,7 @@ async fn the_address_of_something_else_is_named() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn options_are_not_published_and_unknown_transactions_are_not_committed() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -283,7 +284,7 @@ async fn options_are_not_published_and_unknown_transactions_are_not_committed() 
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_serves_health_and_metrics() {
     let mut cluster = Cluster::create(Setup::default());
     let address = quorate_process::ports::reserve().unwrap();

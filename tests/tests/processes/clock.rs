@@ -5,6 +5,7 @@ use std::process::{Command, Output};
 use std::thread;
 use std::time::SystemTime;
 
+use quorate_tests::simulated;
 use serde_json::Value;
 
 /// Starts a time server whose clock is ahead by so many seconds, and says where it is. It ends with the test.
@@ -31,15 +32,11 @@ fn server(ahead_seconds: i64) -> String {
 
 fn offset(servers: &[&str], more: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    // A busy machine may be slow to answer.
-    let max_wait = ["--timeout", "20000", "--max-distance", "20000"];
-    command
-        .args(["clock", "offset", "--servers", &servers.join(",")])
-        .args(max_wait);
+    command.args(["clock", "offset", "--servers", &servers.join(",")]);
     command.args(more).output().expect("the binary runs")
 }
 
-#[test]
+#[simulated]
 fn the_wrong_one_is_named_and_the_offset_is_that_of_the_others() {
     let (one, two, wrong) = (server(7), server(7), server(-3_600));
     let output = offset(&[&one, &wrong, &two], &["--json"]);
@@ -74,7 +71,7 @@ fn the_wrong_one_is_named_and_the_offset_is_that_of_the_others() {
     assert!(text.contains("by 2 of 3 servers"), "{text}");
 }
 
-#[test]
+#[simulated]
 fn the_status_tells_contradictions_from_silence_and_from_misuse() {
     let (one, other) = (server(0), server(60));
     let contradiction = offset(&[&one, &other], &[]);

@@ -1,6 +1,7 @@
 //! What a collector does with traces: whole, late, incomplete, too many; and when it stops.
 
 use quorate_tests::collector::Collector;
+use quorate_tests::simulated;
 use quorate_tests::spans::{self, TraceNumber};
 use quorate_tests::wait::eventually;
 use rustix::process::Signal;
@@ -26,7 +27,7 @@ fn send_patiently(collector: &Collector, request: &[u8]) {
     }
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_trace_whose_spans_come_in_any_order_and_twice_is_complete() {
     let collector = Collector::start().await;
     let trace: TraceNumber = 0xabc;
@@ -56,7 +57,7 @@ async fn a_trace_whose_spans_come_in_any_order_and_twice_is_complete() {
     assert_eq!(services["data"], serde_json::json!(["cart", "frontend"]));
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_missing_parent_is_named_and_a_late_span_amends_the_verdict() {
     let collector = Collector::start().await;
     let trace: TraceNumber = 0xdef;
@@ -87,27 +88,25 @@ async fn a_missing_parent_is_named_and_a_late_span_amends_the_verdict() {
     );
 }
 
-/// As Zipkin's instrumentation does: the two sides of a call share an identifier.
-#[tokio::test]
+#[simulated]
 async fn metrics_count_an_open_trace_at_once_unless_sampling_may_drop_it() {
     let policy = "[[sampling.policy]]\nname = \"all\"\ntype = \"always_sample\"\n";
     for (sampling, count) in [("", 1.0), (policy, 0.0)] {
         let collector = Collector::with(&format!("[assembly]\nquiet = \"50s\"\n{sampling}")).await;
         // Traces from the very millisecond of the start count as those of an earlier process.
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        let sent = std::time::Instant::now();
         send_patiently(
             &collector,
             &spans::request("shop", vec![spans::span(1, 1, 0)]),
         );
         let found = collector.json("/tempo/api/metrics/query?q=%7B%7D%7Ccount_over_time()");
         let value = found.unwrap()["series"][0]["value"].as_f64().unwrap();
-        // After ten seconds, the trace counts as a long-running one.
-        assert!(value == count || sent.elapsed().as_secs() >= 9, "{value}");
+        assert_eq!(value, count);
     }
 }
 
-#[tokio::test]
+/// As Zipkin's instrumentation does: the two sides of a call share an identifier.
+#[simulated]
 async fn spans_that_share_an_identifier_are_both_kept() {
     let collector = Collector::start().await;
     let trace: TraceNumber = 0x5a;
@@ -142,7 +141,7 @@ async fn spans_that_share_an_identifier_are_both_kept() {
     assert_eq!(found["summary"]["revision"], 1);
 }
 
-#[tokio::test]
+#[simulated]
 async fn what_is_open_when_it_stops_is_assembled_on_after_the_next_start() {
     let windows = "[assembly]\nquiet = \"1s\"\ndeadline = \"30s\"\n";
     let mut collector = Collector::with(windows).await;
@@ -165,7 +164,7 @@ async fn what_is_open_when_it_stops_is_assembled_on_after_the_next_start() {
     assert_eq!(span_ids(&found).len(), 2);
 }
 
-#[tokio::test]
+#[simulated]
 async fn spans_are_refused_before_the_disk_is_full_and_queries_are_not() {
     let mut collector = Collector::start().await;
     let request = spans::request("shop", vec![spans::span(1, 1, 0)]);
@@ -196,7 +195,7 @@ async fn spans_are_refused_before_the_disk_is_full_and_queries_are_not() {
     assert!(why.contains("disk"), "{why}");
 }
 
-#[tokio::test]
+#[simulated]
 async fn memory_for_open_traces_is_bounded_and_nothing_is_lost_by_it() {
     const TRACES: u64 = 3_000;
     const SPANS: u64 = 60;
@@ -237,7 +236,7 @@ async fn memory_for_open_traces_is_bounded_and_nothing_is_lost_by_it() {
     );
 }
 
-#[tokio::test]
+#[simulated]
 async fn what_was_accepted_with_more_memory_is_taken_up_with_less() {
     const TRACES: u64 = 40 * 64;
     let sections = |memory| {
@@ -277,7 +276,7 @@ async fn what_was_accepted_with_more_memory_is_taken_up_with_less() {
 }
 
 /// A batch job's trace of many spans, among short ones that come before, between and after them.
-#[tokio::test]
+#[simulated]
 async fn one_large_trace_is_whole_and_holds_up_no_other() {
     const SPANS: u64 = 30_000;
     const REQUESTS: u64 = 150;
@@ -308,7 +307,7 @@ async fn one_large_trace_is_whole_and_holds_up_no_other() {
     assert_eq!(live["store"]["spans"], SPANS + 2 * REQUESTS, "each once");
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_collector_for_this_host_says_how_others_can_send() {
     let collector = Collector::start().await;
     let port = collector.grpc.rsplit(':').next().unwrap();
@@ -319,7 +318,7 @@ async fn a_collector_for_this_host_says_how_others_can_send() {
     .await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_second_collector_on_the_same_data_is_refused() {
     let collector = Collector::start().await;
     let second = std::process::Command::new(quorate_tests::binary::quorate())
@@ -339,7 +338,7 @@ async fn a_second_collector_on_the_same_data_is_refused() {
     assert!(words.contains("in use"), "{words}");
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_configuration_is_printed_checked_and_refused_with_its_line() {
     let run = |arguments: &[&str]| {
         let mut command = std::process::Command::new(quorate_tests::binary::quorate());

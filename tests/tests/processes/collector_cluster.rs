@@ -16,6 +16,7 @@ use std::process::Output;
 
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::simulated;
 use quorate_tests::spans::{TraceNumber, attribute, hex, request, span};
 use quorate_tests::wait::{eventually, until};
 use rustix::process::Signal;
@@ -83,7 +84,7 @@ fn metric(cluster: &CollectorCluster, node: usize, name: &str) -> Option<u64> {
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
-#[tokio::test]
+#[simulated]
 async fn open_traces_of_a_killed_node_are_sealed_whole_by_the_others() {
     // The traces lack their roots until the end, so they are open when their owner is killed.
     let sections = "[assembly]\nquiet = \"1s\"\ndeadline = \"10m\"\n";
@@ -104,13 +105,12 @@ async fn open_traces_of_a_killed_node_are_sealed_whole_by_the_others() {
     all_have(&cluster, TRACES, 1, 4).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_late_span_amends_its_trace_and_keeps_its_decision_on_a_new_owner() {
     let sampling = "[[sampling.policy]]\nname = \"kept\"\ntype = \"string_attribute\"\nkey = \"keep\"\nvalues = [\"yes\"]\n";
     // The backfill is too slow to matter, so the new owner has to pull each trace.
     let keys = "copies = 1\nrepair_rate = \"1 KiB\"\n";
-    let mut cluster =
-        CollectorCluster::create(2, &format!("{SHORT_WINDOWS}{sampling}"), keys, None);
+    let mut cluster = CollectorCluster::create(2, &format!("{SHORT_WINDOWS}{sampling}"), keys);
     cluster.launch(0);
     cluster.settled().await;
     let marked = |trace| {
@@ -129,7 +129,7 @@ async fn a_late_span_amends_its_trace_and_keeps_its_decision_on_a_new_owner() {
     all_have(&cluster, TRACES, 2, 2).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn lost_copies_are_made_again_after_the_delay() {
     let mut cluster = CollectorCluster::with(4, SHORT_WINDOWS, "repair_delay = \"2s\"\n").await;
     cluster.send(0, &spans(TRACES, 1)).await;
@@ -153,7 +153,7 @@ async fn lost_copies_are_made_again_after_the_delay() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn the_only_copy_of_a_node_that_is_down_is_given_up_only_by_force() {
     let mut cluster = CollectorCluster::start(3, 1).await;
     cluster.send(0, &spans(TRACES, 1)).await;
@@ -180,7 +180,7 @@ async fn the_only_copy_of_a_node_that_is_down_is_given_up_only_by_force() {
     all_have(&cluster, 100..140, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn more_copies_are_made_of_stored_traces_on_request() {
     let mut cluster = CollectorCluster::start(3, 1).await;
     cluster.send(0, &spans(TRACES, 1)).await;
@@ -205,7 +205,7 @@ async fn more_copies_are_made_of_stored_traces_on_request() {
     until("spans are refused with a retryable status", is_refused).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn an_idle_cluster_replaces_a_node_that_falls_silent() {
     let cluster = CollectorCluster::start(3, 2).await;
     // The probes slow down after ten seconds.
@@ -217,7 +217,7 @@ async fn an_idle_cluster_replaces_a_node_that_falls_silent() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_hand_over_is_traced_with_vector_clocks() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, "trace_hand_overs = true\n").await;
     cluster.send(0, &spans(TRACES, 1)).await;

@@ -1,7 +1,9 @@
 //! A collector cluster that archives to one bucket of a real S3 server, read by DuckDB.
+//!
+//! The tests run in real time, because the server is a Go program.
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
-use quorate_tests::nemesis::{Clock, JUMP_DELAY};
+use quorate_tests::faketime::{Clock, JUMP_DELAY};
 use quorate_tests::s3::{BUCKET, S3};
 use quorate_tests::spans::{hex, request, span};
 use quorate_tests::wait::{eventually, until};
@@ -35,7 +37,7 @@ impl Site {
         }
         let archive = format!("[archive]\nurl = \"s3://{BUCKET}/shop\"\nfile_age = {file_age:?}\n");
         let sections = format!("{SHORT_WINDOWS}{archive}");
-        let cluster = CollectorCluster::create(4, &sections, "copies = 2\n", None);
+        let cluster = CollectorCluster::create(4, &sections, "copies = 2\n");
         let mut clock = None;
         if moves_clock {
             // At a quarter past, the previous hour is overdue, and only a jump begins the next one.
@@ -54,7 +56,7 @@ impl Site {
     fn launch(&mut self, node: usize) {
         let mut variables = Vec::from(self.s3.variables());
         if let Some(clock) = &self.clock {
-            variables.extend(clock.variables(false));
+            variables.extend(clock.variables());
             variables.push(("AWS_SKIP_SIGNATURE", "true".to_owned()));
         }
         let variables = variables

@@ -2,6 +2,7 @@
 
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::simulated;
 use quorate_tests::spans::{Span, attribute, failed, hex, request, span};
 use quorate_tests::wait::{eventually, until};
 use rustix::process::Signal;
@@ -257,10 +258,10 @@ fn assert_partial(node: &Collector, paths: &[String], reason: &str) {
     }
 }
 
-#[tokio::test]
+#[simulated]
 async fn every_node_answers_as_a_single_collector_does_through_a_join_and_a_kill() {
     let (shop, single) = (Shop::new(), Collector::start().await);
-    let mut cluster = CollectorCluster::create(4, SHORT_WINDOWS, "copies = 2\n", None);
+    let mut cluster = CollectorCluster::create(4, SHORT_WINDOWS, "copies = 2\n");
     (0..3).for_each(|node| cluster.launch(node));
     cluster.settled().await;
     shop.send(&cluster, Some(&single)).await;
@@ -299,7 +300,7 @@ async fn every_node_answers_as_a_single_collector_does_through_a_join_and_a_kill
     assert_partial(&cluster.nodes[3], &statistics(), &dead);
 }
 
-#[tokio::test]
+#[simulated]
 async fn answers_say_what_is_missing_while_the_only_copy_is_unreachable() {
     let (shop, cluster) = (Shop::new(), CollectorCluster::start(3, 1).await);
     shop.send(&cluster, None).await;
@@ -355,7 +356,7 @@ async fn answers_say_what_is_missing_while_the_only_copy_is_unreachable() {
     .await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn open_traces_are_found_at_any_node_and_survive_their_owner() {
     let patient = "[assembly]\nquiet = \"100ms\"\ndeadline = \"10min\"\n";
     let mut cluster = CollectorCluster::with(3, patient, "copies = 2\n").await;
@@ -381,7 +382,7 @@ async fn open_traces_are_found_at_any_node_and_survive_their_owner() {
     }
 }
 
-#[tokio::test]
+#[simulated]
 async fn nodes_that_are_busy_with_queries_still_answer_each_other() {
     let cluster = CollectorCluster::start(3, 2).await;
     Shop::new().send(&cluster, None).await;
@@ -397,15 +398,12 @@ async fn nodes_that_are_busy_with_queries_still_answer_each_other() {
             .flat_map(|client| client.join().unwrap())
             .collect()
     });
-    // A busy machine may make a few queries wait too long. Nodes that wait for each other would fail most of them.
-    let whole = answers
-        .iter()
-        .filter(|it| it.status == 200 && it.warnings.is_empty());
-    let whole: Vec<&Answer> = whole.collect();
-    assert!(
-        whole.len() > answers.len() * 3 / 4,
-        "{} are whole",
-        whole.len()
-    );
-    assert!(whole.iter().all(|answer| answer.body == whole[0].body));
+    // Nodes that wait for each other would fail most of the queries.
+    for answer in &answers {
+        assert!(
+            answer.status == 200 && answer.warnings.is_empty(),
+            "{answer:?}"
+        );
+        assert_eq!(answer.body, answers[0].body);
+    }
 }

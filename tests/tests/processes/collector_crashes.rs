@@ -1,6 +1,8 @@
 //! A collector is killed at random moments: what it acknowledged is there, once, and sealed as it should be.
 
+use quorate_tests::chance;
 use quorate_tests::collector::Collector;
+use quorate_tests::simulated;
 use quorate_tests::spans::{self, TraceNumber};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -16,6 +18,9 @@ const TRACES_MIN: usize = 100;
 
 /// Clients that send at the same time.
 const CLIENTS: u64 = 4;
+
+/// The longest pause of a client between two requests.
+const PAUSE_MS_MAX: u64 = 150;
 
 /// Of so many traces one lacks a span.
 const INCOMPLETE_EVERY: u64 = 8;
@@ -38,7 +43,7 @@ fn send(address: &str, agent: &ureq::Agent, body: &[u8], over: &AtomicBool) -> O
         match answer {
             Ok(answer) if answer.status() == 200 => return Some(()),
             // Down, starting, or the answer was lost: the spans may be there or not. Send them again.
-            _ => std::thread::sleep(Duration::from_millis(5)),
+            _ => std::thread::sleep(Duration::from_millis(20)),
         }
     }
     None
@@ -80,6 +85,7 @@ fn client(number: u64, address: &str, over: &AtomicBool, sent: &Mutex<Vec<Sent>>
             .map(|span| format!("{:016x}", ids(span)))
             .collect();
         while !left.is_empty() {
+            std::thread::sleep(Duration::from_millis(dice.random_range(0..PAUSE_MS_MAX)));
             let part = left.split_off(left.len().saturating_sub(dice.random_range(1..6)));
             if send(address, &agent, &spans::request("crashes", part), over).is_none() {
                 return;
@@ -93,7 +99,7 @@ fn client(number: u64, address: &str, over: &AtomicBool, sent: &Mutex<Vec<Sent>>
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[simulated]
 async fn what_was_acknowledged_before_fifty_kills_is_there_once_and_sealed() {
     let mut collector = Collector::start().await;
     let over = Arc::new(AtomicBool::new(false));
@@ -105,11 +111,8 @@ async fn what_was_acknowledged_before_fifty_kills_is_there_once_and_sealed() {
             std::thread::spawn(move || client(number, &address, &over, &sent))
         })
         .collect();
-    let mut dice = SmallRng::seed_from_u64(0);
-    let mut kills = 0;
-    // On a slow machine little is acknowledged between two kills, and there are more of them.
-    while kills < KILLS || sent.lock().unwrap().len() <= TRACES_MIN {
-        kills += 1;
+    let mut dice = SmallRng::seed_from_u64(chance::seed());
+    for _ in 0..KILLS {
         // Sometimes before it has read back what it had.
         tokio::time::sleep(Duration::from_millis(dice.random_range(20..900))).await;
         collector.kill();

@@ -2,6 +2,7 @@
 //! the decision on their trace.
 
 use quorate_tests::collector::Collector;
+use quorate_tests::simulated;
 use quorate_tests::spans::{self, Span, TraceNumber};
 use quorate_tests::wait::eventually;
 use rustix::process::Signal;
@@ -21,7 +22,7 @@ async fn dependencies(collector: &Collector) -> Value {
 }
 
 /// The two sides have one id and one parent, as Zipkin's instrumentation has it; the callee fails.
-#[tokio::test]
+#[simulated]
 async fn a_call_with_one_id_is_one_call_also_after_a_restart() {
     let mut collector = Collector::start().await;
     let trace: TraceNumber = 0x61;
@@ -56,7 +57,7 @@ async fn a_call_with_one_id_is_one_call_also_after_a_restart() {
     assert_eq!(dependencies(&collector).await, expected);
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_span_without_a_start_is_found_where_it_ended() {
     let collector = Collector::start().await;
     let trace: TraceNumber = 0x71;
@@ -78,7 +79,7 @@ async fn a_span_without_a_start_is_found_where_it_ended() {
 }
 
 /// A request that lasts for longer than a trace may be open: its steps are decided on without its root.
-#[tokio::test]
+#[simulated]
 async fn a_root_that_fails_after_its_steps_were_dropped_is_kept() {
     let collector = Collector::with(
         "[assembly]\nquiet = \"300ms\"\ndeadline = \"1s\"\n\

@@ -2,6 +2,7 @@
 
 use quorate_tests::binary;
 use quorate_tests::collector::Collector;
+use quorate_tests::simulated;
 use quorate_tests::spans::{self, TraceNumber};
 use quorate_tests::wait::eventually;
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ fn listed(collector: &Collector, arguments: &[&str]) -> String {
     String::from_utf8(searched.stdout).unwrap()
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_trace_that_waits_for_a_parent_is_found_before_its_time_is_up() {
     // Nothing is sealed as incomplete while this test runs.
     let collector = Collector::with("[assembly]\nquiet = \"300ms\"\ndeadline = \"1h\"\n").await;

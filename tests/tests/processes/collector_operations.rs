@@ -1,9 +1,9 @@
 //! The [operations test](quorate_tests::operations) of a collector cluster.
 //!
-//! One test plays fixed rounds. The other draws them, on a new cluster for each seed, for as long as it is asked to:
+//! Some tests play fixed rounds. Another draws them, in one simulation for each seed:
 //!
 //! ```text
-//! QUORATE_TEST_MINUTES=30 cargo test -p quorate-cli --test processes collector_operations::drawn -- --ignored --nocapture
+//! QUORATE_SEEDS=30 cargo test -p quorate-cli --test processes collector_operations::drawn -- --ignored --nocapture
 //! ```
 
 mod circumstances;
@@ -12,10 +12,10 @@ mod procedures;
 mod traces;
 
 use std::process::Command;
-use std::time::Instant;
+use std::time::Duration;
 
 use quorate_tests::operations::{self, Deployment, Operator, Reading, Script};
-use quorate_tests::{binary, chance};
+use quorate_tests::{Host, binary, chance, simulated};
 use serde_json::Value;
 
 use circumstances::{Circumstance, Present};
@@ -40,8 +40,7 @@ struct Collectors {
 
 impl Collectors {
     /// Founds a cluster of all machines, with one command line.
-    fn found(seed: u64, copies: u8, is_ap: bool) -> Self {
-        let script = Script::new(seed);
+    fn found(script: Script, copies: u8, is_ap: bool) -> Self {
         let machines = Machines::new(copies, is_ap);
         let mut this = Collectors {
             script,
@@ -87,9 +86,14 @@ impl Deployment for Collectors {
     const PROCEDURES: &[Procedure] = &procedures::ALL;
     const CIRCUMSTANCES: &[Circumstance] = &circumstances::ALL;
     const STATUS_COMMAND: &str = "quorate collector status";
+    const FAILOVER: Duration = Duration::from_secs(5);
 
     fn script(&mut self) -> &mut Script {
         &mut self.script
+    }
+
+    fn host_for(&self, command: &Command) -> Host {
+        self.machines.host_for(command)
     }
 
     fn write(&mut self, data: Data) {
@@ -196,9 +200,9 @@ impl Deployment for Collectors {
 }
 
 /// The rounds cover identity, founding, measured copies and slow disks. The mutants in `tests/operations/mutants` name this test.
-#[test]
+#[simulated]
 fn fixed_rounds_keep_every_promise() {
-    let mut collectors = Collectors::found(1, 2, false);
+    let mut collectors = Collectors::found(Script::new(1), 2, false);
     for round in [
         (Procedure::ChangeCopies, Circumstance::AddressesAreExchanged),
         (Procedure::ReplaceDisk, Circumstance::NamesResolveLate),
@@ -209,24 +213,27 @@ fn fixed_rounds_keep_every_promise() {
     }
 }
 
+/// This round runs in real time, to check the simulator's assumptions against the kernel.
 #[test]
+fn a_round_in_real_time_keeps_every_promise() {
+    let mut collectors = Collectors::found(Script::new(1), 2, false);
+    let round = (Procedure::ReplaceDisk, Circumstance::AddressesAreExchanged);
+    operations::play(&mut collectors, round);
+}
+
+#[simulated]
 #[ignore = "takes minutes"]
 fn drawn_rounds_keep_every_promise() {
-    let (first, begun) = (chance::seed(), Instant::now());
-    for seed in (0..).map(|step| first.wrapping_add(step)) {
-        let (copies, is_ap) = [(2, false), (2, true), (3, false)][(seed % 3) as usize];
-        let mut collectors = Collectors::found(seed, copies, is_ap);
-        for _ in 0..ROUNDS_PER_SEED {
-            let round = operations::draw(&mut collectors);
-            operations::play(&mut collectors, round);
-        }
-        if begun.elapsed() >= chance::duration() {
-            break;
-        }
+    let seed = chance::seed();
+    let (copies, is_ap) = [(2, false), (2, true), (3, false)][(seed % 3) as usize];
+    let mut collectors = Collectors::found(Script::with_late_faults(seed), copies, is_ap);
+    for _ in 0..ROUNDS_PER_SEED {
+        let round = operations::draw(&mut collectors);
+        operations::play(&mut collectors, round);
     }
 }
 
-#[test]
+#[simulated]
 fn every_subcommand_that_changes_a_cluster_has_a_procedure() {
     let mut help = Command::new(binary::quorate());
     let help = help.args(["collector", "--help"]).output().unwrap();

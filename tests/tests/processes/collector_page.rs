@@ -1,4 +1,6 @@
 //! The web page, walked through in a headless browser.
+//!
+//! The test runs in real time, because it needs Chromium.
 
 use quorate_tests::collector::Collector;
 use quorate_tests::namespaces::keep_interfaces_unchanged;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::links::Links;
+use quorate_tests::simulated;
 use quorate_tests::spans::{TraceNumber, hex, request, span};
-use quorate_tests::throttle::Throttle;
 use quorate_tests::wait::{eventually, until};
 use serde_json::Value;
 use tokio::time::sleep;
@@ -87,7 +88,7 @@ fn sum(collector: &Collector, count: impl Fn(&Value) -> &Value) -> u64 {
 
 /// Waits until all regions have delivered and compared everything, and no byte has passed the link for three times
 /// `compare_after`. Spans that travel in a circle would keep that from happening.
-async fn falls_silent(link: &Throttle, regions: &[&Collector]) {
+async fn falls_silent(link: &Links, regions: &[&Collector]) {
     let is_done = |node: &Value| {
         let is_compared = |peers: &Vec<Value>| peers.iter().all(|peer| peer["compared"] == true);
         node["outboxBytes"] == 0
@@ -109,22 +110,20 @@ async fn falls_silent(link: &Throttle, regions: &[&Collector]) {
     .await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn two_clusters_end_with_the_same_traces_after_a_partition_and_restarts() {
-    let mut link = Throttle::default();
-    let mut eu = CollectorCluster::create(3, SHORT_WINDOWS, "", None);
-    let mut us = CollectorCluster::create(2, SHORT_WINDOWS, "", None);
+    let mut eu = CollectorCluster::create(3, SHORT_WINDOWS, "");
+    let mut us = CollectorCluster::create(2, SHORT_WINDOWS, "");
     for (own, name, other, peer) in [(&eu, "eu", &us, "us"), (&us, "us", &eu, "eu")] {
-        let endpoints = other
-            .nodes
-            .iter()
-            .map(|node| link.proxy(&node.query))
-            .collect();
+        let endpoints = other.nodes.iter().map(|node| node.query.clone()).collect();
         let sections = region(name, "", &[(peer, endpoints)]);
         own.nodes
             .iter()
             .for_each(|node| add_sections(node, &sections));
     }
+    let hosts =
+        |region: &CollectorCluster| Vec::from_iter(region.nodes.iter().map(Collector::host));
+    let link = Links::between(&hosts(&eu), &hosts(&us));
     (0..3).for_each(|node| eu.launch(node));
     (0..2).for_each(|node| us.launch(node));
     eu.settled().await;
@@ -144,12 +143,17 @@ async fn two_clusters_end_with_the_same_traces_after_a_partition_and_restarts() 
             whole(&us.nodes[0], trace, 2).await
         );
     }
-    let status = eu.command(0, &["regions"]);
-    let text = String::from_utf8_lossy(&status.stdout);
-    assert!(
-        status.status.code() == Some(3) && text.contains("to us: failing"),
-        "{text}"
-    );
+    // A request on a cut link fails only after its timeout, but one to a stopped region fails at once.
+    us.nodes.iter_mut().for_each(Collector::kill);
+    link.reset();
+    link.cut(false);
+    until("the status reports the peer", || {
+        let status = eu.command(0, &["regions"]);
+        let text = String::from_utf8_lossy(&status.stdout);
+        status.status.code() == Some(3) && text.contains("to us: failing")
+    })
+    .await;
+    link.cut(true);
     for cluster in [&mut eu, &mut us] {
         cluster.nodes.iter_mut().for_each(Collector::kill);
         (0..cluster.nodes.len()).for_each(|node| cluster.launch(node));
@@ -172,7 +176,7 @@ async fn two_clusters_end_with_the_same_traces_after_a_partition_and_restarts() 
 }
 
 /// Single collectors that do not run yet, each in a region of its own with all the others as peers.
-fn mesh<const N: usize>(link: &mut Throttle, regions: [(&str, &str); N]) -> [Collector; N] {
+fn mesh<const N: usize>(regions: [(&str, &str); N]) -> [Collector; N] {
     let collectors = regions.map(|_| Collector::create(SHORT_WINDOWS));
     for (own, (name, keys)) in collectors.iter().zip(regions) {
         let others = collectors
@@ -180,18 +184,17 @@ fn mesh<const N: usize>(link: &mut Throttle, regions: [(&str, &str); N]) -> [Col
             .zip(regions)
             .filter(|(_, (other, _))| *other != name);
         let peers: Vec<_> = others
-            .map(|(other, (name, _))| (name, vec![link.proxy(&other.query)]))
+            .map(|(other, (name, _))| (name, vec![other.query.clone()]))
             .collect();
         add_sections(own, &region(name, keys, &peers));
     }
     collectors
 }
 
-#[tokio::test]
+#[simulated]
 async fn three_regions_get_each_span_once_and_export_only_their_own() {
-    let mut link = Throttle::default();
     // The comparison is late, so that it cannot send a span that is still being sealed.
-    let mut regions = mesh(&mut link, [("eu", ""), ("us", ""), ("asia", "")]);
+    let mut regions = mesh([("eu", ""), ("us", ""), ("asia", "")]);
     let backend = Collector::start().await;
     add_sections(
         &regions[0],
@@ -247,10 +250,10 @@ async fn three_regions_get_each_span_once_and_export_only_their_own() {
     }
 }
 
-#[tokio::test]
+#[simulated]
 async fn the_comparison_repairs_what_no_outbox_has() {
-    let mut link = Throttle::default();
-    let [mut eu, mut us] = mesh(&mut link, [("eu", "outbox = \"1 KiB\"\n"), ("us", "")]);
+    let [mut eu, mut us] = mesh([("eu", "outbox = \"1 KiB\"\n"), ("us", "")]);
+    let link = Links::between(&[eu.host()], &[us.host()]);
     // This region would drop every trace of its own clients.
     add_sections(
         &us,
@@ -279,7 +282,7 @@ async fn the_comparison_repairs_what_no_outbox_has() {
     falls_silent(&link, &[&eu, &us]).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_wrong_peer_is_named_and_gets_nothing() {
     let single = Collector::start().await;
     let asia = Collector::with(&region("asia", "", &[])).await;

@@ -5,6 +5,7 @@ use quorate_certificates::{Authority, Issued};
 use quorate_kv::Tls;
 use quorate_tests::binary;
 use quorate_tests::collector::Collector;
+use quorate_tests::simulated;
 use quorate_tests::spans::{self, TraceNumber};
 use quorate_tests::wait::{DEADLINE, eventually};
 use std::fs;
@@ -50,7 +51,7 @@ async fn send(collector: &Collector, ca: &Path, request: &[u8]) -> Result<(), St
     sent.map(drop).map_err(|status| status.to_string())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn spans_and_queries_go_by_tls() {
     let dir = TempDir::new().unwrap();
     let ca = Authority::new(dir.path(), "ca");
@@ -118,7 +119,7 @@ async fn spans_and_queries_go_by_tls() {
     .await;
 }
 
-#[test]
+#[simulated]
 fn files_that_cannot_be_used_are_refused_by_the_check() {
     let dir = TempDir::new().unwrap();
     let ca = Authority::new(dir.path(), "ca");

@@ -1,9 +1,13 @@
 //! `quorate demo` and `quorate replay`, as a user runs them.
+//!
+//! The clients of several demos work without a pause for some seconds, which costs five times the CPU time or more in a
+//! simulation. So four of those demos run in real time.
 
 use quorate_kv::ClientOptions;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::load::Load;
-use rustix::process::{Pid, Signal, kill_process};
+use quorate_tests::simulated;
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -27,12 +31,8 @@ fn all_gone(dir: &Path, said: &str) {
     }
     assert!(pids.len() >= 3, "{said}");
     for pid in pids {
-        let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let command = String::from_utf8_lossy(&command).into_owned();
-        assert!(
-            !command.contains("quorate"),
-            "process {pid} is left: {command}"
-        );
+        let pid = Pid::from_raw(pid.parse().unwrap()).unwrap();
+        assert!(test_kill_process(pid).is_err(), "process {pid} is left");
     }
 }
 
@@ -59,7 +59,7 @@ fn tells(protocol: &str, events: &[&str]) {
     all_gone(dir.path(), &said);
 }
 
-#[test]
+#[simulated]
 fn the_demo_tells_its_story_and_cleans_up() {
     store_demo_tells("kv", "on raft", "is elected (term ");
 }
@@ -94,7 +94,7 @@ fn store_demo_tells(demo: &str, protocol: &str, election: &str) {
     );
 }
 
-#[test]
+#[simulated]
 fn the_demo_of_the_collector_tells_its_story_and_cleans_up() {
     tells(
         "collector",
@@ -111,7 +111,7 @@ fn the_demo_of_the_collector_tells_its_story_and_cleans_up() {
     );
 }
 
-#[test]
+#[simulated]
 fn the_demo_of_a_partition_shows_each_level_and_cleans_up() {
     tells(
         "partition",
@@ -149,7 +149,7 @@ fn the_demo_of_registers_tells_its_story_and_cleans_up() {
     );
 }
 
-#[test]
+#[simulated]
 fn the_demo_of_transactions_tells_its_story_and_cleans_up() {
     tells(
         "txn",
@@ -194,6 +194,7 @@ fn the_demo_of_a_chat_tells_its_story_and_cleans_up() {
     );
 }
 
+/// The test runs in real time, because the demo signals a process group.
 #[test]
 fn the_demo_of_a_lock_shows_the_refused_write_and_cleans_up() {
     tells(
@@ -208,7 +209,7 @@ fn the_demo_of_a_lock_shows_the_refused_write_and_cleans_up() {
     );
 }
 
-#[test]
+#[simulated]
 fn an_interrupted_demo_cleans_up() {
     let dir = TempDir::new().unwrap();
     let mut demo = demo(dir.path()).stdout(Stdio::piped()).spawn().unwrap();
@@ -223,7 +224,7 @@ fn an_interrupted_demo_cleans_up() {
     all_gone(dir.path(), &said);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn recorded_lives_replay_from_the_command_line() {
     let mut cluster = Cluster::start(Setup {
         event_log: true,
@@ -281,7 +282,7 @@ async fn recorded_lives_replay_from_the_command_line() {
     assert_eq!(replay(&[&nowhere]).0, Some(2));
 }
 
-#[test]
+#[simulated]
 fn a_reader_that_has_seen_enough_is_no_error() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);

@@ -1,6 +1,7 @@
 //! Configurations that cannot work: exit status 2, and words that say what to do.
 
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use std::fs;
 use std::process::Output;
 
@@ -29,7 +30,7 @@ fn refused(change: impl Fn(&Cluster, String) -> String) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-#[test]
+#[simulated]
 fn an_unknown_key_is_named() {
     let words = refused(|_, config| config.replace("heartbeat_ticks", "heartbeat"));
     assert!(words.contains("unknown field `heartbeat`"), "{words}");
@@ -39,7 +40,7 @@ fn an_unknown_key_is_named() {
     );
 }
 
-#[test]
+#[simulated]
 fn a_member_that_is_not_among_the_members_is_told_who_is() {
     let words = refused(|_, config| config.replace("id = 1\n", "id = 4\n"));
     assert!(
@@ -48,7 +49,7 @@ fn a_member_that_is_not_among_the_members_is_told_who_is() {
     );
 }
 
-#[test]
+#[simulated]
 fn an_election_timeout_is_longer_than_a_heartbeat() {
     let words = refused(|_, config| config.replace("heartbeat_ticks = 5", "heartbeat_ticks = 40"));
     assert!(
@@ -57,7 +58,7 @@ fn an_election_timeout_is_longer_than_a_heartbeat() {
     );
 }
 
-#[test]
+#[simulated]
 fn two_members_have_two_addresses() {
     let words =
         refused(|cluster, config| config.replace(cluster.peer_address(2), cluster.peer_address(3)));
@@ -65,13 +66,13 @@ fn two_members_have_two_addresses() {
     assert!(words.contains("is that of members.2 already"), "{words}");
 }
 
-#[test]
+#[simulated]
 fn a_duplicate_id_is_refused() {
     let words = refused(|_, config| config.replace("[members.2]", "[members.3]"));
     assert!(words.contains("duplicate key"), "{words}");
 }
 
-#[test]
+#[simulated]
 fn a_port_in_use_is_named() {
     let cluster = Cluster::create(Setup::default());
     let taken = std::net::TcpListener::bind(cluster.client_address(1)).unwrap();
@@ -91,7 +92,7 @@ fn a_port_in_use_is_named() {
     );
 }
 
-#[test]
+#[simulated]
 fn the_example_is_a_configuration() {
     let output = Cluster::quorate()
         .args(["node", "--example-config"])

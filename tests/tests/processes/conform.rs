@@ -3,78 +3,42 @@
 use quorate::NodeId;
 use quorate::driver::event_logs;
 use quorate_tests::cluster::{Cluster, Setup};
-use quorate_tests::namespaces::Namespaces;
-use quorate_tests::wait::until;
+use quorate_tests::progress::Progress;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
-use std::process::Output;
+use std::path::Path;
+use std::process::{Command, Output};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// A writer that takes its time: what it does is replayed in a specification.
-struct Writer {
-    written: Arc<AtomicUsize>,
-    stop: Arc<AtomicBool>,
-}
+/// A directory that outlasts the simulation. The check runs outside, because it starts Java.
+const RECORDING: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/conform");
 
-impl Writer {
-    fn start(cluster: &Cluster) -> Self {
-        let (client, written) = (cluster.retrying_client(), Arc::new(AtomicUsize::new(0)));
-        let stop = Arc::new(AtomicBool::new(false));
-        let (counts, stopped) = (written.clone(), stop.clone());
-        tokio::spawn(async move {
-            for number in 0_u64.. {
-                if stopped.load(Ordering::Relaxed) {
-                    break;
-                }
-                let key = format!("key {}", number % 5);
-                let done = match number % 4 {
-                    0 => client.get(key).await.is_ok(),
-                    _ => client.put(key, number.to_string()).await.is_ok(),
-                };
-                if done {
-                    counts.fetch_add(1, Ordering::Relaxed);
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await;
+/// Starts a writer that takes its time, because each of its requests is replayed in a specification.
+fn start_writer(cluster: &Cluster) -> Arc<Progress> {
+    let (client, progress) = (cluster.retrying_client(), Arc::<Progress>::default());
+    let counted = progress.clone();
+    tokio::spawn(async move {
+        while counted.proceed().await {
+            let number = counted.count();
+            let key = format!("key {}", number % 5);
+            let done = match number % 4 {
+                0 => client.get(key).await.is_ok(),
+                _ => client.put(key, number.to_string()).await.is_ok(),
+            };
+            if done {
+                counted.record();
             }
-        });
-        Writer { written, stop }
-    }
-
-    async fn more(&self, count: usize) {
-        let target = self.written.load(Ordering::Relaxed) + count;
-        let what = format!("{target} requests are answered");
-        until(&what, || self.written.load(Ordering::Relaxed) >= target).await;
-    }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    progress
 }
 
-impl Drop for Writer {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Three members that record, in namespaces of their own if the system allows it.
-fn recording_cluster() -> Cluster {
-    let setup = Setup {
-        event_log: true,
-        ..Setup::default()
-    };
-    let mut cluster = match Namespaces::create("partitions and lossy links") {
-        Some(network) => Cluster::create_in(setup, network),
-        None => Cluster::create(setup),
-    };
-    for id in cluster.ids() {
-        cluster.start_member(id);
-    }
-    cluster
-}
-
-fn conform(cluster: &Cluster, options: &[&str]) -> Output {
+fn conform(options: &[&str]) -> Output {
     let mut command = Cluster::quorate();
-    command.arg("conform").arg(cluster.dir()).args(options);
+    command.args(["conform", RECORDING]).args(options);
     command.output().expect("quorate can be run")
 }
 
@@ -83,7 +47,7 @@ fn result(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {said}"))
 }
 
-async fn crashes_and_stops(cluster: &mut Cluster, writer: &Writer) {
+async fn crashes_and_stops(cluster: &mut Cluster, writer: &Progress) {
     let first = cluster.leader().await;
     writer.more(20).await;
     cluster.kill(first.id);
@@ -99,47 +63,35 @@ async fn crashes_and_stops(cluster: &mut Cluster, writer: &Writer) {
     writer.more(20).await;
 }
 
-async fn network_faults(cluster: &Cluster, writer: &Writer) {
-    let Some(network) = cluster.network() else {
-        return;
-    };
+async fn network_faults(cluster: &Cluster, writer: &Progress) {
     let leader = cluster.leader().await;
-    network.isolate(leader.id, true);
+    cluster.partition(leader.id, true);
     let next = cluster.leader_after(leader.term).await;
     writer.more(20).await;
-    network.isolate(leader.id, false);
+    cluster.partition(leader.id, false);
     writer.more(20).await;
 
     let follower = cluster.others(next.id)[0];
-    network.deafen(follower, next.id, true);
+    cluster.host(next.id).cut(cluster.host(follower), true);
     writer.more(40).await;
-    network.deafen(follower, next.id, false);
+    cluster.host(next.id).cut(cluster.host(follower), false);
 
-    network.spoil(follower, true);
-    writer.more(40).await;
-    network.spoil(follower, false);
+    let links = cluster.links(follower, &cluster.others(follower));
+    links.limit(Some(300));
+    writer.more(20).await;
+    links.reset();
+    writer.more(20).await;
+    links.limit(None);
     writer.more(20).await;
 }
 
-/// On a busy machine a member may postpone calls, and the specification cannot judge such a recording. Only then is another
-/// one made. A finding in any recording fails the test.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_members_record_under_faults_conforms_to_the_specification() {
-    const RECORDINGS_MAX: usize = 6;
-    for recording in 1..=RECORDINGS_MAX {
-        let Some(why) = record_and_check().await else {
-            return;
-        };
-        if recording == RECORDINGS_MAX || !why.contains("postponed calls") {
-            return quorate_skip::skip("the check against the specification", &why);
-        }
-    }
-}
-
-/// Returns the reason if the recording could not be checked against the specification.
-async fn record_and_check() -> Option<String> {
-    let mut cluster = recording_cluster();
-    let writer = Writer::start(&cluster);
+#[tokio::main(worker_threads = 2)]
+async fn record() {
+    let mut cluster = Cluster::start(Setup {
+        event_log: true,
+        ..Setup::default()
+    });
+    let writer = start_writer(&cluster);
     crashes_and_stops(&mut cluster, &writer).await;
     network_faults(&cluster, &writer).await;
     for id in cluster.ids() {
@@ -152,8 +104,29 @@ async fn record_and_check() -> Option<String> {
     for id in cluster.ids() {
         cluster.kill(id);
     }
+    copy_recording(&cluster);
+}
 
-    let checked = conform(&cluster, &["--json"]);
+/// Copies the event logs and the configurations to [`RECORDING`].
+fn copy_recording(cluster: &Cluster) {
+    if Path::new(RECORDING).exists() {
+        fs::remove_dir_all(RECORDING).unwrap();
+    }
+    fs::create_dir_all(RECORDING).unwrap();
+    for id in cluster.ids() {
+        let mut copy = Command::new("cp");
+        copy.arg("-r").arg(cluster.events(id)).arg(RECORDING);
+        assert!(copy.status().unwrap().success());
+        let config = fs::read_to_string(cluster.config(id)).unwrap();
+        let config = config.replace(cluster.dir().to_str().unwrap(), RECORDING);
+        fs::write(format!("{RECORDING}/member{id}.toml"), config).unwrap();
+    }
+}
+
+#[test]
+fn what_members_record_under_faults_conforms_to_the_specification() {
+    quorate_lockstep::simulate(1, record);
+    let checked = conform(&["--json"]);
     let report = result(&checked);
     println!("{report:#}");
     assert_eq!(report["findings"].as_array().map(Vec::len), Some(0));
@@ -162,8 +135,9 @@ async fn record_and_check() -> Option<String> {
         assert!(member["incarnations"].as_u64() >= Some(2));
     }
     let specification = &report["specification"];
-    let skipped = specification["skipped"].as_str().map(str::to_owned);
-    if skipped.is_some() {
+    if let Some(why) = specification["skipped"].as_str() {
+        assert!(!why.contains("postponed calls"), "{why}");
+        quorate_skip::skip("the check against the specification", why);
         assert_eq!(checked.status.code(), Some(1), "undecided is not well");
     } else {
         let checked_steps = &specification["checked"];
@@ -172,13 +146,16 @@ async fn record_and_check() -> Option<String> {
     }
     assert!(report["matched"].as_u64() > Some(500) && report["committed"].as_u64() > Some(100));
 
-    altered_logs_do_not(&cluster);
-    skipped
+    altered_logs_do_not();
 }
 
 /// Each of these is one line of one log.
-fn altered_logs_do_not(cluster: &Cluster) {
-    let logs = event_logs(&cluster.events(2), NodeId(2), quorate_server::KV);
+fn altered_logs_do_not() {
+    let logs = event_logs(
+        &Path::new(RECORDING).join("events2"),
+        NodeId(2),
+        quorate_server::KV,
+    );
     let log = logs.unwrap().remove(0);
     let text = fs::read_to_string(&log).unwrap();
     let lines: Vec<&str> = text.lines().collect();
@@ -188,13 +165,13 @@ fn altered_logs_do_not(cluster: &Cluster) {
     let change = |with: &[&str]| [&lines[..at], with, &lines[at + 1..]].concat().join("\n") + "\n";
     for changed in [change(&[&altered]), change(&[])] {
         fs::write(&log, changed).unwrap();
-        let refuted = conform(cluster, &["--json", "--no-spec"]);
+        let refuted = conform(&["--json", "--no-spec"]);
         assert_eq!(refuted.status.code(), Some(1));
         let report = result(&refuted);
         assert_eq!(report["findings"][0]["part"], "replay", "{report:#}");
         assert_eq!(report["findings"][0]["member"], 2);
     }
     fs::write(&log, text).unwrap();
-    let restored = conform(cluster, &["--no-spec"]);
+    let restored = conform(&["--no-spec"]);
     assert_eq!(restored.status.code(), Some(0));
 }

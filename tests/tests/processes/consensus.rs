@@ -3,6 +3,7 @@
 use crate::backups::run;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::consensus_suite;
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use serde_json::Value;
 use std::fs;
@@ -41,7 +42,7 @@ fn assert_refused(cluster: &Cluster, line: &str, status: i32, words: &str) {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
     let mut cluster = Cluster::create(on("zab"));
     switch(&cluster, 3, "multi-paxos");
@@ -103,7 +104,7 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_directory_of_raft_is_refused_by_other_protocols() {
     let mut cluster = Cluster::start(Setup {
         consensus: None,
@@ -124,7 +125,7 @@ async fn a_directory_of_raft_is_refused_by_other_protocols() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn features_of_raft_are_refused_by_name_on_other_protocols() {
     for consensus in ["multi-paxos", "zab"] {
         let mut cluster = Cluster::start(Setup {
@@ -186,7 +187,7 @@ async fn features_of_raft_are_refused_by_name_on_other_protocols() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn backups_move_keys_tokens_and_sagas_between_protocols() {
     let first = Cluster::start(on("raft"));
     let saga = "[[step]]\ndo = [\"true\"]\nundo = [\"true\"]\n";
@@ -239,6 +240,7 @@ async fn backups_move_keys_tokens_and_sagas_between_protocols() {
     }
 }
 
+/// A benchmark measures real time.
 #[test]
 fn the_benchmark_reports_every_figure_for_every_protocol() {
     let dir = tempfile::tempdir().unwrap();

@@ -13,13 +13,14 @@ use quorate_kv::proto::await_request::Subject;
 use quorate_kv::proto::await_response::Kind;
 use quorate_kv::{Client, ClientOptions, Guard, WriteOptions};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{eventually, until};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
-/// A time to live that does not run out on a busy machine.
+/// A time to live that outlasts every test.
 const TTL: Duration = Duration::from_secs(60);
 
 fn store(cluster: &Cluster) -> Client {
@@ -44,7 +45,7 @@ async fn waits_in_queue(store: &Client, name: &'static str) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_holder_that_was_paused_changes_nothing_when_it_wakes_up() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -94,7 +95,7 @@ async fn a_holder_that_was_paused_changes_nothing_when_it_wakes_up() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn an_office_goes_to_the_next_and_observers_see_it() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -142,7 +143,7 @@ async fn an_office_goes_to_the_next_and_observers_see_it() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_command_line_holds_a_lock_while_a_program_runs() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -209,7 +210,7 @@ async fn the_command_line_holds_a_lock_while_a_program_runs() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn transactions_and_counters_refuse_an_earlier_holder() {
     let mut cluster = Cluster::start(Setup::default());
     let endpoints = cluster.endpoints().join(",");

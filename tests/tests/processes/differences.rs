@@ -8,6 +8,8 @@ use quorate_kv::client::refusals;
 use quorate_kv::spaces::{Kind, Settings};
 use quorate_kv::{Client, ClientOptions, Credentials, Level};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::process::move_data;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -100,7 +102,7 @@ async fn stops_when_it_is_ahead(consensus: &'static str) -> bool {
     has_stopped
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_that_has_applied_more_than_its_leader_has_stops() {
     for consensus in ["raft", "multi-paxos", "zab"] {
         eventually(consensus, || async {
@@ -110,7 +112,7 @@ async fn a_member_that_has_applied_more_than_its_leader_has_stops() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_multi_paxos_member_with_other_values_in_its_slots_is_named_and_answers_no_reads() {
     let mut cluster = start("multi-paxos");
     lose_writes(&mut cluster, |it| it.kill(1)).await;
@@ -134,7 +136,7 @@ async fn a_multi_paxos_member_with_other_values_in_its_slots_is_named_and_answer
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_that_has_reused_a_dot_is_named_until_it_is_restored() {
     let mut cluster = Cluster::create(Setup::default());
     let [[metrics, _]] = cluster.more_addresses();
@@ -180,7 +182,7 @@ async fn a_member_that_has_reused_a_dot_is_named_until_it_is_restored() {
     cluster.says(1, "member 3 differs from the majority").await;
     cluster.kill(2);
     let aside = cluster.dir().join("aside");
-    std::fs::rename(cluster.data(2), &aside).unwrap();
+    move_data(&cluster.data(2), &aside);
     let refused = cluster.restore(2);
     let errors = String::from_utf8(refused.stderr).unwrap();
     assert!(
@@ -188,7 +190,7 @@ async fn a_member_that_has_reused_a_dot_is_named_until_it_is_restored() {
         "{errors}"
     );
     std::fs::remove_dir_all(cluster.data(2)).unwrap();
-    std::fs::rename(&aside, cluster.data(2)).unwrap();
+    move_data(&aside, &cluster.data(2));
     // Without member 2 no majority agrees, so member 3 must learn the finding from member 1.
     cluster.kill(3);
     cluster.start_member(3);
@@ -243,7 +245,7 @@ async fn equal_copies_agree_while_clients_write(consensus: &'static str) {
         for number in 0_usize.. {
             let (key, at) = (format!("cart/{}", number % 7), &available[number % 2]);
             let _ = tokio::join!(client.put("key", key.clone()), at.put(key, "value"));
-            tokio::time::sleep(Duration::from_millis(2)).await;
+            tokio::time::sleep(Duration::from_millis(25)).await;
         }
     });
     let before = comparisons(&cluster);
@@ -259,22 +261,22 @@ async fn equal_copies_agree_while_clients_write(consensus: &'static str) {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn equal_copies_agree_with_raft() {
     equal_copies_agree_while_clients_write("raft").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn equal_copies_agree_with_multi_paxos() {
     equal_copies_agree_while_clients_write("multi-paxos").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn equal_copies_agree_with_zab() {
     equal_copies_agree_while_clients_write("zab").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn different_access_rules_are_a_warning() {
     let mut cluster = Cluster::create(Setup::default());
     let dir = cluster.dir().to_owned();

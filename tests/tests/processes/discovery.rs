@@ -6,9 +6,10 @@ use quorate::NodeId;
 use quorate_client::{ClientOptions, Credentials, Members};
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn clients_of_all_services_outlive_their_only_endpoint() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -50,7 +51,7 @@ async fn clients_of_all_services_outlive_their_only_endpoint() {
     assert_ne!(stores.new_id(None).await.unwrap().coordinator(), NodeId(1));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn an_address_that_leads_to_another_cluster_is_not_adopted() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.leader().await;

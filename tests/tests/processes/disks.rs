@@ -2,6 +2,8 @@
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::load::{Load, all_there};
+use quorate_tests::process::flush_disks;
+use quorate_tests::simulated;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -16,7 +18,7 @@ fn newest_segment(data: &Path) -> PathBuf {
 
 /// The write that this test tears was acknowledged, and a leader that remembers that would stop the member. So all members
 /// are killed, once they all have everything.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_torn_tail_is_cut_off_and_fetched_again() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -28,8 +30,9 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
         cluster.caught_up(id, applied).await;
     }
     for id in cluster.ids() {
-        cluster.kill(id);
+        cluster.kill_process(id);
     }
+    flush_disks();
     // Of one member the end of the last write is missing; of another there is a piece of one more.
     let segment = |id| newest_segment(&cluster.data(id));
     let open = |path| fs::File::options().append(true).open(path).unwrap();
@@ -61,7 +64,7 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_flipped_bit_is_refused_by_name_and_nothing_is_changed() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -71,7 +74,7 @@ async fn a_flipped_bit_is_refused_by_name_and_nothing_is_changed() {
     client.put("needle", needle).await.unwrap();
     let load = Load::start(&client, "load", 4);
     load.more(300).await;
-    cluster.kill(follower);
+    cluster.kill_process(follower);
     let segment = newest_segment(&cluster.data(follower));
     let whole = fs::read(&segment).unwrap();
     let mut windows = whole.windows(needle.len());
@@ -98,7 +101,7 @@ async fn a_flipped_bit_is_refused_by_name_and_nothing_is_changed() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_second_process_on_a_data_directory_is_refused() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

@@ -1,24 +1,27 @@
-//! Faults at random under load, for as long as one wants.
+//! Faults at random under load, for as long as one wants. The test runs in real time, to check the simulator's assumptions
+//! against the kernel's TCP and disks, and to measure memory.
 //!
 //! `QUORATE_TEST_SCALE=60 cargo test --test processes -- --ignored --nocapture endurance` takes an hour. All faults together need
 //! root, `ip`, `strace` and libfaketime; a member is stopped in place of one that is not possible, which is reported as a skip.
 //! `QUORATE_TEST_CONSENSUS=zab` chooses another protocol than Raft, without leases and membership changes.
 
 use quorate_kv::{Client, ClientOptions, Step, TRANSACTION_PARTS_MAX, Transaction};
+use quorate_skip::skip;
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
-use quorate_tests::disks::{SmallDisks, slow_down};
+use quorate_tests::faketime::Clock;
 use quorate_tests::history::{Recording, key};
 use quorate_tests::linearizability::check;
 use quorate_tests::load::{Items, Load, all_there};
 use quorate_tests::namespaces::Namespaces;
-use quorate_tests::nemesis::Clock;
-use quorate_tests::wait::eventually;
+use quorate_tests::process::Process;
+use quorate_tests::wait::DEADLINE;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -35,7 +38,7 @@ const WRITERS: usize = 2;
 const MEMORY_MIB_MAX: u64 = 400;
 
 /// What may happen to a member, and how often.
-const FAULTS: [(&str, u32); 15] = [
+const FAULTS: [(&str, u32); 14] = [
     ("killed", 6),
     ("stopped", 4),
     ("cut off", 3),
@@ -49,7 +52,6 @@ const FAULTS: [(&str, u32); 15] = [
     ("killed with all others", 1),
     ("restarted with all others in turn", 1),
     ("on a slow disk", 2),
-    ("on a full disk", 2),
     ("with a clock that jumps", 2),
 ];
 
@@ -59,7 +61,7 @@ fn is_raft() -> bool {
 
 fn clients(cluster: &Cluster) -> Vec<Client> {
     let patient = ClientOptions {
-        timeout: quorate_tests::wait::DEADLINE,
+        timeout: DEADLINE,
         attempt_timeout: Duration::from_millis(500),
         ..ClientOptions::default()
     };
@@ -84,36 +86,51 @@ fn draw(dice: &mut StdRng) -> &'static str {
     unreachable!("less than the sum of all weights")
 }
 
-/// The disks and wall clocks of the members, where this machine can fake them.
-struct Hardware {
-    disks: Option<SmallDisks>,
-    clocks: Vec<Clock>,
+/// The wall clocks of the members; none if libfaketime is missing.
+fn install_clocks(cluster: &mut Cluster) -> Vec<Clock> {
+    let clocks = cluster.ids().into_iter().map_while(|id| {
+        let file = cluster.dir().join(format!("clock{id}"));
+        let clock = Clock::new_or_skip(&file, "clock jumps (members are paused instead)")?;
+        for (name, value) in clock.variables() {
+            cluster.set_variable(id, name, value);
+        }
+        Some(clock)
+    });
+    clocks.collect()
 }
 
-impl Hardware {
-    fn install(cluster: &mut Cluster) -> Self {
-        let clocks = cluster.ids().into_iter().map_while(|id| {
-            let file = cluster.dir().join(format!("clock{id}"));
-            let clock = Clock::new_or_skip(&file, "clock jumps (members are paused instead)")?;
-            for (name, value) in clock.variables(false) {
-                cluster.set_variable(id, name, value);
-            }
-            Some(clock)
-        });
-        Hardware {
-            clocks: clocks.collect(),
-            disks: SmallDisks::mount(cluster, 768, "full disks (members are paused instead)"),
+/// Delays every sync of member `id` until the result is dropped. Returns once `strace` has attached.
+fn slow_down(cluster: &Cluster, id: u32, delay: Duration) -> Option<Process> {
+    let skipped = "a slow disk (the member is paused instead)";
+    let pid = cluster.pid(id).expect("the member is running");
+    if Command::new("strace").arg("--version").output().is_err() {
+        skip(skipped, "strace is not installed");
+        return None;
+    }
+    let inject = format!("--inject=fdatasync:delay_enter={}", delay.as_micros());
+    let mut strace = Command::new("strace");
+    strace.args(["--follow-forks", "--trace=fdatasync", &inject]);
+    strace.arg(format!("--attach={pid}"));
+    let log = cluster.dir().join("strace.log");
+    let strace = Process::start(&mut strace, &log);
+    let began = Instant::now();
+    while !is_traced(pid) {
+        if !strace.runs() {
+            let log = fs::read_to_string(&log).unwrap_or_default();
+            let why = log.lines().last().unwrap_or_default();
+            skip(skipped, format!("strace cannot attach: {why}"));
+            return None;
         }
+        assert!(began.elapsed() < DEADLINE, "strace does not attach");
+        std::thread::sleep(Duration::from_millis(1));
     }
+    Some(strace)
+}
 
-    fn data(&self, cluster: &Cluster, id: u32) -> PathBuf {
-        let small = self.disks.as_ref().map(|disks| disks.data(id));
-        small.unwrap_or_else(|| cluster.data(id))
-    }
-
-    fn wipe(&self, cluster: &Cluster, id: u32) {
-        fs::remove_dir_all(self.data(cluster, id)).unwrap();
-    }
+fn is_traced(pid: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"));
+    let status = status.expect("the process exists");
+    !status.contains("TracerPid:\t0")
 }
 
 async fn stop(cluster: &mut Cluster, id: u32) {
@@ -129,8 +146,8 @@ async fn restart(cluster: &mut Cluster, id: u32) {
 }
 
 /// Replaces the data directory of member `id`, which is down, and starts the member.
-async fn restore(cluster: &mut Cluster, hardware: &Hardware, id: u32) {
-    hardware.wipe(cluster, id);
+async fn restore(cluster: &mut Cluster, id: u32) {
+    fs::remove_dir_all(cluster.data(id)).unwrap();
     let config = cluster.config(id).display().to_string();
     operate(cluster, id, &["restore", "--config", &config]).await;
     cluster.start_member(id);
@@ -155,7 +172,7 @@ fn cut_log(data: &Path, bytes: usize) {
 /// One member has a misfortune, for a while.
 async fn misfortune(
     cluster: &mut Cluster,
-    hardware: &mut Hardware,
+    clocks: &mut [Clock],
     dice: &mut StdRng,
 ) -> &'static str {
     let fault = draw(dice);
@@ -182,9 +199,7 @@ async fn misfortune(
             network.limit(id, Some(dice.random_range(1_000..8_000)));
             let value = vec![0; dice.random_range(64 << 10..=1 << 20)];
             let client = cluster.retrying_client();
-            // A disk that was full a moment ago may still refuse it.
-            let put = || async { client.put("long", value.clone()).await.ok() };
-            eventually("a long value is written", put).await;
+            client.put("long", value).await.unwrap();
             while_it_lasts.await;
             network.limit(id, None);
         }
@@ -208,46 +223,35 @@ async fn misfortune(
                 cluster,
                 id,
                 Duration::from_millis(dice.random_range(20..1_500)),
-                "a slow disk (the member is paused instead)",
             ) =>
         {
             while_it_lasts.await;
         }
-        ("on a full disk", _) if let Some(disks) = &hardware.disks => {
-            disks.fill(id);
-            while_it_lasts.await;
-            disks.free(id);
-        }
-        ("with a clock that jumps", _)
-            if let Some(clock) = hardware.clocks.get_mut(id as usize - 1) =>
-        {
+        ("with a clock that jumps", _) if let Some(clock) = clocks.get_mut(id as usize - 1) => {
             clock.jump(dice.random_range(-100..=100));
         }
         ("without its disk", _) => {
             cluster.kill(id);
-            restore(cluster, hardware, id).await;
+            restore(cluster, id).await;
         }
         ("with a log that is cut short", _) => {
             // The member has acknowledged the end of its log.
             cluster.caught_up(id, cluster.applied().await).await;
             stop(cluster, id).await;
-            cut_log(
-                &hardware.data(cluster, id),
-                dice.random_range(4 << 10..64 << 10),
-            );
+            cut_log(&cluster.data(id), dice.random_range(4 << 10..64 << 10));
             let logged = cluster.log(id).len();
             cluster.start_member(id);
             assert_eq!(cluster.ended(id).await.code, Some(4), "member {id}");
             let said = &cluster.log(id)[logged..];
             assert!(said.contains("quorate member restore"), "{said}");
-            restore(cluster, hardware, id).await;
+            restore(cluster, id).await;
         }
         ("removed and added again", _) if is_raft() => {
             let number = id.to_string();
             operate(cluster, id, &["remove", &number]).await;
             cluster.ended(id).await;
             if dice.random() {
-                hardware.wipe(cluster, id);
+                fs::remove_dir_all(cluster.data(id)).unwrap();
             }
             while_it_lasts.await;
             cluster.start_joining(id);
@@ -284,7 +288,7 @@ async fn operate(cluster: &mut Cluster, id: u32, arguments: &[&str]) {
             cluster.ended(id).await;
             cluster.start_joining(id);
         }
-        assert!(began.elapsed() < quorate_tests::wait::DEADLINE, "{said}");
+        assert!(began.elapsed() < DEADLINE, "{said}");
         sleep(Duration::from_millis(200)).await;
     }
 }
@@ -312,9 +316,9 @@ async fn endurance() {
         Some(network) => Cluster::create_in(Setup::default(), network),
         None => Cluster::create(Setup::default()),
     };
-    let mut hardware = Hardware::install(&mut cluster);
+    let mut clocks = install_clocks(&mut cluster);
     if !Path::new("/proc/self/status").exists() {
-        quorate_skip::skip("the limit on memory", "there is no /proc");
+        skip("the limit on memory", "there is no /proc");
     }
     for id in cluster.ids() {
         // Leaders with a lease and without one take turns.
@@ -333,7 +337,7 @@ async fn endurance() {
         let mut happened = Vec::new();
         while began.elapsed() < ROUND {
             let before = recording.operations();
-            happened.push(misfortune(&mut cluster, &mut hardware, &mut dice).await);
+            happened.push(misfortune(&mut cluster, &mut clocks, &mut dice).await);
             // Faults overlap only in what follows from them, so that there is always a majority soon.
             recording.more(100).await;
             println!(

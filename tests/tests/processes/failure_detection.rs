@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
-use quorate_tests::namespaces::Namespaces;
+use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -42,7 +42,7 @@ async fn monitored() -> (Cluster, String) {
     (cluster, address)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_killed_member_is_dead_until_it_is_restored() {
     let (mut cluster, address) = monitored().await;
     cluster.kill(3);
@@ -68,22 +68,12 @@ async fn a_killed_member_is_dead_until_it_is_restored() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn one_broken_link_makes_no_member_dead() {
-    let (mut cluster, address) = monitored().await;
-    // Member 1 dials member 3, so a port on which nobody listens breaks their link in both directions.
-    let [[closed, _]] = cluster.more_addresses();
-    let config = fs::read_to_string(cluster.config(1)).unwrap();
-    let peer = format!("\"{}\"", cluster.peer_address(3));
-    cluster.kill(1);
-    cluster.write_config(1, |_| config.replace(&peer, &format!("\"{closed}\"")));
-    cluster.start_member(1);
-    let alive = json!({ "2": "alive", "3": "alive" });
-    until("member 1 is back", || {
-        seen_by(&cluster, 3)["1"] == "alive" && seen_by(&cluster, 1) == alive
-    })
-    .await;
-
+    let (cluster, address) = monitored().await;
+    let link = cluster.links(1, &[3]);
+    link.cut(true);
+    link.reset();
     let begun = Instant::now();
     while begun.elapsed() < WATCH {
         let (_, said, _) = run(&cluster, &cluster, "cluster status");
@@ -98,15 +88,10 @@ async fn one_broken_link_makes_no_member_dead() {
     cluster.finish().await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_collector_behind_a_broken_link_is_lost_only_once_it_is_killed() {
-    let Some(network) = Namespaces::create("a broken link between collectors") else {
-        return;
-    };
     let keys = "copies = 2\nrepair_delay = \"1s\"\n";
-    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, keys, Some(network));
-    (0..3).for_each(|node| cluster.launch(node));
-    cluster.settled().await;
+    let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, keys).await;
     let leader_id = cluster.status(0).unwrap()["leader"].as_u64().unwrap();
     let leader = (0..3).find(|node| cluster.id(*node) == leader_id).unwrap();
     let far = (leader + 1) % 3;

@@ -5,11 +5,10 @@ use quorate_feed::{Client, ClientOptions, Follow, From};
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::feed::{Heard, Said, check};
-use quorate_tests::namespaces::Namespaces;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -40,6 +39,8 @@ struct Publisher {
 struct Shared {
     stop: AtomicBool,
     published: AtomicUsize,
+    /// Publishers wait once they have published so many messages, because computing takes no virtual time.
+    allowed: AtomicUsize,
     /// How much each reader has read.
     heard: Vec<AtomicUsize>,
 }
@@ -48,7 +49,8 @@ impl Shared {
     fn is_far_ahead(&self) -> bool {
         let heard = self.heard.iter().map(|heard| heard.load(Ordering::Relaxed));
         let slowest = heard.min().unwrap_or_default();
-        self.published.load(Ordering::Relaxed) > slowest + LEAD
+        let allowed = self.allowed.load(Ordering::Relaxed);
+        self.published.load(Ordering::Relaxed) >= allowed.min(slowest + LEAD)
     }
 }
 
@@ -119,7 +121,7 @@ async fn speaking(
     while !shared.stop.load(Ordering::Relaxed) {
         let count = read.lock().unwrap().len();
         if count == answered && published > 0 || shared.is_far_ahead() {
-            sleep(Duration::from_millis(1)).await;
+            sleep(Duration::from_millis(5)).await;
             continue;
         }
         answered = count;
@@ -160,44 +162,20 @@ async fn misfortune(cluster: &mut Cluster, dice: &mut StdRng) -> &'static str {
             "kill of all"
         }
         _ => {
-            let others = cluster.others(id);
-            match cluster.network() {
-                // Clients still reach it: it goes on alone.
-                Some(network) => {
-                    cut(network, id, &others, true);
-                    sleep(a_while).await;
-                    cut(network, id, &others, false);
-                    "partition"
-                }
-                None => {
-                    cluster.signal(id, Signal::STOP);
-                    sleep(a_while).await;
-                    cluster.signal(id, Signal::CONT);
-                    "stop"
-                }
-            }
+            // Clients still reach it: it goes on alone.
+            cluster.partition(id, true);
+            sleep(a_while).await;
+            cluster.partition(id, false);
+            "partition"
         }
     }
 }
 
-fn cut(network: &Namespaces, id: u32, others: &[u32], away: bool) {
-    for other in others {
-        network.deafen(id, *other, away);
-        network.deafen(*other, id, away);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_recorded_feed_is_causal_while_members_are_killed_and_cut_off() {
     let (seed, scale) = (chance::seed(), chance::scale());
     let mut dice = StdRng::seed_from_u64(seed);
-    let mut cluster = match Namespaces::create("partitions (members are paused instead)") {
-        Some(network) => Cluster::create_in(Setup::default(), network),
-        None => Cluster::create(Setup::default()),
-    };
-    for id in cluster.ids() {
-        cluster.start_member(id);
-    }
+    let mut cluster = Cluster::start(Setup::default());
     let readers = PUBLISHERS * cluster.ids().len();
     let shared = Arc::new(Shared {
         heard: (0..readers).map(|_| AtomicUsize::new(0)).collect(),
@@ -214,15 +192,15 @@ async fn a_recorded_feed_is_causal_while_members_are_killed_and_cut_off() {
     let published = || shared.published.load(Ordering::Relaxed);
     let mut happened: Vec<&str> = Vec::new();
     for fault in 1..=faults {
-        let target = messages * fault / (faults + 1);
+        // Half of a round's messages are published during its fault.
+        let target = messages * (2 * fault - 1) / (2 * faults);
+        shared
+            .allowed
+            .store(messages * fault / faults, Ordering::Relaxed);
         until("messages are published", || published() >= target).await;
         happened.push(misfortune(&mut cluster, &mut dice).await);
     }
-    // In parts, each with a deadline of its own.
-    while published() < messages {
-        let before = published();
-        until("more messages are published", || published() > before).await;
-    }
+    until("all messages are published", || published() >= messages).await;
     shared.stop.store(true, Ordering::Relaxed);
     let mut counts = Vec::new();
     for publisher in &mut publishers {

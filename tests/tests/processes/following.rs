@@ -3,12 +3,13 @@
 use quorate::NodeId;
 use quorate_feed::From;
 use quorate_tests::cluster::{Cluster, Setup};
-use quorate_tests::wait::{DEADLINE, eventually, until};
+use quorate_tests::progress::Progress;
+use quorate_tests::simulated;
+use quorate_tests::wait::{DEADLINE, eventually};
 use quorate_transactions::{Mode, Operation, Outcome, Share};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
@@ -42,17 +43,15 @@ type Marks = BTreeMap<String, Option<bool>>;
 
 /// Transactions and messages at work, one after the other.
 struct Load {
-    stop: Arc<AtomicBool>,
-    committed: Arc<AtomicUsize>,
-    published: Arc<AtomicUsize>,
+    committed: Arc<Progress>,
+    published: Arc<Progress>,
     runner: JoinHandle<Marks>,
     publisher: JoinHandle<(BTreeSet<String>, BTreeSet<String>)>,
 }
 
 impl Load {
     fn start(cluster: &Cluster, participants: [u32; 2]) -> Self {
-        let (stop, committed, published) =
-            <(Arc<AtomicBool>, Arc<AtomicUsize>, Arc<AtomicUsize>)>::default();
+        let (committed, published) = <(Arc<Progress>, Arc<Progress>)>::default();
         let options = quorate_feed::ClientOptions {
             timeout: DEADLINE,
             attempt_timeout: Duration::from_millis(500),
@@ -60,9 +59,8 @@ impl Load {
         let feed = quorate_feed::Client::new(cluster.endpoints(), options).unwrap();
         let (stores, counted) = (stores(cluster), committed.clone());
         Load {
-            runner: tokio::spawn(run(stores, participants, stop.clone(), counted)),
-            publisher: tokio::spawn(publish(feed, stop.clone(), published.clone())),
-            stop,
+            runner: tokio::spawn(run(stores, participants, counted)),
+            publisher: tokio::spawn(publish(feed, published.clone())),
             committed,
             published,
         }
@@ -70,25 +68,18 @@ impl Load {
 
     /// Waits until `count` more transactions have committed, and so many more messages are published.
     async fn more(&self, count: usize) {
-        for done in [&self.committed, &self.published] {
-            let target = done.load(Ordering::Relaxed) + count;
-            until("the load goes on", || {
-                done.load(Ordering::Relaxed) >= target
-            })
-            .await;
-        }
+        tokio::join!(self.committed.more(count), self.published.more(count));
     }
 }
 
 async fn run(
     client: quorate_transactions::Client,
     participants: [u32; 2],
-    stop: Arc<AtomicBool>,
-    committed: Arc<AtomicUsize>,
+    committed: Arc<Progress>,
 ) -> Marks {
     let mut marks = Marks::new();
     for number in 0_u64.. {
-        if stop.load(Ordering::Relaxed) {
+        if !committed.proceed().await {
             break;
         }
         let mode = match number % 2 {
@@ -108,7 +99,9 @@ async fn run(
             Ok(Outcome::Aborted { .. }) => Some(false),
             Err(_) => None,
         };
-        committed.fetch_add(usize::from(outcome == Some(true)), Ordering::Relaxed);
+        if outcome == Some(true) {
+            committed.record();
+        }
         marks.insert(mark, outcome);
     }
     marks
@@ -117,18 +110,17 @@ async fn run(
 /// The messages that were acknowledged, and those of which it is not known.
 async fn publish(
     client: quorate_feed::Client,
-    stop: Arc<AtomicBool>,
-    published: Arc<AtomicUsize>,
+    published: Arc<Progress>,
 ) -> (BTreeSet<String>, BTreeSet<String>) {
     let (mut acknowledged, mut unknown) = (BTreeSet::new(), BTreeSet::new());
     for number in 0_u64.. {
-        if stop.load(Ordering::Relaxed) {
+        if !published.proceed().await {
             break;
         }
         let message = format!("message {number}");
         match client.publish("", [message.clone()]).await {
             Ok(_) => {
-                published.fetch_add(1, Ordering::Relaxed);
+                published.record();
                 acknowledged.insert(message);
             }
             Err(_) => {
@@ -151,7 +143,7 @@ async fn nothing_is_open(cluster: &Cluster, members: usize) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn each_acknowledged_effect_is_there_once_while_members_change() {
     let mut cluster = Cluster::start(Setup::default());
     let load = Load::start(&cluster, [2, 3]);
@@ -180,7 +172,8 @@ async fn each_acknowledged_effect_is_there_once_while_members_change() {
     assert_eq!(cluster.join_member(&[2, 3]), 5);
     done(&cluster, &["member", "replace", "4", "5", "--force"]).await;
     load.more(30).await;
-    load.stop.store(true, Ordering::Relaxed);
+    load.committed.stop();
+    load.published.stop();
     let (marks, (acknowledged, unknown)) =
         (load.runner.await.unwrap(), load.publisher.await.unwrap());
     nothing_is_open(&cluster, 3).await;
@@ -221,7 +214,7 @@ async fn each_acknowledged_effect_is_there_once_while_members_change() {
 }
 
 /// Both participants have voted, and their coordinator is gone before it has decided.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_dead_coordinator_that_is_replaced_blocks_nothing() {
     let mut cluster = Cluster::start(Setup::default());
     let client = stores(&cluster);

@@ -3,6 +3,8 @@
 use quorate_register::{self as register, Held};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::load::{Load, all_there};
+use quorate_tests::process::move_data;
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use std::fs;
 use std::path::Path;
@@ -20,7 +22,7 @@ fn registers(cluster: &Cluster) -> register::Client {
 }
 
 /// Member 3 has nothing of what was acknowledged while it was away, member 2 nothing of what it has acknowledged.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn two_members_without_memory_of_a_write_do_not_replace_it() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -56,7 +58,7 @@ async fn two_members_without_memory_of_a_write_do_not_replace_it() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_follower_that_lost_its_directory_ends_and_the_others_serve() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -73,7 +75,7 @@ async fn a_follower_that_lost_its_directory_ends_and_the_others_serve() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_first_start_needs_all_members_and_names_those_that_are_missing() {
     let mut cluster = Cluster::create(Setup::default());
     cluster.start_member(1);
@@ -100,7 +102,7 @@ async fn the_first_start_needs_all_members_and_names_those_that_are_missing() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn clients_learn_whom_a_new_cluster_waits_for() {
     let mut cluster = Cluster::create(Setup::default());
     cluster.start_member(1);
@@ -147,7 +149,7 @@ async fn clients_learn_whom_a_new_cluster_waits_for() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_with_another_list_of_members_is_named() {
     let mut cluster = Cluster::create(Setup::default());
     cluster.write_config(3, |config| {
@@ -167,7 +169,7 @@ async fn a_member_with_another_list_of_members_is_named() {
 }
 
 /// A copy has forgotten what the member has acknowledged since.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn an_older_copy_of_a_directory_is_refused() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -185,8 +187,8 @@ async fn an_older_copy_of_a_directory_is_refused() {
     cluster.caught_up(2, last).await;
     cluster.kill(2);
     let latest = cluster.dir().join("latest");
-    fs::rename(cluster.data(2), &latest).unwrap();
-    fs::rename(&copy, cluster.data(2)).unwrap();
+    move_data(&cluster.data(2), &latest);
+    move_data(&copy, &cluster.data(2));
     cluster.start_member(2);
     assert_eq!(cluster.ended(2).await, NO_PART);
     let log = cluster.log(2);
@@ -200,7 +202,7 @@ async fn an_older_copy_of_a_directory_is_refused() {
     assert!(cluster.log(2).contains("data2 is an older copy"));
 
     fs::remove_dir_all(cluster.data(2)).unwrap();
-    fs::rename(&latest, cluster.data(2)).unwrap();
+    move_data(&latest, &cluster.data(2));
     cluster.start_member(2);
     cluster.kill(1);
     let held = client.get("key").await.unwrap();
@@ -208,7 +210,7 @@ async fn an_older_copy_of_a_directory_is_refused() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_directory_without_its_own_log_is_refused() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -219,7 +221,7 @@ async fn a_directory_without_its_own_log_is_refused() {
     let parts = ["log-id", "segments"];
     let move_parts = |from: &Path, to: &Path| {
         for part in parts {
-            fs::rename(from.join(part), to.join(part)).unwrap();
+            move_data(&from.join(part), &to.join(part));
         }
     };
     move_parts(&cluster.data(2), &aside);
@@ -247,7 +249,7 @@ async fn a_directory_without_its_own_log_is_refused() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn directories_of_other_members_and_clusters_are_refused() {
     let mut cluster = Cluster::create(Setup::default());
     let whole = fs::read_to_string(cluster.config(1)).unwrap();
@@ -277,9 +279,9 @@ async fn directories_of_other_members_and_clusters_are_refused() {
     cluster.kill(1);
     cluster.kill(2);
     let aside = cluster.dir().join("aside");
-    fs::rename(cluster.data(1), &aside).unwrap();
-    fs::rename(cluster.data(2), cluster.data(1)).unwrap();
-    fs::rename(&aside, cluster.data(2)).unwrap();
+    move_data(&cluster.data(1), &aside);
+    move_data(&cluster.data(2), &cluster.data(1));
+    move_data(&aside, &cluster.data(2));
     for (id, other) in [(1, 2), (2, 1)] {
         cluster.start_member(id);
         assert_eq!(cluster.ended(id).await, REFUSED);
@@ -301,7 +303,7 @@ fn log_mib(cluster: &Cluster, member: u32) -> u64 {
 }
 
 /// Without their identities, data directories are those of release 0.1.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn members_of_release_0_1_are_bound_to_their_directories_when_all_are_upgraded() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -321,11 +323,11 @@ async fn members_of_release_0_1_are_bound_to_their_directories_when_all_are_upgr
     assert!(log_mib(&cluster, 1) >= PUTS, "the log stays whole");
     // The third one must not come with an empty directory now, either.
     let aside = cluster.dir().join("aside");
-    fs::rename(cluster.data(3), &aside).unwrap();
+    move_data(&cluster.data(3), &aside);
     cluster.start_member(3);
     assert_eq!(cluster.ended(3).await, NO_PART);
     fs::remove_dir_all(cluster.data(3)).unwrap();
-    fs::rename(&aside, cluster.data(3)).unwrap();
+    move_data(&aside, &cluster.data(3));
     cluster.start_member(3);
     for id in cluster.ids() {
         cluster.says(id, "the cluster is founded").await;

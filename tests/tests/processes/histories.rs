@@ -8,6 +8,7 @@ use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::history::Recording;
 use quorate_tests::linearizability::{Recorded, check};
+use quorate_tests::simulated;
 use std::fs;
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ async fn record(cluster: &mut Cluster) -> Vec<Recorded> {
     recording.stop().await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_history_with_killed_leaders_is_linearizable_and_replays() {
     let mut cluster = Cluster::start(Setup {
         event_log: true,

@@ -6,6 +6,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use quorate_tests::simulated;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -43,7 +44,7 @@ fn check(folder: &TempDir, arguments: &str, status: i32) -> String {
     text
 }
 
-#[test]
+#[simulated]
 fn a_violation_is_printed_and_drawn() {
     let folder = files();
     let text = check(&folder, "stale --diagram stale.svg", 1);
@@ -65,7 +66,7 @@ fn a_violation_is_printed_and_drawn() {
     check(&folder, "stale --level sequential,causal", 0);
 }
 
-#[test]
+#[simulated]
 fn json_has_one_object_for_each_level() {
     let text = check(&files(), "stale --level all --json", 1);
     let objects: Vec<Value> = text
@@ -80,7 +81,7 @@ fn json_has_one_object_for_each_level() {
     );
 }
 
-#[test]
+#[simulated]
 fn a_level_that_cannot_be_checked_is_an_error_only_if_it_was_named() {
     let folder = files();
     let text = check(&folder, "untimed", 0);
@@ -93,7 +94,7 @@ fn a_level_that_cannot_be_checked_is_an_error_only_if_it_was_named() {
     check(&folder, "untimed --level all", 2);
 }
 
-#[test]
+#[simulated]
 fn an_unreadable_file_does_not_hide_the_others() {
     let folder = files();
     let text = check(&folder, "binary stale", 2);
@@ -105,7 +106,7 @@ fn an_unreadable_file_does_not_hide_the_others() {
     assert!(check(&folder, "stale --input-format awdit", 2).contains("stale: line 1: expected"));
 }
 
-#[test]
+#[simulated]
 fn the_assumptions_of_knossos_are_suggested_where_they_matter() {
     let folder = files();
     assert!(check(&folder, "knossos", 2).contains("--initial 0 --ignore-nil-reads"));
@@ -119,6 +120,7 @@ fn the_assumptions_of_knossos_are_suggested_where_they_matter() {
     check(&folder, "knossos --initial 0 --ignore-nil-reads", 0);
 }
 
+/// The test runs in real time, because computing takes no virtual time.
 #[test]
 fn a_check_that_reaches_its_limit_is_undecided() {
     let text = check(
@@ -132,7 +134,7 @@ fn a_check_that_reaches_its_limit_is_undecided() {
     );
 }
 
-#[test]
+#[simulated]
 fn a_damaged_history_does_not_pass() {
     let folder = files();
     let partly_timed = format!("{STALE}\n{{\"session\": 1, \"start\": 45, \"steps\": []}}");
@@ -172,7 +174,7 @@ fn a_damaged_history_does_not_pass() {
     }
 }
 
-#[test]
+#[simulated]
 fn a_diagram_is_written_only_in_the_format_of_its_name() {
     let folder = files();
     assert!(check(&folder, "stale --diagram x.png", 2).contains(".svg or .html"));
@@ -180,7 +182,7 @@ fn a_diagram_is_written_only_in_the_format_of_its_name() {
     assert!(check(&folder, "untimed --diagram x.html", 0).contains("x.html was not written"));
 }
 
-#[test]
+#[simulated]
 fn readings_with_different_verdicts_need_an_option() {
     let folder = files();
     let joined = "{:process 1 :type :invoke :f :read :value nil :time 50}
@@ -209,6 +211,7 @@ fn readings_with_different_verdicts_need_an_option() {
     }
 }
 
+/// The test runs in real time, because a simulated thread keeps its turn while it computes.
 #[test]
 fn a_signal_leaves_a_result_for_every_file() {
     let folder = files();

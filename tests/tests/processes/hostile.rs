@@ -2,13 +2,14 @@
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::load::{Load, all_there};
+use quorate_tests::simulated;
 use rand::RngCore;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_of_another_cluster_is_refused_and_the_others_serve() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -83,7 +84,7 @@ async fn send(address: &str, bytes: &[u8]) {
     while let Ok(Ok(1..)) = timeout(moment, stream.read(&mut answer)).await {}
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn garbage_on_the_ports_changes_nothing() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

@@ -9,37 +9,9 @@ mod sessions;
 use quorate_kv::client::is_not_upgraded;
 use quorate_kv::spaces::{Kind, Settings, Space};
 use quorate_kv::{Client, ClientOptions, Credentials};
-use quorate_tests::cluster::{Cluster, Setup};
-use quorate_tests::throttle::Throttle;
+use quorate_tests::cluster::Cluster;
 use quorate_tests::wait::eventually;
 use std::time::Duration;
-
-/// The links between three members, which clients do not use.
-struct Links([Throttle; 3]);
-
-impl Links {
-    /// Starts the members of `cluster` with these links between them.
-    fn start(cluster: &mut Cluster) -> Self {
-        let links = Links(Throttle::between_members(cluster));
-        for id in cluster.ids() {
-            cluster.start_member(id);
-        }
-        links
-    }
-
-    /// Cuts `member` off from the others. `None` reconnects all.
-    fn isolate(&self, member: Option<u32>) {
-        for (link, ends) in self.0.iter().zip([[1, 2], [1, 3], [2, 3]]) {
-            link.cut(member.is_some_and(|id| ends.contains(&id)));
-        }
-    }
-}
-
-fn linked_cluster() -> (Cluster, Links) {
-    let mut cluster = Cluster::create(Setup::default());
-    let links = Links::start(&mut cluster);
-    (cluster, links)
-}
 
 /// A client that asks only member `id`, and the leader if the member names it.
 fn client_at(cluster: &Cluster, id: u32, timeout: Duration) -> Client {

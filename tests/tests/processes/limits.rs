@@ -2,7 +2,7 @@
 
 use quorate_kv::ClientOptions;
 use quorate_tests::cluster::{Cluster, Setup};
-use quorate_tests::disks::SmallDisks;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use std::net::TcpStream;
 
@@ -20,19 +20,14 @@ fn run(endpoints: &[String], words: &str) -> (i32, String) {
     (output.status.code().unwrap(), text)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
-    let mut cluster = Cluster::create(Setup::default());
-    let Some(disks) = SmallDisks::mount(&cluster, 96, "full disks") else {
-        return;
-    };
-    for id in cluster.ids() {
-        cluster.start_member(id);
-    }
+    let mut cluster = Cluster::start(Setup::default());
+    let hosts = [1, 2, 3].map(|id| cluster.host(id));
     let client = cluster.retrying_client();
     client.put("a", "1").await.unwrap();
     let endpoints = cluster.endpoints();
-    cluster.ids().into_iter().for_each(|id| disks.fill(id));
+    hosts.iter().for_each(|host| host.limit_disk(Some(0)));
     let writes = [
         "kv put b 2",
         "paxos propose day anna",
@@ -53,7 +48,7 @@ async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
         cluster.start_member(id);
     }
     assert_eq!(client.get("a").await.unwrap().unwrap().value, "1");
-    cluster.ids().into_iter().for_each(|id| disks.free(id));
+    hosts.iter().for_each(|host| host.limit_disk(None));
     for words in writes {
         eventually(words, || async {
             (run(&endpoints, words).0 == 0).then_some(())
@@ -63,7 +58,7 @@ async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn sessions_expire_after_a_warning_and_their_clients_go_on() {
     let mut cluster = Cluster::create(Setup::default());
     for id in cluster.ids() {
@@ -84,7 +79,8 @@ async fn sessions_expire_after_a_warning_and_their_clients_go_on() {
     cluster.finish().await;
 }
 
-/// Idle connections take all that a leader may have open, but what its log and its peers need.
+/// Idle connections take all that a leader may have open, but what its log and its peers need. The test runs in real time,
+/// for the kernel's limit on descriptors.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_free_connections_says_so_and_stays() {
     let mut cluster = Cluster::create(Setup::default());
@@ -115,6 +111,7 @@ async fn a_leader_without_free_connections_says_so_and_stays() {
     cluster.finish().await;
 }
 
+/// The test runs in real time, because members measure their real memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_are_refused_while_memory_is_short_and_deleting_helps() {
     let mut cluster = Cluster::create(Setup::default());

@@ -2,6 +2,7 @@
 
 use crate::process::run;
 use quorate_tests::cluster::Cluster;
+use quorate_tests::simulated;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
@@ -64,7 +65,7 @@ impl Drop for Local {
     }
 }
 
-#[test]
+#[simulated]
 fn a_local_cluster_survives_a_killed_member_and_leaves_nothing_behind() {
     let (dir, base) = (tempfile::tempdir().unwrap(), free_base_port());
     let mut local = Local::start(dir.path(), &format!("--base-port {base}"));
@@ -86,7 +87,7 @@ fn a_local_cluster_survives_a_killed_member_and_leaves_nothing_behind() {
     assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 
-#[test]
+#[simulated]
 fn a_local_cluster_continues_with_its_directory() {
     let (dir, base) = (tempfile::tempdir().unwrap(), free_base_port());
     let run = |line: &str| run(dir.path(), line);
@@ -104,7 +105,7 @@ fn a_local_cluster_continues_with_its_directory() {
     assert_eq!(run(&format!("{kv} get a")), (0, "1\n".to_owned()));
 }
 
-#[test]
+#[simulated]
 fn a_local_cluster_with_access_rules_starts_with_and_without_a_token() {
     let (dir, base) = (tempfile::tempdir().unwrap(), free_base_port());
     let path = |name: &str| dir.path().join(name);

@@ -1,6 +1,8 @@
 //! Disks that return with less than their members have acknowledged.
 
 use quorate_tests::cluster::{Cluster, Ended, Setup};
+use quorate_tests::process::move_data;
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use rustix::process::Signal;
 use std::fs;
@@ -23,7 +25,7 @@ pub(super) fn copy_running(cluster: &Cluster, id: u32) -> PathBuf {
 
 pub(super) fn put_back(cluster: &Cluster, id: u32, copy: &Path) {
     fs::remove_dir_all(cluster.data(id)).unwrap();
-    fs::rename(copy, cluster.data(id)).unwrap();
+    move_data(copy, &cluster.data(id));
 }
 
 /// Writes a key and waits until `members` have applied it.
@@ -39,7 +41,7 @@ async fn terminate(cluster: &mut Cluster, id: u32) {
     assert_eq!(cluster.ended(id).await.code, Some(0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_log_that_was_cut_after_a_clean_stop_is_refused() {
     let mut cluster = Cluster::start(Setup::default());
     put(&cluster, "last key", &[2]).await;
@@ -60,7 +62,7 @@ async fn a_log_that_was_cut_after_a_clean_stop_is_refused() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_follower_that_lacks_acknowledged_entries_stops_until_it_is_restored() {
     let mut cluster = Cluster::start(Setup::default());
     // Only the leader that got the acknowledgements has proof, so an election in between requires another attempt.
@@ -101,7 +103,7 @@ async fn a_follower_that_lacks_acknowledged_entries_stops_until_it_is_restored()
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_keeps_committed_entries_that_its_leader_has_lost() {
     let mut cluster = Cluster::start(Setup::default());
     put(&cluster, "before", &[1, 2, 3]).await;
@@ -149,7 +151,7 @@ async fn a_member_keeps_committed_entries_that_its_leader_has_lost() {
 }
 
 /// The key-value store has no writes after the copy, so Raft has no proof.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_that_lacks_its_own_broadcasts_stops() {
     let mut cluster = Cluster::start(Setup::default());
     let [first, second] = [1, 2].map(|id| {

@@ -1,5 +1,7 @@
-//! Three members as processes of the real binary, on real disks and loopback ports, and what happens to
-//! them.
+//! Members, collectors and commands as processes of the real binary.
+//!
+//! A test that is marked `#[simulated]` runs in virtual time, and prints the seed that replays a failure. A test that starts
+//! servers in real time says why.
 
 // What helpers of tests unwrap fails the test, as it should; what they print is shown if it fails.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]

@@ -1,10 +1,9 @@
 //! The [operations test](quorate_tests::operations) of a cluster of members.
 //!
-//! Some tests play fixed rounds. Another plays every procedure in a drawn order, on a new cluster for each seed, for as
-//! long as it is asked to:
+//! Some tests play fixed rounds. Another plays every procedure in a drawn order, in one simulation for each seed:
 //!
 //! ```text
-//! QUORATE_TEST_MINUTES=30 cargo test -p quorate-cli --test processes member_operations::drawn -- --ignored --nocapture
+//! QUORATE_SEEDS=30 cargo test -p quorate-cli --test processes member_operations::drawn -- --ignored --nocapture
 //! ```
 
 mod application;
@@ -17,10 +16,10 @@ mod procedures;
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::Instant;
+use std::time::Duration;
 
 use quorate_tests::operations::{self, Check, Deployment, Operator, Reading, Script};
-use quorate_tests::{binary, chance};
+use quorate_tests::{Host, binary, chance, simulated};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -65,18 +64,18 @@ struct Members {
 
 impl Members {
     /// Founds a cluster of three members, and defines its key spaces.
-    fn found(seed: u64, consensus: &'static str, program: Program, coverage: Coverage) -> Self {
+    fn found(script: Script, consensus: &'static str, program: Program) -> Self {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
         let participant = Participant::start(&runtime);
         let mut this = Members {
-            script: Script::new(seed),
+            script,
             records: Records::default(),
             circumstance: Circumstance::Calm,
             is_circumstance_held: false,
             absent: None,
             is_left_out: false,
-            coverage,
+            coverage: Coverage::default(),
             machines: Machines::new(consensus, program, participant.url()),
             participant,
             runtime,
@@ -195,9 +194,15 @@ impl Deployment for Members {
         Circumstance::MemberIsPaused,
     ];
     const STATUS_COMMAND: &str = "quorate cluster status";
+    /// The longest election timeout is two seconds.
+    const FAILOVER: Duration = Duration::from_secs(3);
 
     fn script(&mut self) -> &mut Script {
         &mut self.script
+    }
+
+    fn host_for(&self, command: &Command) -> Host {
+        self.machines.host_for(command)
     }
 
     fn write(&mut self, data: Data) {
@@ -215,7 +220,11 @@ impl Deployment for Members {
         match circumstance {
             Circumstance::Calm | Circumstance::Interrupted => return,
             Circumstance::LinksAreSlow => {
-                return self.machines.limit(&self.script, SLOW_KBIT_PER_SECOND);
+                let (links, rate) = (self.machines.links(), SLOW_KBIT_PER_SECOND);
+                self.script
+                    .note(&format!("the links' limit is {rate} kbit/s"));
+                self.script.begin_fault(move || links.limit(Some(rate)));
+                return;
             }
             Circumstance::MemberIsDown => self.kill(victim),
             Circumstance::MemberIsPaused => self.machines.pause(&self.script, victim, true),
@@ -239,7 +248,11 @@ impl Deployment for Members {
             (Circumstance::MemberIsPaused, Some(id)) => {
                 self.machines.pause(&self.script, id, false);
             }
-            (Circumstance::LinksAreSlow, _) => self.machines.limit(&self.script, 0),
+            (Circumstance::LinksAreSlow, _) => {
+                self.script.note("the links have no limit");
+                self.script.cancel_fault();
+                self.machines.links().limit(None);
+            }
             _ => {}
         }
     }
@@ -269,7 +282,9 @@ impl Deployment for Members {
     fn follow_advice(&mut self) {}
 
     fn delivered(&mut self) -> Result<(), String> {
-        self.finish_sagas()
+        self.finish_sagas()?;
+        self.has_spread(Data::Messages)?;
+        self.has_spread(Data::Transactions)
     }
 
     fn running(&self) -> Vec<usize> {
@@ -292,14 +307,14 @@ impl Deployment for Members {
 
 /// The mutants in `tests/operations/mutants` name the tests that call this, and are found in the first round.
 fn play_fixed(consensus: &'static str, program: Program, rounds: &[(Procedure, Circumstance)]) {
-    let mut members = Members::found(1, consensus, program, Coverage::default());
+    let mut members = Members::found(Script::new(1), consensus, program);
     for (procedure, circumstance) in rounds {
         members.play(*procedure, *circumstance);
     }
     eprintln!("{}", members.coverage);
 }
 
-#[test]
+#[simulated]
 fn fixed_renewal_of_all_disks() {
     play_fixed(
         "zab",
@@ -308,7 +323,7 @@ fn fixed_renewal_of_all_disks() {
     );
 }
 
-#[test]
+#[simulated]
 fn fixed_restore_in_place_and_new_token() {
     let restore = (Procedure::RestoreInPlace, Circumstance::MemberIsDown);
     play_fixed(
@@ -318,7 +333,7 @@ fn fixed_restore_in_place_and_new_token() {
     );
 }
 
-#[test]
+#[simulated]
 fn fixed_switch_of_the_protocol() {
     play_fixed(
         "raft",
@@ -327,7 +342,7 @@ fn fixed_switch_of_the_protocol() {
     );
 }
 
-#[test]
+#[simulated]
 fn fixed_repair_and_replacement() {
     let replace = (Procedure::ReplaceMember, Circumstance::MemberIsDown);
     play_fixed(
@@ -338,7 +353,7 @@ fn fixed_repair_and_replacement() {
 }
 
 /// Restored members take no part in transactions, so that group lacks a majority in the view of the replacement.
-#[test]
+#[simulated]
 fn fixed_restores_after_a_replacement() {
     let procedures = [
         Procedure::ReplaceMember,
@@ -350,7 +365,7 @@ fn fixed_restores_after_a_replacement() {
 }
 
 /// The renewal leaves transactions without a majority for good, so a leader that still runs them must not wait for them.
-#[test]
+#[simulated]
 fn fixed_addition_after_a_renewal() {
     let rounds = [
         (Procedure::RenewDisks, Circumstance::Calm),
@@ -359,39 +374,35 @@ fn fixed_addition_after_a_renewal() {
     play_fixed("raft", Program::Quorate, &rounds);
 }
 
-/// A seed determines the program, the protocol and the circumstance, so that any 30 consecutive seeds cover all combinations.
+/// This round runs in real time, to check the simulator's assumptions against the kernel.
 #[test]
-#[ignore = "takes minutes"]
-fn drawn_rounds_keep_every_promise() {
-    let (first, begun) = (chance::seed(), Instant::now());
-    let mut coverage = Coverage::default();
-    // Without a duration, the test plays one seed.
-    let is_over = || !chance::duration().is_zero() && begun.elapsed() >= chance::duration();
-    for seed in (0..).map(|step| first.wrapping_add(step)) {
-        let consensus = PROTOCOLS[(seed % 3) as usize];
-        let circumstance = Members::CIRCUMSTANCES[(seed % 5) as usize];
-        let program = [Program::Quorate, Program::Application][(seed % 2) as usize];
-        let mut members = Members::found(seed, consensus, program, coverage);
-        // The switch comes last, so that all other procedures meet the seed's protocol.
-        let mut left = Vec::from(procedures::ALL);
-        left.retain(|it| *it != Procedure::SwitchProtocol);
-        while !left.is_empty() && !is_over() {
-            let procedure = members.script.pick(&left);
-            left.retain(|it| *it != procedure);
-            members.play(procedure, circumstance);
-        }
-        if !is_over() {
-            members.play(Procedure::SwitchProtocol, circumstance);
-        }
-        coverage = std::mem::take(&mut members.coverage);
-        if begun.elapsed() >= chance::duration() {
-            break;
-        }
-    }
-    eprintln!("{coverage}");
+fn a_round_in_real_time_keeps_every_promise() {
+    let round = (Procedure::ReplaceMember, Circumstance::MemberIsDown);
+    play_fixed("raft", Program::Quorate, &[round]);
 }
 
-#[test]
+/// A seed determines the program, the protocol and the circumstance, so that any 30 consecutive seeds cover all combinations.
+#[simulated]
+#[ignore = "takes minutes"]
+fn drawn_rounds_keep_every_promise() {
+    let seed = chance::seed();
+    let consensus = PROTOCOLS[(seed % 3) as usize];
+    let circumstance = Members::CIRCUMSTANCES[(seed % 5) as usize];
+    let program = [Program::Quorate, Program::Application][(seed % 2) as usize];
+    let mut members = Members::found(Script::with_late_faults(seed), consensus, program);
+    // The switch comes last, so that all other procedures meet the seed's protocol.
+    let mut left = Vec::from(procedures::ALL);
+    left.retain(|it| *it != Procedure::SwitchProtocol);
+    while !left.is_empty() {
+        let procedure = members.script.pick(&left);
+        left.retain(|it| *it != procedure);
+        members.play(procedure, circumstance);
+    }
+    members.play(Procedure::SwitchProtocol, circumstance);
+    eprintln!("{}", members.coverage);
+}
+
+#[simulated]
 fn every_subcommand_that_changes_a_cluster_has_a_procedure() {
     let mut changing = BTreeSet::new();
     for command in ["cluster", "member", "backup", "kv snapshot"] {

@@ -3,6 +3,7 @@
 use quorate_register as register;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::load::{Load, all_there};
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use rustix::process::Signal;
 use std::fs;
@@ -55,7 +56,7 @@ async fn members(cluster: &Cluster, id: u32, count: usize) -> Vec<u32> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn all_members_are_replaced_under_load() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -102,7 +103,7 @@ async fn all_members_are_replaced_under_load() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn an_operators_mistakes_are_refused() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -113,7 +114,13 @@ async fn an_operators_mistakes_are_refused() {
     let silent = "no node has asked to become member 4";
     refused(&cluster, "add 4 --timeout 0.5", silent).await;
 
-    cluster.kill(3);
+    // The leader counts open connections, and those of a host without power stay open for a while.
+    cluster.kill_process(3);
+    eventually("the others miss member 3", || async {
+        let misses = |id| cluster.log(id).contains("disconnected");
+        (misses(1) && misses(2)).then_some(())
+    })
+    .await;
     let still = "after the change 1 of 2 members would answer, and 2 are needed";
     refused(&cluster, "remove 2", still).await;
     assert_eq!(cluster.join_member(&[2]), 4);
@@ -177,7 +184,7 @@ struct Identity {
     stage: i32,
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_node_whose_release_cannot_read_the_log_is_not_added() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -216,7 +223,7 @@ async fn a_node_whose_release_cannot_read_the_log_is_not_added() {
     assert_eq!(members(&cluster, 1, 3).await, [1, 2, 3]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_new_member_that_does_not_answer_is_given_up() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -242,7 +249,7 @@ async fn a_new_member_that_does_not_answer_is_given_up() {
 }
 
 /// A leader that is killed in the middle of a change leaves it to the next one.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_change_survives_its_leader() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -280,7 +287,7 @@ async fn a_change_survives_its_leader() {
 }
 
 /// A member that came later loses its disk, in a cluster in which the founder that its configuration names is gone.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_later_member_returns_without_its_disk() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

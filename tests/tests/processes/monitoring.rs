@@ -2,6 +2,7 @@
 
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
+use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::eventually;
 use std::io::Write;
@@ -45,7 +46,7 @@ pub(super) fn scrape(address: &str, accept: &str) -> (String, String) {
     )
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn member_and_collector_negotiate_the_same_formats() {
     let (_cluster, _collector, addresses) = servers().await;
     for address in &addresses {
@@ -68,6 +69,7 @@ async fn member_and_collector_negotiate_the_same_formats() {
     }
 }
 
+/// The test runs in real time, because promtool is a Go program.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Prometheus's promtool on the path"]
 async fn promtool_accepts_the_metrics_of_member_and_collector() {
@@ -94,7 +96,7 @@ fn channel(cluster: &Cluster) -> Channel {
     Channel::from_shared(address).unwrap().connect_lazy()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_is_healthy_only_while_it_knows_a_leader() {
     let mut cluster = Cluster::start(Setup::default());
     let health = HealthClient::new(channel(&cluster));
@@ -126,7 +128,7 @@ async fn a_member_is_healthy_only_while_it_knows_a_leader() {
     becomes(ServingStatus::NotServing).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn reflection_lists_and_describes_every_service() {
     let cluster = Cluster::start(Setup::default());
     cluster.says(1, "is ready").await;

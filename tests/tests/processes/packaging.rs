@@ -1,6 +1,7 @@
 //! The Kubernetes manifests, the alert rules and the dashboard in `packaging`, against real processes.
 //!
 //! A pod is a process with a loopback address of its own. Its DNS is a file that is mounted over `/etc/hosts` for it alone.
+//! That needs namespaces, so the tests of pods run in real time.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,6 +11,7 @@ use std::process::Command;
 use quorate_tests::binary;
 use quorate_tests::collector_cluster::CollectorCluster;
 use quorate_tests::process::Process;
+use quorate_tests::simulated;
 use quorate_tests::spans::{hex, request, span};
 use quorate_tests::wait::until;
 use rustix::process::Signal;
@@ -268,7 +270,7 @@ async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn every_metric_of_the_alerts_and_the_dashboard_exists() {
     let (_member, _collector, [member, _]) = crate::monitoring::servers().await;
     let cluster = CollectorCluster::with(1, "", "copies = 1\nmode = \"ap\"\n").await;

@@ -3,6 +3,7 @@
 use quorate_certificates::{Authority, Issued};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
+use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::until;
 use rustix::process::Signal;
@@ -32,7 +33,8 @@ fn tls_section(port: &str, Issued { cert, key }: &Issued) -> String {
     format!("[tls.{port}]\ncert = {cert:?}\nkey = {key:?}\n")
 }
 
-/// Opens idle connections until one is refused with status 503, and returns them.
+/// Opens idle connections until one is refused with status 503, and returns them. The tests with floods run in real time, for
+/// the kernel's limit on descriptors.
 fn flood(address: &str) -> Vec<TcpStream> {
     let mut idle: Vec<TcpStream> = Vec::new();
     while idle.len() < 600 {
@@ -85,7 +87,7 @@ async fn a_flood_on_the_monitoring_port_of_a_member_leaves_its_clients_alone() {
     assert_eq!(run(cluster.dir(), &get), (0, "1\n".to_owned()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn files_in_utf_16_are_read_and_code_pages_are_named() {
     let mut cluster = Cluster::create(Setup::default());
     let dir = cluster.dir().to_owned();
@@ -129,7 +131,7 @@ async fn files_in_utf_16_are_read_and_code_pages_are_named() {
     assert!(listed.contains(r#""status":"done""#), "{listed}");
 }
 
-#[test]
+#[simulated]
 fn checking_a_member_configuration_reads_its_certificates_and_writes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (_, example) = run(dir.path(), "node config print");
@@ -145,7 +147,7 @@ fn checking_a_member_configuration_reads_its_certificates_and_writes_nothing() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn other_users_cannot_enter_data_directories() {
     let mut cluster = Cluster::create(Setup::default());
     cluster.write_config(1, |config| match config.contains("event_log") {
@@ -161,7 +163,7 @@ async fn other_users_cannot_enter_data_directories() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn configuration_queries_and_commands_accept_the_same_durations() {
     let collector = Collector::start().await;
     let (dir, from) = (collector.dir(), &collector.query);
@@ -192,7 +194,7 @@ async fn configuration_queries_and_commands_accept_the_same_durations() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn sighup_reloads_certificates_and_stops_no_server() {
     let mut cluster = Cluster::create(Setup::default());
     let ca = Authority::new(cluster.dir(), "ca");

@@ -1,6 +1,6 @@
 //! The Python client in `examples/python`, generated from the store's `.proto` files, against a real cluster.
 //!
-//! The test needs PyPI, so it runs only when asked for:
+//! The test needs Python's gRPC library from PyPI, so it runs in real time, and only when asked for:
 //!
 //! ```text
 //! cargo test -p quorate-cli --test processes python_client -- --ignored

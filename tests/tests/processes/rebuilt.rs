@@ -5,6 +5,7 @@ use quorate_feed::From;
 use quorate_kv::client::is_not_held;
 use quorate_kv::{ClientError, Guard, WriteOptions};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::DEADLINE;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ fn assert_another_cluster(error: impl ToString) {
     assert!(error.contains("another cluster"), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_rebuilt_cluster_refuses_the_numbers_of_its_predecessor() {
     let mut cluster = Cluster::start(Setup::default());
     let (session, hold) = lock(&cluster).await;
@@ -85,7 +86,7 @@ async fn a_rebuilt_cluster_refuses_the_numbers_of_its_predecessor() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_restored_cluster_continues_above_the_backup() {
     let mut cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();

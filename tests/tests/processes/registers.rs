@@ -6,6 +6,7 @@ use quorate_register::{Client, ClientOptions, Machine, config};
 use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::registers::Recording;
+use quorate_tests::simulated;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -82,7 +83,7 @@ fn each(cluster: &Cluster) -> Vec<Client> {
         .collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_register_never_changes_whoever_is_killed() {
     let mut dice = SmallRng::seed_from_u64(chance::seed());
     let mut cluster = Cluster::start(Setup {
@@ -132,7 +133,7 @@ async fn a_register_never_changes_whoever_is_killed() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_command_line_says_what_a_register_holds() {
     let cluster = Cluster::start(Setup::default());
     let paxos = |words: &[&str]| {

@@ -10,6 +10,7 @@ use quorate_kv::backup::RESTORING;
 use quorate_kv::{Level, Map};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::free_addresses;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, symlink};
@@ -36,7 +37,7 @@ fn available(cluster: &Cluster, id: u32) -> String {
         .concat()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn deleted_keys_of_ap_spaces_stay_restored_when_an_absent_member_returns() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -99,7 +100,7 @@ async fn deleted_keys_of_ap_spaces_stay_restored_when_an_absent_member_returns()
     assert_eq!([1, 2, 3].map(|id| available(&cluster, id)), [&saved[..]; 3]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn sagas_wait_until_an_interrupted_restore_is_complete() {
     let calls = Arc::new(AtomicU32::new(0));
     let participant = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -161,7 +162,7 @@ async fn sagas_wait_until_an_interrupted_restore_is_complete() {
     until("the saga runs", || calls.load(Ordering::SeqCst) > 0).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn nothing_is_restored_into_a_cluster_that_cannot_have_key_spaces_yet() {
     let old = Cluster::start(Setup::default());
     let client = old.retrying_client();
@@ -183,7 +184,7 @@ async fn nothing_is_restored_into_a_cluster_that_cannot_have_key_spaces_yet() {
     assert_eq!(done(&new, "kv range"), "");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn keys_with_a_time_to_live_are_counted_and_restored_keys_have_none() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -213,6 +214,7 @@ async fn keys_with_a_time_to_live_are_counted_and_restored_keys_have_none() {
     );
 }
 
+/// The test runs in real time, because named pipes are not simulated.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_go_through_pipes_links_and_standard_output() {
     let cluster = Cluster::start(Setup::default());
@@ -273,7 +275,7 @@ async fn backups_go_through_pipes_links_and_standard_output() {
     }
 }
 
-#[test]
+#[simulated]
 fn the_refusal_to_restore_one_of_two_lost_members_names_the_way_out() {
     for (consensus, way_out) in [
         ("raft", "quorate member replace"),
@@ -304,7 +306,7 @@ impl MembersListener for Follower {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_is_not_restored_while_the_membership_changes() {
     let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<4>());
     let options = |id: u32, data: &str| {
@@ -342,12 +344,7 @@ async fn a_member_is_not_restored_while_the_membership_changes() {
     })
     .await;
 
-    // A child that another test is just starting shares this process's listeners, so a closed port may still be in use.
-    let restore = || {
-        let mut network = Network::new();
-        network.listen = Some("127.0.0.1:0".to_owned());
-        Node::restore_in(options(3, "new"), network)
-    };
+    let restore = || Node::restore_in(options(3, "new"), Network::new());
     let refused = restore().await.err().unwrap();
     assert!(
         matches!(refused, RestoreError::MembershipChanging),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_feed::{Client, ClientOptions, From};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, until};
 use std::fs;
 use std::path::Path;
@@ -46,7 +47,7 @@ fn run(cluster: &Cluster, words: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn records_that_nobody_needs_do_not_stay() {
     let mut cluster = Cluster::start(Setup::default());
     // A few old records of every service, which hold back all that comes after them.
@@ -83,7 +84,7 @@ async fn records_that_nobody_needs_do_not_stay() {
     cluster.finish().await;
 }
 
-/// Each put replaces the value before it.
+/// Each put replaces the value before it. The test runs in real time, because it measures real memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_is_set_again_and_again_takes_little_memory_and_disk() {
     let mut cluster = Cluster::start(Setup::default());

@@ -3,6 +3,7 @@
 use quorate_feed::From;
 use quorate_register::{self as register, Held};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use std::fs;
 
@@ -24,7 +25,7 @@ fn feed(cluster: &Cluster, id: u32) -> quorate_feed::Client {
 }
 
 /// What members 1 and 2 have acknowledged is known to 3 only by the restored 2, once 1 is gone.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn what_a_lost_directory_had_acknowledged_is_there_again() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

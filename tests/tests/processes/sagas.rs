@@ -14,6 +14,7 @@ use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::nemesis::{FAULTS, Nemesis};
 use quorate_tests::process::Process;
+use quorate_tests::simulated;
 use quorate_tests::wait::{eventually, until};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -142,7 +143,7 @@ fn refused_step(saga: usize) -> Option<usize> {
     Some(saga % (2 * STEPS)).filter(|step| *step < STEPS)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn every_saga_is_completed_or_compensated_under_faults() {
     let mut dice = StdRng::seed_from_u64(chance::seed());
     let mut nemesis = Nemesis::start();
@@ -218,7 +219,7 @@ async fn every_saga_is_completed_or_compensated_under_faults() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn another_member_continues_the_saga_of_one_that_is_killed() {
     let (shop, url) = Shop::serve(0).await;
     let (unlisted, unlisted_url) = Shop::serve(0).await;
@@ -268,7 +269,7 @@ async fn another_member_continues_the_saga_of_one_that_is_killed() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_compensation_that_keeps_failing_waits_for_an_operator() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -320,7 +321,7 @@ async fn a_compensation_that_keeps_failing_waits_for_an_operator() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_command_line_undoes_what_was_done_before_a_step_that_fails() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;

@@ -7,6 +7,8 @@
 //! ```text
 //! cargo test -p quorate-cli --test processes sdks -- --ignored
 //! ```
+//!
+//! The tests run in real time, because the SDKs' runtimes and installers make system calls that are not simulated.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

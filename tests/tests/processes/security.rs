@@ -6,7 +6,7 @@ use quorate_certificates::{Authority, Purpose};
 use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::load::{Load, all_there};
-use quorate_tests::namespaces::Namespaces;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use std::fs;
 use std::io::Write;
@@ -72,7 +72,7 @@ fn run(endpoints: &str, words: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(said).unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
     let (mut cluster, ca) = secured();
     let other = Authority::new(cluster.dir(), "other");
@@ -112,9 +112,8 @@ async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
     assert_eq!((code, said.trim()), (Some(0), "blue"));
     let bench = "bench kv --target quorate --clients 2 --operations 10 --warmup-seconds 0";
     let bench: Vec<_> = bench.split(' ').chain(own).collect();
-    // A measurement gives up sooner than a test.
-    let measured = || async { (run(&all, &bench).0 == Some(0)).then_some(()) };
-    eventually("puts are measured by TLS", measured).await;
+    let (code, said) = run(&all, &bench);
+    assert_eq!(code, Some(0), "{said}");
 
     let (one, two) = (cluster.client_address(1), cluster.client_address(2));
     let by_name = two.replace("127.0.0.1", "localhost");
@@ -137,14 +136,11 @@ async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
             "it accepts only clients with a certificate of its CA",
         ),
     ] {
-        // A member that is slow to answer is described as silent.
-        let what = format!("a client by {words:?} at {address} learns: {expected}");
-        let told = || async {
-            let (code, said) = run(address, &[&get[..], words].concat());
-            assert_eq!(code, Some(3), "{said}");
-            said.contains(expected).then_some(())
-        };
-        eventually(&what, told).await;
+        let (code, said) = run(address, &[&get[..], words].concat());
+        assert!(
+            code == Some(3) && said.contains(expected),
+            "{words:?}: {said}"
+        );
     }
     let (code, said) = run(&format!("https://{two}"), &get);
     assert_eq!(code, Some(2), "{said}");
@@ -157,7 +153,7 @@ async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_with_the_certificate_of_another_is_refused() {
     let (mut cluster, _ca) = secured();
     // A mistake: the member notices itself.
@@ -191,7 +187,7 @@ async fn a_member_with_the_certificate_of_another_is_refused() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn an_outsider_is_no_member() {
     let (mut cluster, _ca) = secured();
     // Member 2 is without TLS, and member 3 has a certificate of another CA.
@@ -244,7 +240,7 @@ async fn taken_up(cluster: &Cluster, count: usize) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn certificate_for_servers_only_is_refused_on_reload_by_the_check_and_at_the_start() {
     let (mut cluster, ca) = secured();
     for id in cluster.ids() {
@@ -280,7 +276,7 @@ fn replace(path: &Path, text: &[u8]) {
 }
 
 /// The whole way from one CA to the next, while members and clients are at work.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn certificates_and_their_ca_are_replaced_under_load() {
     let (mut cluster, ca) = secured();
     for id in cluster.ids() {
@@ -347,7 +343,7 @@ async fn map_port(address: &str, to: String) {
     });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn members_listen_elsewhere_than_where_they_are_reached() {
     let mut cluster = Cluster::create(Setup::default());
     let listening = cluster.more_addresses::<3>();
@@ -370,12 +366,10 @@ async fn members_listen_elsewhere_than_where_they_are_reached() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn plain_text_in_a_network_is_warned_of_unless_it_is_meant() {
-    let Some(network) = Namespaces::create("the warning about plain text") else {
-        return;
-    };
-    let mut cluster = Cluster::create_in(Setup::default(), network);
+    let addresses = [1, 2, 3].map(|id| [4001, 4002].map(|port| format!("10.0.0.{id}:{port}")));
+    let mut cluster = Cluster::create_at(Setup::default(), addresses);
     cluster.write_config(2, |config| format!("plain_text = true\n{config}"));
     for id in cluster.ids() {
         cluster.start_member(id);

@@ -6,6 +6,7 @@ use quorate_kv::{Client, ClientOptions};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::history::{Recording, key, value};
 use quorate_tests::linearizability::{Answer, Operation, Recorded, check};
+use quorate_tests::simulated;
 use rustix::process::Signal;
 use std::time::Duration;
 use tonic::transport::Channel;
@@ -20,12 +21,12 @@ fn clients(cluster: &Cluster, count: usize) -> Vec<Client> {
     (0..count).map(|_| cluster.client(options)).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_leader_that_was_stopped_for_long_serves_no_stale_read() {
     reads_around_stops(Cluster::start(Setup::default())).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_leader_that_was_stopped_for_longer_than_its_lease_serves_no_stale_read() {
     let mut cluster = Cluster::create(Setup::default());
     for id in cluster.ids() {

@@ -2,8 +2,10 @@
 
 use crate::backups::run;
 use quorate_kv::{Client, ClientOptions};
+use quorate_tests::Host;
 use quorate_tests::cluster::{Cluster, Leader, Setup};
-use quorate_tests::throttle::Throttle;
+use quorate_tests::links::Links;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, until};
 use std::fs;
 use std::time::{Duration, Instant};
@@ -13,7 +15,6 @@ const MIB: usize = 1 << 20;
 /// A running cluster with the default election timeout, whose links have no limit yet.
 struct Linked {
     cluster: Cluster,
-    links: [Throttle; 3],
     client: Client,
     leader: Leader,
 }
@@ -27,14 +28,10 @@ fn options() -> ClientOptions {
 
 impl Linked {
     async fn start() -> Self {
-        let mut cluster = Cluster::create(Setup {
+        let cluster = Cluster::start(Setup {
             election_ticks: [100, 200],
             ..Setup::default()
         });
-        let links = Throttle::between_members(&cluster);
-        for id in cluster.ids() {
-            cluster.start_member(id);
-        }
         let client = cluster.client(options());
         let written = client.put("first", "1").await.unwrap();
         for id in cluster.ids() {
@@ -43,19 +40,16 @@ impl Linked {
         Linked {
             leader: cluster.leader().await,
             cluster,
-            links,
             client,
         }
     }
 
     fn limit(&self, kbit_per_second: u64) {
-        self.links
-            .iter()
-            .for_each(|link| link.limit(kbit_per_second));
+        self.cluster.all_links().limit(Some(kbit_per_second));
     }
 
-    fn link_to_leader(&self, follower: u32) -> &Throttle {
-        &self.links[(self.leader.id + follower - 3) as usize]
+    fn link_to_leader(&self, follower: u32) -> Links {
+        self.cluster.links(self.leader.id, &[follower])
     }
 
     async fn put(&self, values: usize, value_bytes: usize) {
@@ -103,22 +97,27 @@ impl Linked {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn long_values_are_replicated_once_and_the_leader_stays() {
     let linked = Linked::start().await;
     linked.limit(3_000);
     linked.put(2, MIB).await;
     linked.client.put("last", "1").await.unwrap();
     linked.assert_no_election().await;
-    let carried = linked.links.iter().map(Throttle::bytes).max().unwrap();
+    let carried = linked
+        .cluster
+        .others(linked.leader.id)
+        .into_iter()
+        .map(|id| linked.link_to_leader(id).bytes());
+    let carried = carried.max().unwrap();
     assert!(carried < 3 * MIB as u64, "{carried} bytes");
     linked.cluster.finish().await;
 }
 
 /// A round trip takes longer than a member waits for the version vectors of the others.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_distant_member_hands_over_its_ap_writes_without_force() {
-    let Linked { cluster, links, .. } = Linked::start().await;
+    let Linked { cluster, .. } = Linked::start().await;
     let succeeds = |line: &str| run(&cluster, &cluster, &format!("{line} --timeout 60")).0 == 0;
     for line in [
         "kv space define cart/ --kind ap",
@@ -126,22 +125,20 @@ async fn a_distant_member_hands_over_its_ap_writes_without_force() {
     ] {
         until(line, || succeeds(line)).await;
     }
-    for link in &links {
-        link.delay(Duration::from_millis(160));
-    }
+    cluster.all_links().delay(Duration::from_millis(160));
     until("the member is removed", || succeeds("member remove 3")).await;
     let (_, value, _) = run(&cluster, &cluster, "kv get cart/anna --level eventual");
     assert_eq!(value.trim_end(), "tea");
 }
 
 /// One message takes longer than a ping's interval and timeout together.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn member_catches_up_at_one_megabit_without_an_election() {
     let [useful, _] = Linked::start().await.catch_up(1, MIB, 1_000).await;
     assert!(useful > 0.7, "only {useful} of the bytes were needed");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn member_is_restored_at_one_megabit() {
     let mut linked = Linked::start().await;
     linked.put(1, MIB).await;
@@ -149,22 +146,19 @@ async fn member_is_restored_at_one_megabit() {
     linked.cluster.kill(lost);
     fs::remove_dir_all(linked.cluster.data(lost)).unwrap();
     // A second slow link would only double the time.
-    linked.link_to_leader(lost).limit(1_000);
-    let mut restore = Cluster::quorate();
-    restore.args(["member", "restore", "--config"]);
-    let restored = restore.arg(linked.cluster.config(lost)).output().unwrap();
+    linked.link_to_leader(lost).limit(Some(1_000));
+    let restored = linked.cluster.restore(lost);
     assert!(restored.status.success(), "{restored:?}");
     linked.assert_no_election().await;
     linked.cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn client_writes_and_reads_a_long_value_on_a_slow_link() {
     let linked = Linked::start().await;
-    let mut link = Throttle::default();
-    link.limit(1_400);
-    let proxy = link.proxy(linked.cluster.client_address(linked.leader.id));
-    let client = Client::new([proxy], options()).unwrap();
+    let link = Links::between(&[Host::TEST], &[linked.cluster.host(linked.leader.id)]);
+    link.limit(Some(1_400));
+    let client = Client::new([linked.cluster.client_address(linked.leader.id)], options()).unwrap();
     let value = vec![7; MIB];
     client.put("long", value.clone()).await.unwrap();
     assert!(client.get("long").await.unwrap().unwrap().value == value);
@@ -173,8 +167,8 @@ async fn client_writes_and_reads_a_long_value_on_a_slow_link() {
 }
 
 /// The figures of docs/benchmarks/services.md. A log of more than 8 MiB is replaced by a snapshot.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement of two minutes"]
+#[simulated]
+#[ignore = "a measurement"]
 async fn catch_up_rates() {
     let cases = [
         (4, MIB, 1_000),
@@ -185,21 +179,14 @@ async fn catch_up_rates() {
         (24, MIB, 4_000),
         (24, MIB, 50_000),
     ];
-    let mut runs = Vec::new();
     for (values, value_bytes, kbit_per_second) in cases {
         let linked = Linked::start().await;
-        let runtime = tokio::runtime::Handle::current();
-        runs.push(tokio::task::spawn_blocking(move || {
-            let [useful, rate] = runtime.block_on(linked.catch_up(values, value_bytes, kbit_per_second));
-            println!(
-                "{values} values of {value_bytes} bytes at {kbit_per_second} kbit/s: {:.0} % of the link's rate, \
-                 {:.0} % of the bytes were values",
-                rate * 100.0,
-                useful * 100.0
-            );
-        }));
-    }
-    for run in runs {
-        run.await.unwrap();
+        let [useful, rate] = linked.catch_up(values, value_bytes, kbit_per_second).await;
+        println!(
+            "{values} values of {value_bytes} bytes at {kbit_per_second} kbit/s: {:.0} % of the link's rate, \
+             {:.0} % of the bytes were values",
+            rate * 100.0,
+            useful * 100.0
+        );
     }
 }

@@ -3,6 +3,7 @@
 use quorate_kv::client::key_after;
 use quorate_kv::{Client, Item};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use serde_json::Value;
 use std::fs;
@@ -49,7 +50,7 @@ async fn contents(client: &Client) -> Vec<[Vec<u8>; 2]> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn what_was_saved_is_restored_in_another_cluster() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -115,7 +116,7 @@ async fn what_was_saved_is_restored_in_another_cluster() {
     other.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn what_one_member_has_survives_the_disks_of_the_others() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -130,8 +131,9 @@ async fn what_one_member_has_survives_the_disks_of_the_others() {
     let words = ["save", "--config", config.to_str().unwrap()];
     let (code, errors) = refused(snapshot(&cluster, &words, &file));
     assert!(code != 0 && errors.contains("in use"), "{errors}");
+    // A member may apply an entry before its own sync, so a power failure could take the last key from member 3.
     for id in cluster.ids() {
-        cluster.kill(id);
+        cluster.kill_process(id);
     }
     for id in [1, 2] {
         fs::remove_dir_all(cluster.data(id)).unwrap();
@@ -153,7 +155,7 @@ async fn restored_some(client: &Client) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_snapshot_that_cannot_be_saved_leaves_the_last_one() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.retrying_client().put("a", "1").await.unwrap();

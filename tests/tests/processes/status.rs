@@ -7,13 +7,15 @@ use quorate::{
 };
 use quorate_admin::{STATUS_TIMEOUT, Survey};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::process::move_data;
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use rustix::process::Signal;
 use tokio::net::TcpListener;
 
 use crate::backups::run;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_on_another_clusters_directory_is_reported() {
     let mut other = Cluster::start(Setup::default());
     other.leader().await;
@@ -26,7 +28,7 @@ async fn a_member_on_another_clusters_directory_is_reported() {
     cluster.leader().await;
     cluster.kill(3);
     fs::remove_dir_all(cluster.data(3)).unwrap();
-    fs::rename(other.data(3), cluster.data(3)).unwrap();
+    move_data(&other.data(3), &cluster.data(3));
     cluster.start_member(3);
     let (code, said) = eventually("the status names the member", || async {
         let (code, said, _) = run(&cluster, &cluster, "cluster status");
@@ -37,7 +39,7 @@ async fn a_member_on_another_clusters_directory_is_reported() {
     assert!(code == 3 && !said.contains("works"), "{said}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn damage_in_a_store_for_transactions_names_place_cause_and_remedy() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.leader().await;
@@ -60,7 +62,7 @@ async fn damage_in_a_store_for_transactions_names_place_cause_and_remedy() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_voter_that_another_replica_has_removed_is_reported() {
     let data = tempfile::tempdir().unwrap();
     let (mut listeners, mut members) = (Vec::new(), Vec::new());

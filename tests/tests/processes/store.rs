@@ -4,6 +4,7 @@ use quorate_coordination::{Barrier, Passed, Session};
 use quorate_kv::client::{is_not_held, is_not_upgraded};
 use quorate_kv::{Client, Guard, WriteOptions};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ pub(crate) async fn upgraded(store: &Client) {
     eventually("all members have connected", delete).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_prefix_is_deleted_at_one_revision_and_watchers_see_each_key() {
     let cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();
@@ -56,7 +57,7 @@ async fn a_prefix_is_deleted_at_one_revision_and_watchers_see_each_key() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn new_commands_are_held_back_until_all_members_have_announced_their_versions() {
     let mut cluster = Cluster::start(Setup::default());
     for id in cluster.ids() {
@@ -79,7 +80,7 @@ async fn new_commands_are_held_back_until_all_members_have_announced_their_versi
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_time_to_live_runs_out_although_no_leader_lasts_that_long() {
     const BRIEF: Duration = Duration::from_secs(4);
     let cluster = Cluster::start(Setup::default());
@@ -93,8 +94,10 @@ async fn a_time_to_live_runs_out_although_no_leader_lasts_that_long() {
         // This pause is the length of each leader's term.
         tokio::time::sleep(BRIEF / 3).await;
         assert!(bound.keep_alive(renewed).await.unwrap());
-        // A hand-over may fail on a busy machine, which only lengthens the term.
-        let _ = store.hand_over(cluster.leader().await.id, None).await;
+        store
+            .hand_over(cluster.leader().await.id, None)
+            .await
+            .unwrap();
         store.get("online").await.unwrap().is_none().then_some(())
     })
     .await;
@@ -102,7 +105,7 @@ async fn a_time_to_live_runs_out_although_no_leader_lasts_that_long() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_party_that_was_killed_does_not_open_a_barrier() {
     let cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();

@@ -4,7 +4,9 @@
 //! Every transaction moves an amount between accounts and leaves a mark at each of its participants. So afterwards it
 //! can be read at every store by itself whether the transaction has taken effect there, whatever anybody was told.
 
+use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use quorate_transactions::{
     Client, ClientError, ClientOptions, Mode, Operation, Outcome, Share, TransactionId,
@@ -21,8 +23,6 @@ use tokio::time::{Instant, sleep};
 
 /// How many transactions; a thousand and more for a thorough run.
 const TRANSACTIONS: &str = "QUORATE_TRANSACTIONS";
-/// The seed of what is done when; a random one by default.
-const SEED: &str = "QUORATE_SEED";
 
 const CALLERS: usize = 8;
 const ACCOUNTS: u32 = 40;
@@ -57,12 +57,10 @@ fn client(cluster: &Cluster) -> Client {
     Client::new(cluster.endpoints(), options).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn killed_coordinators_and_participants_never_disagree_and_the_money_stays() {
-    let seed = number(SEED).unwrap_or_else(rand::random::<u64>);
     let most = number(TRANSACTIONS).unwrap_or(250);
-    println!("{SEED}={seed} {TRANSACTIONS}={most}");
-    let mut random = StdRng::seed_from_u64(seed);
+    let mut random = StdRng::seed_from_u64(chance::seed());
     let mut cluster = Cluster::start(Setup::default());
     let first = client(&cluster);
     let sum = deposits(&cluster, &first).await;
@@ -306,7 +304,7 @@ fn txn(cluster: &Cluster, words: &[&str]) -> (i32, Vec<serde_json::Value>) {
     (output.status.code().unwrap(), values.collect())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_command_moves_money_says_why_not_and_takes_an_id_once() {
     let mut cluster = Cluster::start(Setup {
         event_log: true,

@@ -5,6 +5,8 @@
 //! ```
 //!
 //! Releases 0.1 and 0.2 have only Raft.
+//!
+//! The tests run in real time, because they read from `/proc` which release a process runs.
 
 use quorate_coordination::{Hold, Session};
 use quorate_kv::Client;
@@ -17,7 +19,7 @@ use quorate_tests::wait::until;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// Longer than any election on a busy machine, so only a fault of the upgrade can end the session.
+/// Longer than any election, so only a fault of the upgrade can end the session.
 const SESSION_TTL: Duration = Duration::from_secs(120);
 
 async fn lock(client: &Client) -> (Session, Hold) {

@@ -1,7 +1,8 @@
 //! An address is not an identity: nodes move, take each other's addresses, and start in any order.
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
-use quorate_tests::process::free_addresses;
+use quorate_tests::process::{free_addresses, move_data};
+use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::Value;
 
@@ -33,7 +34,7 @@ fn ids(cluster: &CollectorCluster) -> Vec<u64> {
     (0..3).map(|node| cluster.id(node)).collect()
 }
 
-#[tokio::test]
+#[simulated]
 async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     cluster.send(0, &spans(TRACES, 1)).await;
@@ -68,7 +69,7 @@ async fn members_stay_when_they_exchange_their_addresses_or_all_get_new_ones() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn the_last_node_to_start_learns_the_new_addresses_of_all_others() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     let [[a, b], [c, _]] = free_addresses();
@@ -85,7 +86,7 @@ async fn the_last_node_to_start_learns_the_new_addresses_of_all_others() {
     cluster.settled().await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn the_founder_moves_and_leaves_while_the_others_run_since_they_joined() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     cluster.send(0, &spans(TRACES, 1)).await;
@@ -98,13 +99,13 @@ async fn the_founder_moves_and_leaves_while_the_others_run_since_they_joined() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_new_cluster_at_the_address_of_a_stopped_node_stays_apart() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     let name = cluster.status(1).unwrap()["cluster"].clone();
     // At the founder's address, a node without a name might be the founder with another directory.
     cluster.nodes[0].kill();
-    let mut unnamed = CollectorCluster::create(1, SHORT_WINDOWS, "copies = 1\n", None);
+    let mut unnamed = CollectorCluster::create(1, SHORT_WINDOWS, "copies = 1\n");
     place(&unnamed, 0, &cluster.peers[0], &[]);
     unnamed.launch(0);
     let has_decided = || !unnamed.nodes[0].runs() || unnamed.status(0).is_some();
@@ -126,7 +127,7 @@ async fn a_new_cluster_at_the_address_of_a_stopped_node_stays_apart() {
 
     for (node, keys) in [(2, "copies = 1\n"), (0, "name = \"other\"\ncopies = 1\n")] {
         cluster.nodes[node].kill();
-        let mut other = CollectorCluster::create(1, SHORT_WINDOWS, keys, None);
+        let mut other = CollectorCluster::create(1, SHORT_WINDOWS, keys);
         place(&other, 0, &cluster.peers[node], &[]);
         other.launch(0);
         other.settled().await;
@@ -137,9 +138,9 @@ async fn a_new_cluster_at_the_address_of_a_stopped_node_stays_apart() {
     }
 }
 
-#[tokio::test]
+#[simulated]
 async fn nodes_with_the_same_seeds_found_one_cluster_and_never_a_second() {
-    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "name = \"shop\"\n", None);
+    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "name = \"shop\"\n");
     let peers = cluster.peers.clone();
     place(&cluster, 0, &peers[0], &peers);
     (0..2).for_each(|node| cluster.launch(node));
@@ -165,9 +166,9 @@ async fn nodes_with_the_same_seeds_found_one_cluster_and_never_a_second() {
     is_refused(&mut cluster.nodes[0], "not to bank").await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
-    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "", None);
+    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "");
     let peers = cluster.peers.clone();
     for (node, peer) in peers.iter().enumerate() {
         place(&cluster, node, peer, &peers[..1]);
@@ -185,7 +186,7 @@ async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_second_cluster_with_the_same_name_among_the_seeds_is_a_warning() {
     let mut one = CollectorCluster::start(1, 1).await;
     let other = CollectorCluster::start(1, 1).await;
@@ -198,9 +199,9 @@ async fn a_second_cluster_with_the_same_name_among_the_seeds_is_a_warning() {
     until("the warning has ended", || !warns()).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_node_learns_that_its_peer_address_is_wrong() {
-    let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n", None);
+    let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n");
     cluster.launch(0);
     cluster.settled().await;
     let [[wrong, _]] = free_addresses();
@@ -212,13 +213,13 @@ async fn a_node_learns_that_its_peer_address_is_wrong() {
     assert_eq!(nodes.as_array().unwrap().len(), 1, "{nodes}");
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_node_with_an_outbox_is_replaced_only_by_force_and_its_directory_is_refused() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, "mode = \"ap\"\n").await;
     let (old, data) = (cluster.id(2).to_string(), cluster.nodes[2].data());
     let kept = data.with_extension("old");
     cluster.nodes[2].kill();
-    std::fs::rename(&data, &kept).unwrap();
+    move_data(&data, &kept);
     cluster.launch(2);
     let warns = || has_warning(&cluster, 0, "its outbox may have the only copy");
     until("the status says why the old id stays", warns).await;
@@ -227,6 +228,6 @@ async fn a_node_with_an_outbox_is_replaced_only_by_force_and_its_directory_is_re
     cluster.settled().await;
 
     cluster.lose_disk(2);
-    std::fs::rename(&kept, &data).unwrap();
+    move_data(&kept, &data);
     is_refused(&mut cluster.nodes[2], "may have the only copy").await;
 }

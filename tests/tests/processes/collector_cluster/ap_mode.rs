@@ -1,6 +1,7 @@
 //! A collector cluster in AP mode: a node in a minority accepts spans, and their traces are completed later.
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::simulated;
 use quorate_tests::wait::until;
 
 use super::{TRACES, all_have, said, sealed_with, spans};
@@ -15,7 +16,7 @@ fn search(cluster: &CollectorCluster, node: usize) -> String {
         .to_string()
 }
 
-#[tokio::test]
+#[simulated]
 async fn spans_that_a_minority_has_accepted_complete_their_traces_afterwards() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, AP).await;
     let alone = cluster.id(2).to_string();
@@ -62,11 +63,11 @@ async fn spans_that_a_minority_has_accepted_complete_their_traces_afterwards() {
     .await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_full_outbox_refuses_spans_and_loses_none() {
     // Two copies need a second node, so the first one can only fill its outbox.
     let keys = format!("{AP}outbox = \"16 KiB\"\n");
-    let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, &keys, None);
+    let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, &keys);
     cluster.nodes[0].run().await;
     let is_accepted = |number: &u64| cluster.nodes[0].send(&spans(TRACES, *number)).unwrap() == 200;
     let accepted = (1..100).take_while(is_accepted).count();

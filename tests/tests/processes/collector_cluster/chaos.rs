@@ -1,5 +1,7 @@
 //! A cluster grows, fails in every way and shrinks, while the Python SDK sends traces to it.
 //!
+//! The test runs in real time, for the SDK and to check the simulator's assumptions against the kernel's TCP.
+//!
 //! One round takes about two minutes. With `QUORATE_TEST_MINUTES`, rounds follow each other for that long:
 //!
 //! ```text
@@ -266,7 +268,7 @@ fn check_answers(cluster: &CollectorCluster, sent: &BTreeMap<String, Sent>) {
 #[ignore = "needs PyPI"]
 async fn no_acknowledged_span_is_lost_or_doubled_and_no_revision_is_decided_twice() {
     let network = Namespaces::create_many(5, "partitions (nodes are paused instead)");
-    let mut cluster = CollectorCluster::create(5, SECTIONS, "copies = 2\n", network);
+    let mut cluster = CollectorCluster::create_in(5, SECTIONS, "copies = 2\n", network);
     (0..3).for_each(|node| cluster.launch(node));
     cluster.settled().await;
     let mut run = Run {

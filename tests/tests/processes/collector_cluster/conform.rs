@@ -3,6 +3,7 @@
 use super::{TRACES, said, spans};
 use quorate_tests::binary;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::simulated;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
@@ -29,7 +30,7 @@ fn refused(events: &Path, name: &str, change: impl FnOnce(&str) -> String) -> Va
     report["ledgers"]["findings"][0]["part"].clone()
 }
 
-#[tokio::test]
+#[simulated]
 async fn event_logs_conform_through_a_kill_and_a_lost_disk_and_altered_ones_do_not() {
     let events = tempfile::tempdir().unwrap();
     let events = events.path();

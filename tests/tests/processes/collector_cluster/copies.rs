@@ -7,7 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
-use quorate_tests::nemesis::Clock;
+use quorate_tests::process::move_data;
+use quorate_tests::simulated;
 use quorate_tests::spans::{attribute, request, span};
 use quorate_tests::wait::until;
 use serde_json::Value;
@@ -52,7 +53,7 @@ async fn delete_early(cluster: &mut CollectorCluster, node: usize) {
     until("the node has deleted its traces", has_deleted).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
     cluster.send(0, &spans(TRACES, 1)).await;
@@ -91,10 +92,10 @@ async fn traces_that_one_node_deletes_early_are_read_elsewhere_and_copied_again(
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_new_owner_gets_earlier_revisions_from_a_holder_that_still_has_them() {
     // The backfill pauses for long after its first 4 MiB, so the new owner has to pull each later trace.
-    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "repair_rate = \"1 KiB\"\n", None);
+    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "repair_rate = \"1 KiB\"\n");
     (0..2).for_each(|node| cluster.launch(node));
     cluster.settled().await;
     for trace in 100..116 {
@@ -118,7 +119,7 @@ async fn a_new_owner_gets_earlier_revisions_from_a_holder_that_still_has_them() 
     all_have(&cluster, TRACES, 2, 2).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_node_that_samples_differently_is_reported() {
     let mut cluster = CollectorCluster::start(2, 1).await;
     cluster.stop(1).await;
@@ -130,7 +131,7 @@ async fn a_node_that_samples_differently_is_reported() {
     assert_eq!(cluster.command(0, &["status"]).status.code(), Some(3));
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
     let store = cluster.nodes[1].data().join("store");
@@ -150,7 +151,7 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     cluster.all_sealed().await;
     cluster.stop(1).await;
     fs::remove_dir_all(&store).unwrap();
-    fs::rename(&earlier, &store).unwrap();
+    move_data(&earlier, &store);
     cluster.launch(1);
     cluster.nodes[1].ready().await;
     all_have(&cluster, TRACES, 1, 1).await;
@@ -164,26 +165,14 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     assert_all_found(&cluster, 0);
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_clock_that_jumps_ahead_deletes_nothing() {
-    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "", None);
-    let Some(mut clock) = Clock::new(&cluster.nodes[1].dir().join("offset")) else {
-        return;
-    };
-    let variables = clock
-        .variables(false)
-        .map(|(name, value)| format!("{name}={value}"));
-    let mut outer = vec!["env"];
-    outer.extend(variables.iter().map(String::as_str));
-    cluster.launch(0);
-    cluster.nodes[1].launch_under(&outer);
-    cluster.launch(2);
-    cluster.settled().await;
+    let cluster = CollectorCluster::with(3, SHORT_WINDOWS, "").await;
     cluster.send(0, &spans(TRACES, 1)).await;
     cluster.all_sealed().await;
     // The first jump would end the store's partition, and the second would delete it.
     for days in [8, 16] {
-        clock.jump(8 * 24);
+        cluster.nodes[1].host().jump_wall_clock(8 * 24 * 3_600_000);
         let secs = days * 24 * 3600;
         let warns = || {
             (secs - 5..=secs + 5).any(|secs| has_warning(&cluster, 0, &format!("{secs} s ahead")))
@@ -210,7 +199,7 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
     paths.flat_map(files).collect()
 }
 
-#[tokio::test]
+#[simulated]
 async fn the_copies_of_a_damaged_store_are_made_again_on_other_nodes() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
     // Spans that compress well would be too short for a file of values.
@@ -272,9 +261,9 @@ async fn the_copies_of_a_damaged_store_are_made_again_on_other_nodes() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn the_loss_of_a_zone_loses_no_span_and_refuses_none_after_the_hand_over() {
-    let mut cluster = CollectorCluster::create(5, SHORT_WINDOWS, "", None);
+    let mut cluster = CollectorCluster::create(5, SHORT_WINDOWS, "");
     // Without zones, the first two nodes would share slots.
     for (node, zone) in ["a", "a", "b", "b", "c"].into_iter().enumerate() {
         cluster.configure(node, |text| format!("{text}zone = {zone:?}\n"));

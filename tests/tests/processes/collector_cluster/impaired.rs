@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
-use quorate_tests::disks::delay_syncs;
-use quorate_tests::namespaces::Namespaces;
+use quorate_tests::collector_cluster::CollectorCluster;
+use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -24,12 +23,12 @@ fn is_left_out(status: &Value, id: u64, reason: &str) -> bool {
     node["impairment"] == reason && node["heldSlots"] == 0 && status["notReady"].is_null()
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_follower_with_a_slow_disk_is_left_out_until_it_recovers() {
     slow_disk_is_left_out(false).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_leader_with_a_slow_disk_steps_down_and_is_left_out() {
     slow_disk_is_left_out(true).await;
 }
@@ -39,10 +38,8 @@ async fn slow_disk_is_left_out(is_leader: bool) {
     let [leader, follower, fast] = by_role(&cluster);
     let slow = if is_leader { leader } else { follower };
     let id = cluster.id(slow);
-    let (node, delay) = (&cluster.nodes[slow], Duration::from_secs(5));
-    let Some(strace) = delay_syncs(node.id(), node.dir(), delay, "a slow disk") else {
-        return;
-    };
+    let host = cluster.nodes[slow].host();
+    host.slow_disk(Duration::from_secs(5));
     let seen = || cluster.status(fast).unwrap_or_default();
     until("the node is left out", || {
         let status = seen();
@@ -55,19 +52,14 @@ async fn slow_disk_is_left_out(is_leader: bool) {
     let name = "quorate_cluster_nodes_impaired{reason=\"slow_disk\"}";
     assert!(metric(&cluster, fast, name) >= Some(1));
     assert!(said(&cluster.command(fast, &["status"])).contains("ms for a sync"));
-    drop(strace);
+    host.slow_disk(Duration::ZERO);
     cluster.settled().await;
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn one_end_of_a_broken_link_between_followers_is_left_out() {
-    let Some(network) = Namespaces::create("a broken link between collectors") else {
-        return;
-    };
-    let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "", Some(network));
-    (0..3).for_each(|node| cluster.launch(node));
-    cluster.settled().await;
+    let cluster = CollectorCluster::start(3, 2).await;
     let [leader, one, other] = by_role(&cluster);
     let id = cluster.id(one).max(cluster.id(other));
     cluster.break_link(one, other);
@@ -84,7 +76,7 @@ async fn one_end_of_a_broken_link_between_followers_is_left_out() {
     .await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_node_that_cannot_write_is_left_out_and_its_copies_are_made_again() {
     let cluster = CollectorCluster::start(3, 2).await;
     // The first verification follows the first comparison, and would report a missing directory as damage.
@@ -105,7 +97,7 @@ async fn a_node_that_cannot_write_is_left_out_and_its_copies_are_made_again() {
     assert!(warnings.iter().any(is_named), "{text}");
 }
 
-#[tokio::test]
+#[simulated]
 async fn status_gives_up_on_a_paused_node() {
     let cluster = CollectorCluster::start(1, 1).await;
     cluster.nodes[0].signal(Signal::STOP);

@@ -5,6 +5,7 @@ use std::fs;
 use quorate_certificates::Authority;
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::simulated;
 use quorate_tests::spans::hex;
 use quorate_tests::wait::until;
 use tempfile::TempDir;
@@ -20,10 +21,10 @@ pub(super) async fn is_refused(collector: &mut Collector, reason: &str) {
     assert!(log.contains(reason), "{log}");
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_single_collector_becomes_the_first_node_with_its_sealed_and_open_traces() {
     let sections = "[assembly]\nquiet = \"300ms\"\ndeadline = \"10m\"\n";
-    let mut cluster = CollectorCluster::create(3, sections, "", None);
+    let mut cluster = CollectorCluster::create(3, sections, "");
     let as_node = fs::read_to_string(cluster.nodes[0].dir().join("collector.toml")).unwrap();
     let alone = as_node.split("[cluster]").next().unwrap().to_owned();
     cluster.configure(0, |_| alone.clone());
@@ -65,7 +66,7 @@ async fn a_single_collector_becomes_the_first_node_with_its_sealed_and_open_trac
     is_refused(&mut cluster.nodes[0], "belongs to a node of a cluster").await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn the_first_node_joins_again_after_losing_its_disk() {
     let mut cluster = CollectorCluster::start(3, 2).await;
     cluster.send(0, &spans(TRACES, 1)).await;
@@ -82,9 +83,9 @@ async fn the_first_node_joins_again_after_losing_its_disk() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn other_copies_and_a_seed_of_another_cluster_are_only_warned_of() {
-    let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n", None);
+    let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "copies = 1\n");
     cluster.configure(1, |text| text.replace("copies = 1", "copies = 2"));
     (0..2).for_each(|node| cluster.launch(node));
     cluster.settled().await;
@@ -103,7 +104,7 @@ async fn other_copies_and_a_seed_of_another_cluster_are_only_warned_of() {
     cluster.settled().await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn only_a_node_with_a_certificate_of_the_cluster_joins() {
     let dir = TempDir::new().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| Authority::new(dir.path(), name));
@@ -114,7 +115,7 @@ async fn only_a_node_with_a_certificate_of_the_cluster_joins() {
             issued.cert, issued.key
         )
     };
-    let mut cluster = CollectorCluster::create(5, SHORT_WINDOWS, "", None);
+    let mut cluster = CollectorCluster::create(5, SHORT_WINDOWS, "");
     for node in 0..2 {
         cluster.configure(node, |text| {
             text + &section(&ours, &format!("node{node}"), "127.0.0.1")
@@ -134,7 +135,7 @@ async fn only_a_node_with_a_certificate_of_the_cluster_joins() {
     all_have(&cluster, TRACES, 1, 1).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn contradictory_settings_are_explained() {
     let peer = "[cluster]\npeer = \"127.0.0.1:7401\"\n";
     for (sections, reason) in [

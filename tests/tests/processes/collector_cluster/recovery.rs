@@ -4,6 +4,7 @@ use std::process::Command;
 
 use quorate_tests::binary;
 use quorate_tests::collector_cluster::{CollectorCluster, SHORT_WINDOWS};
+use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::Value;
 
@@ -49,7 +50,7 @@ async fn start_new_cluster(cluster: &mut CollectorCluster) {
     cluster.settled().await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn survivors_of_a_lost_majority_become_a_new_cluster() {
     let sections = "[assembly]\nquiet = \"300ms\"\ndeadline = \"10m\"\n";
     let mut cluster = CollectorCluster::with(3, sections, "").await;
@@ -82,7 +83,7 @@ async fn survivors_of_a_lost_majority_become_a_new_cluster() {
     all_have(&cluster, 100..140, 1, 2).await;
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_recovery_keeps_all_outboxes_and_does_not_count_a_survivor_that_was_behind() {
     let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, "mode = \"ap\"\n").await;
     super::copies::all_compared(&cluster).await;

@@ -3,6 +3,8 @@
 //! ```text
 //! QUORATE_RELEASED=$(tests/released/build 87f87e14) cargo test --test processes -- --ignored collector_cluster::upgrade
 //! ```
+//!
+//! The test runs in real time, because it reads from `/proc` which release a process runs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -60,7 +62,7 @@ impl Load {
 
 async fn upgrade(is_leader_first: bool) {
     println!("upgrading from version {}", released::version());
-    let mut cluster = CollectorCluster::create(3, SECTIONS, "", None);
+    let mut cluster = CollectorCluster::create(3, SECTIONS, "");
     for node in &mut cluster.nodes {
         node.launch_under(&released::INSTEAD);
     }

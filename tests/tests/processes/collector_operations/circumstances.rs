@@ -1,20 +1,19 @@
-//! Faults that affect a cluster while the operator works. A circumstance that the system cannot provide does nothing,
-//! and is reported as a skip.
+//! Faults that affect a cluster while the operator works. Those of disks, links, clocks and names need a simulation.
 
 use std::time::{Duration, Instant};
 
-use quorate_tests::disks::delay_syncs;
-use quorate_tests::nemesis::Clock;
 use quorate_tests::operations::{Check, Deployment, Operator};
-use quorate_tests::process::Process;
 use serde_json::Value;
 
-use super::machines::{State, shell};
+use super::machines::{State, resolve_names, shell};
 use super::traces::Data;
 use super::{Collectors, nodes_in};
 
 /// More than the default of `store.max_age`.
-const JUMP_HOURS: i64 = 8 * 24;
+const JUMP_MS: i64 = 8 * 24 * 3_600_000;
+
+const SLOW_SYNC: Duration = Duration::from_secs(5);
+const SLOW_KBIT_PER_SECOND: u64 = 1_000;
 
 /// The manual admits that other nodes learn of a deletion only with their next probe. This is ample time for that.
 const NEWS_DELAY: Duration = Duration::from_secs(20);
@@ -63,8 +62,6 @@ pub(super) struct Present {
     circumstance: Circumstance,
     victim: usize,
     other: usize,
-    /// The process that delays the victim's syncs.
-    strace: Option<Process>,
 }
 
 impl Collectors {
@@ -106,21 +103,33 @@ impl Collectors {
         self.script.note(&format!(
             "begin {circumstance:?}, at node{victim} and node{other}"
         ));
-        let mut strace = None;
+        let [host, other_host] = [victim, other].map(|node| self.machines[node].collector.host());
         match circumstance {
             Circumstance::NodeIsDown => self.kill(victim),
             Circumstance::NodeIsPaused => self.machines.signal(&self.script, victim, "STOP"),
-            Circumstance::DiskIsSlow => strace = self.slow_down(victim, other),
+            Circumstance::DiskIsSlow => {
+                if self.script.begin_fault(move || host.slow_disk(SLOW_SYNC)) {
+                    self.await_notice(other, "ms for a sync");
+                }
+            }
             Circumstance::DiskIsFull => {
                 self.machines[victim].data_keys = "reserve = \"1 PiB\"";
                 self.restart(victim);
                 self.await_notice(other, "its disk is full");
             }
             Circumstance::DiskIsShort => self.shrink_store(victim),
-            Circumstance::LinkIsSlow | Circumstance::LinkIsBroken => {
-                self.impair_link(circumstance, victim, other, true);
+            Circumstance::LinkIsSlow => {
+                let links = self.machines.links(victim);
+                self.script
+                    .begin_fault(move || links.limit(Some(SLOW_KBIT_PER_SECOND)));
             }
-            Circumstance::ClockJumps => self.jump_clock(victim, other),
+            Circumstance::LinkIsBroken => {
+                self.script.begin_fault(move || other_host.cut(host, true));
+            }
+            Circumstance::ClockJumps => {
+                host.jump_wall_clock(JUMP_MS);
+                self.await_notice(other, " s ahead of");
+            }
             Circumstance::AddressesAreExchanged => self.exchange_addresses(victim, other),
             Circumstance::AllAddressesChange => {
                 let members = self.machines.members();
@@ -130,8 +139,7 @@ impl Collectors {
                 self.wait_until_green();
             }
             Circumstance::NamesResolveLate => {
-                self.script.step(": > /etc/hosts  # as the nodes see it");
-                self.machines.resolve_names(false);
+                self.script.begin_fault(|| resolve_names(false));
             }
             Circumstance::DirectoryIsOld => self.put_back_old_copy(victim),
             Circumstance::Interrupted => {}
@@ -140,7 +148,6 @@ impl Collectors {
             circumstance,
             victim,
             other,
-            strace,
         });
     }
 
@@ -149,13 +156,13 @@ impl Collectors {
             circumstance,
             victim,
             other,
-            strace,
         }) = self.present.take()
         else {
             return;
         };
         self.script.note(&format!("end {circumstance:?}"));
-        drop(strace);
+        self.script.cancel_fault();
+        let [host, other_host] = [victim, other].map(|node| self.machines[node].collector.host());
         match circumstance {
             Circumstance::NodeIsDown | Circumstance::AddressesAreExchanged => self.start(victim),
             Circumstance::NodeIsPaused => {
@@ -170,31 +177,15 @@ impl Collectors {
                     self.restart(victim);
                 }
             }
-            Circumstance::LinkIsSlow | Circumstance::LinkIsBroken => {
-                self.impair_link(circumstance, victim, other, false);
-            }
-            Circumstance::ClockJumps => {
-                if let Some(mut clock) = self.machines[victim].clock.take() {
-                    clock.jump(-JUMP_HOURS);
-                }
-            }
-            Circumstance::NamesResolveLate => self.machines.resolve_names(true),
-            Circumstance::DiskIsSlow
-            | Circumstance::AllAddressesChange
+            Circumstance::DiskIsSlow => host.slow_disk(Duration::ZERO),
+            Circumstance::LinkIsSlow => self.machines.links(victim).limit(None),
+            Circumstance::LinkIsBroken => other_host.cut(host, false),
+            Circumstance::ClockJumps => host.jump_wall_clock(-JUMP_MS),
+            Circumstance::NamesResolveLate => resolve_names(true),
+            Circumstance::AllAddressesChange
             | Circumstance::DirectoryIsOld
             | Circumstance::Interrupted => {}
         }
-    }
-
-    fn slow_down(&mut self, victim: usize, other: usize) -> Option<Process> {
-        let collector = &self.machines[victim].collector;
-        let delay = Duration::from_secs(5);
-        let strace = delay_syncs(collector.id(), collector.dir(), delay, "a slow disk")?;
-        let options = "--follow-forks --trace=fdatasync --inject=fdatasync:delay_enter=5000000";
-        self.script
-            .step(&format!("strace {options} --attach=$node{victim} &"));
-        self.await_notice(other, "ms for a sync");
-        Some(strace)
     }
 
     fn shrink_store(&mut self, victim: usize) {
@@ -228,42 +219,6 @@ impl Collectors {
             is_over.then_some(()).ok_or(String::new())
         });
         set_outdated(self, false);
-    }
-
-    fn impair_link(&mut self, circumstance: Circumstance, to: usize, from: usize, is_bad: bool) {
-        let Some(network) = &self.machines.network else {
-            return;
-        };
-        let (to, from) = (to as u32 + 1, from as u32 + 1);
-        let verb = if is_bad { "add" } else { "del" };
-        if circumstance == Circumstance::LinkIsSlow {
-            self.script.step(&format!(
-                "tc qdisc {verb} dev $link{} root tbf rate 1mbit",
-                to - 1
-            ));
-            network.limit(to, is_bad.then_some(1000));
-        } else {
-            let (space, host) = (network.space(from), network.host(to));
-            self.script
-                .step(&format!("ip -n {space} route {verb} blackhole {host}"));
-            network.deafen(to, from, is_bad);
-        }
-    }
-
-    fn jump_clock(&mut self, victim: usize, other: usize) {
-        let file = self.machines[victim].collector.dir().join("offset");
-        self.machines[victim].clock = Clock::new(&file);
-        self.restart(victim);
-        self.wait_until_green();
-        if let Some(clock) = &mut self.machines[victim].clock {
-            let line = format!(
-                "echo +{JUMP_HOURS}h > {}  # for libfaketime",
-                file.display()
-            );
-            self.script.step(&line);
-            clock.jump(JUMP_HOURS);
-            self.await_notice(other, " s ahead of");
-        }
     }
 
     /// Exchanges the directories of two machines. The node with the higher id starts first, at the other one's address.

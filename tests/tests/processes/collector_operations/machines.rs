@@ -1,6 +1,4 @@
-//! The machines of the operations test: their processes, configurations, names and links.
-//!
-//! Where the system allows it, each machine has a network namespace, and a file that is mounted over `/etc/hosts` as its DNS.
+//! The machines of the operations test: their processes, configurations and names.
 
 use std::fs;
 use std::ops::{Index, IndexMut};
@@ -9,12 +7,13 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_lockstep::{is_simulated, set_names};
+use quorate_tests::Host;
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::SHORT_WINDOWS;
-use quorate_tests::namespaces::Namespaces;
-use quorate_tests::nemesis::Clock;
+use quorate_tests::links::Links;
 use quorate_tests::operations::Script;
-use quorate_tests::process::free_addresses;
+use quorate_tests::process::{flush_disks, free_addresses};
 use rustix::process::Signal;
 
 pub(super) const MACHINES: usize = 4;
@@ -45,14 +44,12 @@ pub(super) enum State {
 pub(super) struct Machine {
     pub(super) collector: Collector,
     pub(super) state: State,
-    host: String,
     peer_port: String,
     /// Whether the present process has an outbox. The load reads this too.
     pub(super) is_ap: Arc<AtomicBool>,
     /// Further keys of the sections `[data]` and `[store]`, from the next start on.
     pub(super) data_keys: &'static str,
     pub(super) store_keys: &'static str,
-    pub(super) clock: Option<Clock>,
     /// Whether the next start is without `--join`.
     pub(super) founds: bool,
     /// Whether the cluster may refuse the directory.
@@ -71,10 +68,6 @@ pub(super) struct Machines {
     pub(super) copies: u8,
     /// The mode of the nodes that start from now on.
     pub(super) is_ap: bool,
-    /// The command that runs its arguments with the test's own DNS; empty if that is not possible.
-    with_names: Vec<String>,
-    // After the processes, so that they have ended when it is removed.
-    pub(super) network: Option<Namespaces>,
 }
 
 impl Index<usize> for Machines {
@@ -96,70 +89,48 @@ fn free_port() -> String {
     address.rsplit(':').next().unwrap().to_owned()
 }
 
-fn command_with_names(dir: &Path) -> Vec<String> {
-    fs::write(dir.join("hosts"), "").unwrap();
-    fs::write(dir.join("nsswitch.conf"), "hosts: files\n").unwrap();
-    let script = r#"for file in hosts nsswitch.conf; do mount --bind "$0/$file" /etc/$file; done; exec "$@""#;
-    let dir = dir.to_str().unwrap();
-    let words = [
-        "unshare",
-        "--map-root-user",
-        "--mount",
-        "sh",
-        "-ec",
-        script,
-        dir,
-    ];
-    let tried = Command::new(words[0])
-        .args(&words[1..])
-        .arg("true")
-        .output();
-    if !tried.is_ok_and(|output| output.status.success()) {
-        quorate_skip::skip(
-            "names that resolve late (nodes use IP addresses instead)",
-            "no mount namespace can be created",
-        );
-        return Vec::new();
+/// The address of a machine. Only a simulation has addresses other than the loopback one.
+fn ip_address(node: usize) -> String {
+    match is_simulated() {
+        true => format!("10.0.0.{}", node + 1),
+        false => "127.0.0.1".to_owned(),
     }
-    words.map(str::to_owned).into()
+}
+
+/// Makes the names of all machines of a simulation known or unknown.
+pub(super) fn resolve_names(are_known: bool) {
+    let known = (0..MACHINES).filter(|_| are_known);
+    let lines = known.map(|node| format!("{} node{node}\n", ip_address(node)));
+    set_names(&String::from_iter(lines));
 }
 
 impl Machines {
     pub(super) fn new(copies: u8, is_ap: bool) -> Self {
-        let network = Namespaces::create_many(MACHINES as u32, "broken and slow links");
-        let host = |id| {
-            network
-                .as_ref()
-                .map_or("127.0.0.1".to_owned(), |it| it.host(id))
-        };
-        let addresses = |id| [(); 3].map(|()| format!("{}:{}", host(id), free_port()));
-        let machine = |id| Machine {
-            collector: Collector::create_at(addresses(id), ""),
+        if is_simulated() {
+            resolve_names(true);
+        }
+        let addresses = |node| [(); 3].map(|()| format!("{}:{}", ip_address(node), free_port()));
+        let machine = |node| Machine {
+            collector: Collector::create_at(addresses(node), ""),
             state: State::Spare,
-            host: host(id),
             peer_port: free_port(),
             is_ap: Arc::default(),
             data_keys: "",
             store_keys: "",
-            clock: None,
             founds: false,
             is_old_copy: false,
             may_be_outdated: false,
             log_bytes: 0,
         };
-        let mut backend = Collector::create_at(addresses(254), SHORT_WINDOWS);
+        let mut backend = Collector::create_at(addresses(MACHINES), SHORT_WINDOWS);
         backend.launch();
-        let machines = Machines {
-            all: (1..=MACHINES as u32).map(machine).collect(),
-            with_names: command_with_names(backend.dir()),
+        Machines {
+            all: (0..MACHINES).map(machine).collect(),
             backend,
             is_backend_paused: false,
             copies,
             is_ap,
-            network,
-        };
-        machines.resolve_names(true);
-        machines
+        }
     }
 
     pub(super) fn with_state(&self, state: State) -> Vec<usize> {
@@ -170,15 +141,18 @@ impl Machines {
         Vec::from_iter((0..MACHINES).filter(|node| self[*node].state != State::Spare))
     }
 
-    /// Makes the names of all machines known or unknown.
-    pub(super) fn resolve_names(&self, are_known: bool) {
-        let known = (0..MACHINES).filter(|_| are_known);
-        let lines = known.map(|node| format!("{} node{node}\n", self[node].host));
-        fs::write(
-            self.backend.dir().join("hosts"),
-            Vec::from_iter(lines).concat(),
-        )
-        .unwrap();
+    /// The links between a node and all others.
+    pub(super) fn links(&self, node: usize) -> Links {
+        let others = (0..MACHINES).filter(|other| *other != node);
+        let others = Vec::from_iter(others.map(|other| self[other].collector.host()));
+        Links::between(&[self[node].collector.host()], &others)
+    }
+
+    /// The host of the first data directory that `command` names, or else the operator's.
+    pub(super) fn host_for(&self, command: &Command) -> Host {
+        let owner = |word| (0..MACHINES).find(|node| self.data(*node) == word);
+        let node = command.get_args().find_map(owner);
+        node.map_or(Host::TEST, |node| self[node].collector.host())
     }
 
     /// Gives every machine a new peer address, from its next start on.
@@ -190,13 +164,13 @@ impl Machines {
 
     /// Starts a node. All nodes have the same seeds.
     pub(super) fn start(&mut self, script: &Script, node: usize) {
-        let seed = |other: usize| match self.with_names.is_empty() {
-            true => format!("{}:{}", self[other].host, self[other].peer_port),
-            false => format!("node{other}:{}", self[other].peer_port),
+        let seed = |other: usize| match is_simulated() {
+            false => format!("{}:{}", ip_address(other), self[other].peer_port),
+            true => format!("node{other}:{}", self[other].peer_port),
         };
         let own = &self[node];
         let join = Vec::from_iter((0..MACHINES).filter(|_| !own.founds).map(seed));
-        let peer = format!("{}:{}", own.host, own.peer_port);
+        let peer = format!("{}:{}", ip_address(node), own.peer_port);
         let (copies, mode) = (self.copies, if self.is_ap { "ap" } else { "cp" });
         let Collector {
             grpc, http, query, ..
@@ -217,23 +191,12 @@ impl Machines {
             path.display()
         ));
 
-        let mut outer = Vec::new();
-        if let Some(network) = &self.network {
-            outer.extend(
-                ["ip", "netns", "exec", &network.space(node as u32 + 1)].map(str::to_owned),
-            );
-        }
-        outer.extend(self.with_names.iter().cloned());
-        outer.push("env".to_owned());
-        let variables = own.clock.iter().flat_map(|clock| clock.variables(false));
-        outer.extend(variables.map(|(name, value)| format!("{name}={value}")));
         let own = &mut self.all[node];
         own.collector.kill();
         own.is_ap.store(self.is_ap, Ordering::SeqCst);
         own.log_bytes = own.collector.log_text().map_or(0, |log| log.len());
         own.state = State::Up;
-        own.collector
-            .launch_under(&Vec::from_iter(outer.iter().map(String::as_str)));
+        own.collector.launch();
     }
 
     pub(super) fn kill(&mut self, script: &Script, node: usize) {
@@ -285,11 +248,12 @@ impl Machines {
     }
 }
 
-/// Runs a command on files.
+/// Runs a command on files, which may move them to another host.
 pub(super) fn shell(script: &Script, command: &str, paths: &[&Path]) {
     let mut words = Vec::from_iter(command.split(' '));
     words.extend(paths.iter().map(|path| path.to_str().unwrap()));
     script.step(&words.join(" "));
+    flush_disks();
     let status = Command::new(words[0]).args(&words[1..]).status();
     assert!(status.unwrap().success());
 }

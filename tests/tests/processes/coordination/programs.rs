@@ -1,6 +1,8 @@
 //! The processes of a program end before its lock passes to the next holder.
 //!
 //! Each process of a program inherits a file lock, so that lock is free exactly when all of them have ended.
+//!
+//! The tests run in real time, because they are about the kernel's signals and process groups.
 
 use quorate_tests::binary;
 use quorate_tests::cluster::{Cluster, Setup};

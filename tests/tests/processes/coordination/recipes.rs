@@ -9,6 +9,7 @@ use quorate_tests::chance;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::nemesis::{FAULTS, Nemesis};
 use quorate_tests::process::Process;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, until};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -135,7 +136,7 @@ impl History {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
     let mut dice = StdRng::seed_from_u64(chance::seed());
     let mut nemesis = Nemesis::start();
@@ -182,7 +183,7 @@ async fn elections_semaphores_barriers_and_counters_hold_under_faults() {
     nemesis.cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_killed_or_paused_client_breaks_its_round_and_loses_its_leadership() {
     let cluster = Cluster::start(Setup::default());
     let store = cluster.retrying_client();

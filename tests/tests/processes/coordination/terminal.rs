@@ -1,4 +1,6 @@
 //! Programs under a lock, in an interactive shell on a pseudo-terminal.
+//!
+//! The tests run in real time, because terminals are not simulated.
 
 use super::programs::Scene;
 use parking_lot::Mutex;

@@ -2,6 +2,7 @@
 
 use super::programs::Scene;
 use quorate_tests::process::Process;
+use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use rustix::process::Signal;
 use std::fs::{self, File};
@@ -18,7 +19,7 @@ async fn reader(scene: &Scene, words: &str, text: &str) -> Process {
     process
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn waiting_commands_end_or_warn_without_a_majority() {
     let mut scene = Scene::start().await;
     let _holder = reader(&scene, "lock it --ttl 600", "token").await;

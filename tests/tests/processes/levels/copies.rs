@@ -1,11 +1,12 @@
 //! Members that begin without the keys of an AP space: restored ones, new ones, and ones that missed its definition.
 
 use super::operations::{done, run};
-use super::{client_at, define, linked_cluster};
+use super::{client_at, define};
 use crate::monitoring::scrape;
 use quorate_kv::Level;
 use quorate_kv::spaces::{Kind, Settings};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 
 const KEYS: usize = 12;
@@ -40,7 +41,7 @@ fn renew_disk(cluster: &mut Cluster, id: u32) {
     assert!(restored.status.success(), "{restored:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_restore_copies_the_keys_so_all_disks_can_be_renewed() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -76,12 +77,12 @@ async fn a_restore_copies_the_keys_so_all_disks_can_be_renewed() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_that_missed_a_definition_answers_only_with_the_keys() {
-    let (mut cluster, links) = linked_cluster();
+    let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     define(&client, "first/", Kind::Ap, Settings::default()).await;
-    links.isolate(Some(3));
+    cluster.partition(3, true);
     until("the space is defined", || {
         run(&cluster, "kv space define cart/ --kind ap").0 == 0
     })
@@ -90,8 +91,8 @@ async fn a_member_that_missed_a_definition_answers_only_with_the_keys() {
     let defined = client.put("after the definition", "").await.unwrap();
 
     // The log arrives long before the keys.
-    links.0[1..].iter().for_each(|link| link.limit(3_000));
-    links.isolate(None);
+    cluster.links(3, &[1, 2]).limit(Some(3_000));
+    cluster.all_links().cut(false);
     cluster.caught_up(3, defined.revision).await;
     // The member still waits for the keys after a restart.
     cluster.kill(3);
@@ -101,7 +102,7 @@ async fn a_member_that_missed_a_definition_answers_only_with_the_keys() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn an_added_member_has_the_keys_when_the_command_ends() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

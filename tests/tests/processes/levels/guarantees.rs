@@ -6,7 +6,7 @@
 
 use super::sessions::At::{self, Answering, Trying};
 use super::sessions::{Recorder, SPACE, Workload};
-use super::{client_at, define, linked_cluster};
+use super::{client_at, define};
 use quorate_history::Level::{
     Causal, Linearizable, MonotonicReads, MonotonicWrites, ReadCommitted, ReadYourWrites,
     Sequential, WritesFollowReads,
@@ -15,7 +15,8 @@ use quorate_history::{Level as Checked, check};
 use quorate_kv::spaces::{Kind, Settings};
 use quorate_kv::{Guarantees, Level};
 use quorate_tests::chance;
-use quorate_tests::cluster::Cluster;
+use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 
 /// From the strongest to the weakest. The last one only forbids values that nobody wrote.
@@ -104,12 +105,12 @@ impl Anomalies<'_> {
 
 /// Tests reads and writes at these levels in a space of `kind`. Exactly the levels in `holding` must hold.
 async fn exactly(kind: Kind, [reads, writes]: [Level; 2], holding: &[Checked]) {
-    let (mut cluster, links) = linked_cluster();
+    let mut cluster = Cluster::start(Setup::default());
     define(&cluster.retrying_client(), SPACE, kind, Settings::default()).await;
     let recorder = Recorder::new(&cluster, reads, writes);
 
     let first = cluster.leader().await;
-    links.isolate(Some(first.id));
+    cluster.partition(first.id, true);
     let main = cluster.leader_after(first.term).await.id;
     let anomalies = Anomalies {
         recorder: &recorder,
@@ -138,15 +139,15 @@ async fn exactly(kind: Kind, [reads, writes]: [Level; 2], holding: &[Checked]) {
     cluster.kill(first.id);
     cluster.start_member(first.id);
     progress().await;
-    links.isolate(None);
+    cluster.all_links().cut(false);
     progress().await;
     cluster.kill(main);
     progress().await;
     cluster.start_member(main);
     progress().await;
-    links.isolate(Some(6 - main - first.id));
+    cluster.partition(6 - main - first.id, true);
     progress().await;
-    links.isolate(None);
+    cluster.all_links().cut(false);
     workload.stop().await;
 
     converged(&cluster).await;
@@ -179,28 +180,28 @@ async fn converged(cluster: &Cluster) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn linearizable_holds() {
     exactly(Kind::Cp, [Level::Linearizable; 2], &CHECKED).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn sequential_holds_and_is_not_linearizable() {
     exactly(Kind::Cp, [Level::Sequential; 2], &CHECKED[1..]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn causal_holds_and_is_not_sequential() {
     exactly(Kind::Ap, [Level::Causal; 2], &CHECKED[2..]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn read_your_writes_holds_and_is_not_causal() {
     let levels = [Guarantees::READ_YOUR_WRITES.into(); 2];
     exactly(Kind::Ap, levels, &[ReadYourWrites, ReadCommitted]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn monotonic_reads_hold_and_are_not_causal() {
     let levels = [Guarantees::MONOTONIC_READS.into(); 2];
     exactly(Kind::Ap, levels, &[MonotonicReads, ReadCommitted]).await;
@@ -208,21 +209,21 @@ async fn monotonic_reads_hold_and_are_not_causal() {
 
 // The next two guarantees order writes, which a session that moves can observe only with monotonic reads.
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn monotonic_writes_hold_and_are_not_causal() {
     let levels = [Guarantees::MONOTONIC_READS, Guarantees::MONOTONIC_WRITES];
     let holding = [MonotonicWrites, MonotonicReads, ReadCommitted];
     exactly(Kind::Ap, levels.map(Level::from), &holding).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn writes_follow_reads_holds_and_is_not_causal() {
     let levels = [Guarantees::MONOTONIC_READS, Guarantees::WRITES_FOLLOW_READS];
     let holding = [WritesFollowReads, MonotonicReads, ReadCommitted];
     exactly(Kind::Ap, levels.map(Level::from), &holding).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn eventual_converges_without_any_session_guarantee() {
     exactly(Kind::Ap, [Level::Eventual; 2], &[ReadCommitted]).await;
 }

@@ -1,10 +1,10 @@
 //! Key spaces as an operator meets them: refusals, conflicts, limits, metrics, backups and membership changes.
 
-use super::{Links, client_at, define, linked_cluster};
+use super::{client_at, define};
 use quorate_kv::spaces::{Conflicts, Kind, Quorum, Settings};
 use quorate_kv::{ClientError, Context, Level, VALUE_BYTES_MAX};
 use quorate_tests::cluster::{Cluster, Setup};
-use quorate_tests::disks::SmallDisks;
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -50,7 +50,7 @@ async fn has(cluster: &Cluster, id: u32, key: &'static str, values: &[&str]) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn impossible_levels_and_contradictory_spaces_are_refused_with_the_reason() {
     let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
@@ -112,9 +112,9 @@ async fn impossible_levels_and_contradictory_spaces_are_refused_with_the_reason(
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn commands_keep_a_session_and_each_policy_resolves_a_partitions_conflicts() {
-    let (cluster, links) = linked_cluster();
+    let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     for (prefix, conflicts) in [
         ("last/", Conflicts::LastWriterWins),
@@ -127,7 +127,7 @@ async fn commands_keep_a_session_and_each_policy_resolves_a_partitions_conflicts
     has(&cluster, 3, "fields/k", &[r#"{"a":0,"b":0}"#]).await;
     refused(&cluster, "kv put fields/k 7 --level eventual", "JSON");
 
-    links.isolate(Some(3));
+    cluster.partition(3, true);
     for (id, value, object) in [(1, "1", r#"{"a":1,"b":0}"#), (3, "3", r#"{"a":0,"b":3}"#)] {
         put(&cluster, id, "last/k", value).await;
         put(&cluster, id, "all/k", value).await;
@@ -144,7 +144,7 @@ async fn commands_keep_a_session_and_each_policy_resolves_a_partitions_conflicts
     // The isolated member refuses, and the command finds one that has the session's write.
     assert_eq!(done(&cluster, &format!("{own} {in_session}")), "1");
 
-    links.isolate(None);
+    cluster.all_links().cut(false);
     for id in cluster.ids() {
         has(&cluster, id, "last/k", &["3"]).await;
         has(&cluster, id, "fields/k", &[r#"{"a":1,"b":3}"#]).await;
@@ -176,12 +176,14 @@ async fn commands_keep_a_session_and_each_policy_resolves_a_partitions_conflicts
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_maximum_lag_and_the_limits_refuse_writes_and_show_in_metrics() {
     let mut cluster = Cluster::create(Setup::default());
     let [[metrics, _]] = cluster.more_addresses();
     cluster.write_config(1, |config| format!("metrics = \"{metrics}\"\n{config}"));
-    let links = Links::start(&mut cluster);
+    for id in cluster.ids() {
+        cluster.start_member(id);
+    }
     let reports = async |line: &str| {
         eventually(line, || async {
             let answer = ureq::get(format!("http://{metrics}/metrics")).call();
@@ -202,7 +204,7 @@ async fn the_maximum_lag_and_the_limits_refuse_writes_and_show_in_metrics() {
     .await;
     reports("quorate_kv_spaces{kind=\"ap\"} 2").await;
 
-    links.isolate(Some(1));
+    cluster.partition(1, true);
     put(&cluster, 1, "lag/a", "1").await;
     put(&cluster, 1, "lag/b", "2").await;
     let hasty = client_at(&cluster, 1, Duration::from_secs(1)).at(Level::Eventual);
@@ -214,7 +216,7 @@ async fn the_maximum_lag_and_the_limits_refuse_writes_and_show_in_metrics() {
     assert!(lagging.contains("lag"), "{lagging}");
     reports("quorate_kv_ap_lag_writes{peer=\"2\"} 2").await;
     reports("quorate_kv_ap_unreplicated_writes 2").await;
-    links.isolate(None);
+    cluster.all_links().cut(false);
     put(&cluster, 1, "lag/c", "3").await;
     reports("quorate_kv_ap_keys 3").await;
 
@@ -234,19 +236,13 @@ async fn the_maximum_lag_and_the_limits_refuse_writes_and_show_in_metrics() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_full_disk_refuses_available_writes_but_not_reads_or_deletes() {
-    let mut cluster = Cluster::create(Setup::default());
-    let Some(disks) = SmallDisks::mount(&cluster, 96, "full disks") else {
-        return;
-    };
-    for id in cluster.ids() {
-        cluster.start_member(id);
-    }
+    let cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     define(&client, "cart/", Kind::Ap, Settings::default()).await;
     put(&cluster, 1, "cart/a", "1").await;
-    disks.fill(1);
+    cluster.host(1).limit_disk(Some(0));
     let client = client_at(&cluster, 1, DEADLINE).at(Level::Eventual);
     let refusal = eventually("the write is refused", || async {
         client.put("cart/b", "2").await.err()
@@ -254,11 +250,11 @@ async fn a_full_disk_refuses_available_writes_but_not_reads_or_deletes() {
     assert!(refusal.await.to_string().contains("is nearly full"));
     has(&cluster, 1, "cart/a", &["1"]).await;
     assert!(client.delete("cart/a").await.unwrap().existed);
-    disks.free(1);
+    cluster.host(1).limit_disk(None);
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_quorum_of_all_needs_every_member_on_each_consensus_protocol() {
     for consensus in ["raft", "multi-paxos", "zab"] {
         let mut cluster = Cluster::start(Setup {
@@ -285,9 +281,9 @@ async fn a_quorum_of_all_needs_every_member_on_each_consensus_protocol() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn backups_have_the_spaces_and_their_siblings() {
-    let (mut old, links) = linked_cluster();
+    let mut old = Cluster::start(Setup::default());
     let client = old.retrying_client();
     define(
         &client,
@@ -298,14 +294,14 @@ async fn backups_have_the_spaces_and_their_siblings() {
     .await;
     done(&old, "kv space define bank/ --kind cp --quorum all");
     done(&old, "kv put bank/anna 100");
-    links.isolate(Some(3));
+    old.partition(3, true);
     put(&old, 1, "cart/anna", "tea").await;
     put(&old, 3, "cart/anna", "cake").await;
     let majority = [1, 2].map(|id| old.client_address(id)).join(",");
     let partial = format!("backup save partial --timeout 120 --endpoints {majority}");
     let (code, _, errors) = run(&old, &partial);
     assert!(code == 0 && errors.contains("not reached: 1"), "{errors}");
-    links.isolate(None);
+    old.all_links().cut(false);
     eventually("a backup reaches all members", || async {
         let saved = done(&old, "backup save running --json");
         let saved: Value = serde_json::from_str(&saved).unwrap();
@@ -345,16 +341,16 @@ async fn backups_have_the_spaces_and_their_siblings() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_member_is_not_removed_while_only_it_has_a_write() {
-    let (mut cluster, links) = linked_cluster();
+    let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     define(&client, "cart/", Kind::Ap, Settings::default()).await;
-    links.isolate(Some(3));
+    cluster.partition(3, true);
     put(&cluster, 3, "cart/anna", "tea").await;
     client.put("key", "1").await.unwrap();
     refused(&cluster, "member remove 3", "1 writes in AP key spaces");
-    links.isolate(None);
+    cluster.all_links().cut(false);
     eventually("the member is removed", || async {
         (run(&cluster, "member remove 3").0 == 0).then_some(())
     })
@@ -364,7 +360,7 @@ async fn a_member_is_not_removed_while_only_it_has_a_write() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn available_keys_survive_a_lost_disk_and_the_replacement_of_all_members() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();

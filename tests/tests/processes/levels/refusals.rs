@@ -6,6 +6,7 @@ use quorate_kv::client::refusals;
 use quorate_kv::spaces::{Conflicts, Kind, Quorum, Settings};
 use quorate_kv::{Client, ClientError, Level};
 use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use std::time::Duration;
 
@@ -96,22 +97,22 @@ async fn restart_in_a_minority(consensus: &'static str) {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_raft_member_restarted_in_a_minority_serves_only_ap_spaces() {
     restart_in_a_minority("raft").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_zab_member_restarted_in_a_minority_serves_only_ap_spaces() {
     restart_in_a_minority("zab").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_multi_paxos_member_restarted_in_a_minority_serves_only_ap_spaces() {
     restart_in_a_minority("multi-paxos").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_context_replaces_only_keys_that_its_read_covered() {
     let cluster = Cluster::start(Setup::default());
     let siblings = with_conflicts(Conflicts::Siblings);
@@ -155,7 +156,7 @@ async fn a_context_replaces_only_keys_that_its_read_covered() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_write_that_is_refused_until_a_timeout_reports_the_reason_and_no_effect() {
     let mut cluster = Cluster::start(Setup::default());
     let (client, mut all, mut bounded) = (

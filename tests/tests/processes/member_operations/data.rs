@@ -296,7 +296,7 @@ impl Members {
         self.wait_for(|this| this.has_spread(data));
     }
 
-    fn has_spread(&mut self, data: Data) -> Result<(), String> {
+    pub(super) fn has_spread(&mut self, data: Data) -> Result<(), String> {
         for id in self.running() {
             if self.records.lagging.contains(&(id, data))
                 && let Some(difference) = self.verify(id, data)?

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_certificates::Authority;
+use quorate_tests::Host;
+use quorate_tests::links::Links;
 use quorate_tests::operations::Script;
-use quorate_tests::process::{Process, free_addresses};
-use quorate_tests::throttle::Throttle;
+use quorate_tests::process::{Process, free_addresses, host_of};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -30,10 +31,7 @@ pub(super) enum Program {
 
 struct Machine {
     client: String,
-    listen_peer: String,
-    /// The address of the proxy through which peers connect.
     peer: String,
-    link: Throttle,
     process: Option<Process>,
     is_paused: bool,
     /// Whether the node is joining, leaving or known to be damaged. It is then neither asked nor expected to run.
@@ -47,8 +45,6 @@ pub(super) struct Machines {
     pub(super) program: Program,
     participant: String,
     authority: Authority,
-    /// The rate of all links; 0 for no limit.
-    kbit_per_second: u64,
     last_id: usize,
     dir: TempDir,
 }
@@ -63,7 +59,6 @@ impl Machines {
             program,
             participant,
             authority: Authority::new(dir.path(), "ca"),
-            kbit_per_second: 0,
             last_id: 0,
             dir,
         };
@@ -85,13 +80,10 @@ impl Machines {
 
     /// Gives a member a machine with new addresses.
     pub(super) fn provide(&mut self, id: usize) {
-        let ([[listen_peer, client]], mut link) = (free_addresses(), Throttle::default());
-        link.limit(self.kbit_per_second);
+        let [[peer, client]] = free_addresses();
         let machine = Machine {
             client,
-            peer: link.proxy(&listen_peer),
-            listen_peer,
-            link,
+            peer,
             process: None,
             is_paused: false,
             is_aside: false,
@@ -151,9 +143,8 @@ impl Machines {
     /// Writes a member's configuration, with the present addresses of all machines.
     pub(super) fn configure(&self, id: usize) {
         let (consensus, participant) = (self.consensus, &self.participant);
-        let listen_peer = &self.all[&id].listen_peer;
         let mut text = format!(
-            "cluster = 'test'\nid = {id}\ndata = 'data{id}'\nconsensus = '{consensus}'\nlisten_peer = '{listen_peer}'\n\
+            "cluster = 'test'\nid = {id}\ndata = 'data{id}'\nconsensus = '{consensus}'\n\
              access.rules = 'access.toml'\n\
              tls.peers = {{ ca = 'trusted.crt', cert = 'n{id}.crt', key = 'n{id}.key' }}\n\
              sagas = {{ participants = ['{participant}'], auth_token_file = 'worker.token' }}\n"
@@ -174,14 +165,16 @@ impl Machines {
         command.env("QUORATE_LOG", "info");
         // The member's worker must use its own token.
         command.env_remove("QUORATE_AUTH_TOKEN");
-        let process = Process::start(&mut command, &self.path(&format!("n{id}.log")));
+        let process = Process::start(&mut command, &self.log(id));
         let before = self.machine(id).process.replace(process);
         assert!(before.is_none(), "member {id} runs already");
     }
 
     pub(super) fn kill(&mut self, script: &Script, id: usize) {
         script.step(&format!("kill -9 $member{id}"));
-        self.machine(id).process = None;
+        if let Some(process) = self.machine(id).process.take() {
+            process.crash();
+        }
         self.machine(id).is_paused = false;
     }
 
@@ -207,18 +200,30 @@ impl Machines {
     }
 
     fn end_of_log(&self, id: usize) -> String {
-        let log = fs::read_to_string(self.path(&format!("n{id}.log"))).unwrap_or_default();
+        let log = fs::read_to_string(self.log(id)).unwrap_or_default();
         let lines = Vec::from_iter(log.lines());
         lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")
     }
 
-    /// Limits the rate of the connections that each member accepts from its peers; 0 ends the limit.
-    pub(super) fn limit(&mut self, script: &Script, kbit_per_second: u64) {
-        script.note(&format!("the links' limit is {kbit_per_second} kbit/s"));
-        self.kbit_per_second = kbit_per_second;
-        for machine in self.all.values() {
-            machine.link.limit(kbit_per_second);
-        }
+    fn log(&self, id: usize) -> PathBuf {
+        self.path(&format!("n{id}.log"))
+    }
+
+    /// The links between the hosts of all ids so far, and of the next one.
+    pub(super) fn links(&self) -> Links {
+        let hosts = (1..=self.last_id + 1).map(|id| host_of(&self.log(id)));
+        Links::among(&Vec::from_iter(hosts))
+    }
+
+    /// The host of the member whose configuration `command` names, or else the operator's.
+    pub(super) fn host_for(&self, command: &Command) -> Host {
+        let is_named = |id: &&usize| {
+            command
+                .get_args()
+                .any(|word| *word == *format!("n{id}.toml"))
+        };
+        let id = self.all.keys().find(is_named);
+        id.map_or(Host::TEST, |id| host_of(&self.log(*id)))
     }
 
     pub(super) fn delete_data(&self, script: &Script, id: usize) {

@@ -14,7 +14,7 @@ use super::{Circumstance, Members, PROTOCOLS};
 pub(super) enum Procedure {
     /// A member is killed and started again.
     Restart,
-    /// All members are killed at once, as by a loss of power.
+    /// All members are killed at once.
     RestartAll,
     RollingRestart,
     HandOver,
@@ -177,14 +177,11 @@ impl Members {
     }
 
     fn hand_over(&mut self, to: usize) {
-        // On a busy machine an election may follow at once, so the command is repeated until the status agrees.
-        self.wait_for(|this| {
-            this.operate(&format!("cluster hand-over --to {to}"));
-            let summary = this.summary()?;
-            (summary["leader"] == to)
-                .then_some(())
-                .ok_or(summary.to_string())
-        });
+        let output = self.operate(&format!("cluster hand-over --to {to}"));
+        let summary = self.wait_for(|this| this.summary());
+        if summary["leader"] != to {
+            self.untrue(&format!("after {output:?}, the status is {summary}"));
+        }
     }
 
     /// If stores for transactions are lost, hands over to a member that has one. Only such a leader waits for transactions.

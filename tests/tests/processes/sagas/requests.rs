@@ -10,11 +10,12 @@ use quorate_certificates::Authority;
 use quorate_coordination::saga::{End, begin};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::process::Process;
+use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::json;
 use std::fs;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -123,7 +124,7 @@ impl Scene {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn retry_after_is_obeyed_and_uses_no_attempts() {
     let scene = Scene::start().await;
     let (status, said) = scene.run("a", &scene.step("429+2,200"), "--attempts 1");
@@ -134,8 +135,8 @@ async fn retry_after_is_obeyed_and_uses_no_attempts() {
         .iter()
         .map(|request| request.2)
         .collect();
-    // A slow machine can only make the pause longer.
-    assert!(times[1] - times[0] >= Duration::from_secs(2));
+    let pause = times[1] - times[0];
+    assert!((2.0..3.0).contains(&pause.as_secs_f64()), "{pause:?}");
 
     let far = scene.step("503+Fri;_31_Dec_9999_23:59:59_GMT");
     let (status, said) = scene.run("b", &far, "");
@@ -145,7 +146,7 @@ async fn retry_after_is_obeyed_and_uses_no_attempts() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_step_that_may_still_be_running_is_not_undone() {
     let scene = Scene::start().await;
     let keys = || scene.take("idempotency-key");
@@ -173,7 +174,7 @@ async fn a_step_that_may_still_be_running_is_not_undone() {
     assert_eq!(saga.progress.next(), Err(End::Done));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_saga_that_waits_frees_its_slot() {
     let scene = Scene::start().await;
     for (name, responses) in [("asked", "429+3000"), ("failing", "500")] {
@@ -186,7 +187,7 @@ async fn a_saga_that_waits_frees_its_slot() {
     assert_eq!(saga.progress.next(), Err(End::Done));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn secrets_in_a_url_are_sent_but_never_printed() {
     let scene = Scene::start().await;
     let step = |scheme| {
@@ -208,7 +209,7 @@ async fn secrets_in_a_url_are_sent_but_never_printed() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_program_gets_large_input_and_a_missing_command_is_retried() {
     let scene = Scene::start().await;
     let input = "a".repeat(200_000);
@@ -227,7 +228,7 @@ async fn a_program_gets_large_input_and_a_missing_command_is_retried() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_participant_may_speak_only_tls_1_2() {
     let scene = Scene::start().await;
     let issued = Authority::new(scene.cluster.dir(), "ca").issue("shop", &["127.0.0.1"]);

@@ -12,6 +12,7 @@ use quorate_kv::{Client, ClientOptions, Credentials, Token};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::SHORT_WINDOWS;
+use quorate_tests::simulated;
 use quorate_tests::spans;
 use quorate_tests::wait::{DEADLINE, eventually, until};
 use rustix::process::Signal;
@@ -107,7 +108,7 @@ fn get(address: &str, path: &str, authorization: Option<&str>) -> (u16, bool, St
     (answer.status().as_u16(), asks, body)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn an_applications_certificate_does_not_remove_members() {
     let dir = TempDir::new().unwrap();
     let ca = Authority::new(dir.path(), "ca");
@@ -149,7 +150,7 @@ async fn an_applications_certificate_does_not_remove_members() {
     assert!(succeeded, "{said}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn every_command_is_limited_to_the_rights_of_its_token() {
     let dir = TempDir::new().unwrap();
     let (steps, token_file) = (
@@ -272,7 +273,7 @@ async fn every_command_is_limited_to_the_rights_of_its_token() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn levels_and_key_spaces_are_limited_to_the_rights_of_a_token() {
     use quorate_kv::spaces::{Kind, Settings};
     let rules = [
@@ -333,7 +334,7 @@ fn write_request(session: u64, kind: command::Kind) -> proto::WriteRequest {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn leases_and_sessions_belong_to_their_client() {
     let rules = [
         listed("shop", "write = ['shop/']"),
@@ -385,7 +386,7 @@ async fn leases_and_sessions_belong_to_their_client() {
     hold.store().put("shop/fenced", "1").await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn changed_rules_end_streams_and_leases_and_invalid_ones_are_ignored() {
     let mut cluster = cluster_with(&listed("shop", "write = ['shop/', 'kept/']"), "");
     let [[metrics, _]] = cluster.more_addresses();
@@ -436,7 +437,7 @@ async fn changed_rules_end_streams_and_leases_and_invalid_ones_are_ignored() {
     cluster.finish().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn every_denied_command_for_a_collector_exits_with_3() {
     let dir = TempDir::new().unwrap();
     let rules = write_rules(dir.path(), &listed("guest", ""));
@@ -474,7 +475,7 @@ async fn every_denied_command_for_a_collector_exits_with_3() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_collector_separates_sending_from_querying() {
     let dir = TempDir::new().unwrap();
     let rules = [
@@ -545,7 +546,7 @@ async fn refuses_strangers(address: &str, path: &str) -> bool {
 }
 
 /// A server with rules lists every method in its descriptors and every route of its router when it starts.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn every_method_and_route_has_a_rule() {
     const OPEN: [&str; 5] = [
         "/grpc.health.v1.Health/Check",
@@ -616,7 +617,7 @@ async fn every_method_and_route_has_a_rule() {
     }
 }
 
-#[tokio::test]
+#[simulated]
 async fn a_region_takes_traces_by_tls_only_from_a_peer_that_may_send_spans() {
     let dir = TempDir::new().unwrap();
     let authority = Authority::new(dir.path(), "ca");

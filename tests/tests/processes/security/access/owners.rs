@@ -4,7 +4,7 @@ use super::*;
 use quorate_coordination::saga;
 use quorate_transactions::proto as transactions;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn the_next_leader_knows_the_owners_of_sessions_and_leases() {
     // Equal rights, so that only the ownership tells the two apart.
     let rules = ["shop", "other"].map(|name| listed(name, "write = ['shop/']"));
@@ -47,7 +47,7 @@ async fn the_next_leader_knows_the_owners_of_sessions_and_leases() {
     assert!(shop.keep_alive(lease).await.unwrap());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn only_its_client_gets_the_outcome_of_a_transaction() {
     let rules = ["shop", "other"].map(|name| listed(name, &format!("write = ['{name}/']")));
     let mut cluster = cluster_with(&rules.concat(), "");
@@ -87,7 +87,7 @@ async fn only_its_client_gets_the_outcome_of_a_transaction() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_lock_whose_right_is_revoked_is_reported_as_denied() {
     let mut cluster = cluster_with(&listed("shop", "write = ['shop/']"), "");
     start(&mut cluster);
@@ -101,7 +101,7 @@ async fn a_lock_whose_right_is_revoked_is_reported_as_denied() {
     assert!(!succeeded && said.contains(expected), "{said}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated]
 async fn a_denied_worker_shows_in_the_status_until_its_token_is_replaced() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("worker.token");
