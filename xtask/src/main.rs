@@ -4,6 +4,7 @@
 //! - `mutants` inserts known bugs and checks that each is detected.
 //! - `link_mutants` (`mutants --link`) counts the bugs that the proved rules detect alone.
 //! - `mutant_pages` (`mutants --pages`) generates the manual's lists of these bugs.
+//! - `simulate` searches for faults of the real programs in the simulation.
 //! - `table` copies the results of the checks into the manual.
 //! - `dist` builds the archive and the Debian package.
 
@@ -14,6 +15,7 @@ mod dist;
 mod link_mutants;
 mod mutant_pages;
 mod mutants;
+mod simulate;
 mod table;
 mod test_rules;
 mod tidy;
@@ -27,6 +29,7 @@ usage: cargo xtask tidy
        cargo xtask mutants [PROTOCOL] [--quick | --sample] [--actors] [--only PART-OF-A-NAME] [--tsv]
        cargo xtask mutants --link [PROTOCOL] [--quick] [--only PART-OF-A-NAME]
        cargo xtask mutants --pages
+       cargo xtask simulate [DEPLOYMENT]... [--seed N] [--seeds COUNT | --minutes M] [--help]
        cargo xtask table TABLE.md
        cargo xtask dist [--binary FILE] [--out DIR]";
 
@@ -45,6 +48,9 @@ fn main() -> ExitCode {
             Some(selection) => mutate(&root, &selection),
             None => usage(),
         },
+        Some((task, options)) if task == "simulate" => {
+            simulate::run(&root, options).unwrap_or_else(|why| finish(Err(why)))
+        }
         Some((task, options)) if task == "dist" => match dist::Options::parse(options) {
             Some(options) => pack(&root, &options),
             None => usage(),

@@ -1,0 +1,214 @@
+//! The procedures of `docs/operations`, as an operator performs them on members.
+
+use super::{Members, Settings, id};
+use crate::deployment::Check;
+use crate::world::Node;
+use fastrand::Rng;
+use quorate_lockstep::Host;
+use rustix::process::Signal;
+use std::fs;
+
+type Procedure = fn(&Members, &mut Rng);
+
+/// Whether the settings allow a procedure.
+type Condition = fn(Settings) -> bool;
+
+const PROCEDURES: [(&str, Procedure, Condition); 8] = [
+    ("rolling restart", Members::restart_all, |_| true),
+    ("snapshot", Members::cause_snapshot, |_| true),
+    ("backup", Members::save_backup, |_| true),
+    ("lost disk", Members::lose_disk, |it| !it.transactions),
+    ("older copy", Members::use_older_copy, |it| !it.transactions),
+    ("hand-over", Members::hand_over, is_raft),
+    ("add and remove", Members::add_and_remove, is_raft),
+    ("replace", Members::replace, |it| {
+        is_raft(it) && !it.transactions
+    }),
+];
+
+/// A member takes a snapshot when it has applied 8 MiB. No setting changes that.
+const SNAPSHOT_AFTER_BYTES: usize = 9 << 20;
+
+/// A file that `backup save` has reported as complete.
+pub(super) struct Backup {
+    file: String,
+    /// The number of keys that were acknowledged before the command began.
+    keys: usize,
+}
+
+fn is_raft(settings: Settings) -> bool {
+    settings.consensus == "raft"
+}
+
+pub(super) fn allowed(settings: Settings) -> Vec<&'static str> {
+    let allowed = PROCEDURES.iter().filter(|(_, _, allows)| allows(settings));
+    allowed.map(|(name, ..)| *name).collect()
+}
+
+pub(super) fn perform(members: &Members, name: &str, rng: &mut Rng) {
+    let found = PROCEDURES.iter().find(|(other, ..)| *other == name);
+    let (_, procedure, _) = found.expect("the plan has only known procedures");
+    procedure(members, rng);
+}
+
+impl Members {
+    fn any_node(&self, rng: &mut Rng) -> Node {
+        rng.choice(self.world.nodes())
+            .expect("a cluster has members")
+    }
+
+    fn restart(&self, node: Node) {
+        self.world.stop(node, Signal::TERM);
+        self.world.start(node);
+        self.world.wait_until_green();
+    }
+
+    fn restart_all(&self, rng: &mut Rng) {
+        let mut nodes = self.world.nodes();
+        rng.shuffle(&mut nodes);
+        nodes.into_iter().for_each(|node| self.restart(node));
+    }
+
+    /// Writes enough for a snapshot. A member that is stopped meanwhile must receive it from the leader.
+    fn cause_snapshot(&self, rng: &mut Rng) {
+        let absent = rng.bool().then(|| self.any_node(rng));
+        absent.inspect(|node| self.world.stop(*node, Signal::TERM));
+        self.workload.write_ballast(SNAPSHOT_AFTER_BYTES);
+        absent.inspect(|node| self.world.start(*node));
+    }
+
+    /// Saves the backup on a member's host, so that faults hit the file too.
+    fn save_backup(&self, rng: &mut Rng) {
+        let node = self.any_node(rng);
+        let backup = Backup {
+            file: format!("{}/backup", self.world.name(node)),
+            keys: self.workload.unique_keys(),
+        };
+        self.operate_until_done(
+            Some(node),
+            &format!("backup save {} --timeout 2", backup.file),
+        );
+        self.operator().backup = Some(backup);
+    }
+
+    pub(super) fn check_backup(&self, Backup { file, keys }: &Backup) {
+        let mut command = self.command(&format!("backup status {file} --json"));
+        let output = self
+            .world
+            .run(None, &mut command)
+            .unwrap_or_else(|error| error);
+        let summary: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
+        if summary["keys"]
+            .as_u64()
+            .is_none_or(|found| found < *keys as u64)
+        {
+            let finding = format!(
+                "{file} was saved after {keys} keys were written, but its status is: {output}"
+            );
+            self.world.fail(Check::Commands, &finding);
+        }
+    }
+
+    pub(super) fn erase(&self, node: Node) {
+        self.workload.admit_lost_disk();
+        self.world.erase_data(node);
+    }
+
+    pub(super) fn restore(&self, node: Node) {
+        let line = format!("member restore --config n{}.toml", id(node));
+        self.world.wait_for("the member is restored", || {
+            match self.attempt(Some(node), &line) {
+                // An earlier attempt has lost power between its last write and its exit.
+                Err(error) if error.contains("needs no restoring") => Ok(()),
+                // A fault has damaged what an earlier attempt has left.
+                Err(error)
+                    if error.contains("the directory away") && self.world.is_damaged(node) =>
+                {
+                    self.erase(node);
+                    Err(error)
+                }
+                other => other,
+            }
+        });
+    }
+
+    /// Half of the time the member is started on the empty directory. It must refuse that, and is then restored.
+    fn lose_disk(&self, rng: &mut Rng) {
+        let node = self.world.choose_casualty(self.any_node(rng));
+        self.world.stop(node, Signal::KILL);
+        self.erase(node);
+        match rng.bool() {
+            true => self.world.mark_damaged(node),
+            false => self.restore(node),
+        }
+        self.world.start(node);
+    }
+
+    /// Starts a member on a copy from before its latest start. It must refuse that, and is then restored.
+    fn use_older_copy(&self, rng: &mut Rng) {
+        let node = self.world.choose_casualty(self.any_node(rng));
+        let (data, copy) = (self.world.data(node), self.world.directory().join("copy"));
+        self.world.stop(node, Signal::TERM);
+        Host::TEST.copy_files(&data, &copy, false);
+        self.world.start(node);
+        self.world.wait_until_green();
+        self.world.stop(node, Signal::TERM);
+        self.erase(node);
+        self.world
+            .note("the copy from before the latest start takes its place");
+        fs::rename(copy, data).expect("the test's host has no faults");
+        self.world.mark_damaged(node);
+        self.world.start(node);
+    }
+
+    fn hand_over(&self, rng: &mut Rng) {
+        for _ in 0..3 {
+            let line = format!(
+                "cluster hand-over --to {} --timeout 2",
+                id(self.any_node(rng))
+            );
+            self.operate_until_done(None, &line);
+        }
+    }
+
+    fn start_new_member(&self) -> Node {
+        let added = self.world.state().machines.len();
+        let node = self.world.add_node(&format!("n{}", id(added)));
+        self.configure(node, &["--join"]);
+        self.world.start(node);
+        node
+    }
+
+    fn add_and_remove(&self, rng: &mut Rng) {
+        let new = self.start_new_member();
+        self.change_members(&format!("add {}", id(new)), None);
+        self.world.wait_until_green();
+        let old = if self.settings.transactions {
+            new
+        } else {
+            self.any_node(rng)
+        };
+        self.change_members(&format!("remove {}", id(old)), Some(old));
+    }
+
+    fn replace(&self, rng: &mut Rng) {
+        let old = self.any_node(rng);
+        let new = self.start_new_member();
+        self.change_members(&format!("replace {} {}", id(old), id(new)), Some(old));
+    }
+
+    /// Runs `quorate member`, and switches the member that is `leaving` off as soon as that succeeds.
+    fn change_members(&self, change: &str, leaving: Option<Node>) {
+        self.operator().leaving.extend(leaving);
+        self.operate_until_done(None, &format!("member {change} --timeout 3"));
+        leaving.inspect(|node| self.world.retire(*node));
+        let expected = self.world.nodes().len();
+        let summary = self
+            .world
+            .wait_for("the status is green", || self.summary());
+        if summary["members"] != expected {
+            let finding = format!("`member {change}` should leave {expected} members: {summary}");
+            self.world.fail(Check::Commands, &finding);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! One run, inside the simulation: plays the rounds of a plan against a deployment.
+
+use crate::deployment::{Check, Create};
+use crate::faults::{self, Kind};
+use crate::plan::{self, Activity, Round};
+use crate::world::World;
+use fastrand::Rng;
+use rustix::process::Signal;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{panic, process, thread};
+
+/// The number of requests after which a client slows down for the rest of a round, because requests cost CPU time.
+const FAST_REQUESTS: usize = 40;
+
+/// The longest pause of a client after those requests.
+const SLOW_PAUSE: Duration = Duration::from_secs(4);
+
+/// Plays the plan of the simulation's seed. With `kept`, only the faults with those numbers are injected.
+pub(crate) fn run(create: Create, programs: PathBuf, kinds: &[Kind], kept: Option<&[u32]>) -> ! {
+    // A panic of any thread is a fault of the search itself, and must not leave the others waiting.
+    let report = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        process::exit(101);
+    }));
+    let mut rng = Rng::with_seed(quorate_lockstep::seed().expect("a run is simulated"));
+    let world = World::create(programs);
+    world.supervise(create(world, &mut rng.fork()));
+    let deployment = world.deployment();
+    let kinds = Vec::from_iter(kinds.iter().copied().filter(|it| deployment.tolerates(*it)));
+    for mut round in plan::draw(
+        &mut rng,
+        &kinds,
+        &deployment.procedures(),
+        deployment.notice_time(),
+    ) {
+        let is_kept = |number| kept.is_none_or(|kept| kept.contains(&number));
+        round.faults.retain(|fault| is_kept(fault.number));
+        play(world, &round);
+    }
+    world.exit(0)
+}
+
+fn play(world: &World, round: &Round) {
+    let name = match round.activity {
+        Activity::Founding => "founding",
+        Activity::Nothing => "none",
+        Activity::Procedure(name) => name,
+        Activity::Audit => "audit",
+    };
+    world.note(&format!("ROUND with the procedure: {name}"));
+    world.state().is_audited = round.activity == Activity::Audit;
+    let (deployment, mut rng) = (world.deployment(), Rng::with_seed(round.seed));
+    let is_over = &AtomicBool::new(false);
+    thread::scope(|scope| {
+        let inject = |fault| scope.spawn(move || faults::inject(world, fault));
+        let faults = Vec::from_iter(round.faults.iter().copied().map(inject));
+        let has_clients = round.activity != Activity::Founding;
+        for client in (0..deployment.clients()).filter(|_| has_clients) {
+            let rng = rng.fork();
+            scope.spawn(move || work(world, client, round.client_pause, rng, is_over));
+        }
+        match round.activity {
+            Activity::Founding => {
+                world.nodes().into_iter().for_each(|node| world.start(node));
+                deployment.found();
+            }
+            Activity::Nothing => {}
+            Activity::Procedure(name) => {
+                thread::sleep(round.procedure_start);
+                deployment.perform(name, &mut rng);
+            }
+            Activity::Audit => audit(world, round, &mut rng),
+        }
+        for fault in faults {
+            fault.join().expect("a panic ends the run");
+        }
+        recover(world);
+        is_over.store(true, Ordering::Relaxed);
+    });
+    deployment.check();
+    world.count("procedures", name);
+}
+
+fn work(world: &World, client: usize, pause: Duration, mut rng: Rng, is_over: &AtomicBool) {
+    for request in 0.. {
+        let pause = if request < FAST_REQUESTS {
+            pause
+        } else {
+            SLOW_PAUSE
+        };
+        // Requests come in bursts.
+        if rng.u32(0..3) > 0 {
+            thread::sleep(pause.mul_f64(rng.f64()));
+        }
+        if is_over.load(Ordering::Relaxed) {
+            return;
+        }
+        world.deployment().operate(client, &mut rng);
+    }
+}
+
+/// Waits until the status is green, and counts how long that took.
+fn recover(world: &World) {
+    let begun = world.now();
+    world.wait_until_green();
+    world.note("the status is green");
+    let mut state = world.state();
+    let time = world.now().saturating_sub(begun.max(state.calm_since));
+    for machine in &mut state.machines {
+        machine.is_rebuilt = false;
+    }
+    drop(state);
+    let seconds = time.as_secs() + 1;
+    world.count("recoveries", &format!("within {seconds:2} s"));
+}
+
+/// Takes a green status at its word while the faults last: stops a node, and requires that the cluster still works.
+fn audit(world: &World, round: &Round, rng: &mut Rng) {
+    let latest = round.faults.iter().map(|fault| fault.start).max();
+    thread::sleep(latest.unwrap_or_default() + world.deployment().notice_time());
+    world.deployment().audit(rng);
+    let (exits, target) = {
+        let state = world.state();
+        (state.exits, state.latest_target)
+    };
+    let others = Vec::from_iter(world.nodes().into_iter().filter(|it| Some(*it) != target));
+    let is_green = world.deployment().status().is_ok();
+    world.count("audits", if is_green { "green" } else { "not green" });
+    if let (true, Some(stopped)) = (is_green, rng.choice(others)) {
+        world.note("the status is green, so any node may be stopped");
+        // A clean stop could wait for the faulty node.
+        world.stop(stopped, Signal::KILL);
+        let limit = world.deployment().recovery_time();
+        let deadline = world.now() + limit;
+        while let Err(error) = world.deployment().probe(stopped) {
+            // The status has promised nothing about a second failure.
+            if world.state().exits > exits + 1 {
+                break;
+            }
+            if world.now() > deadline {
+                let name = world.name(stopped);
+                let finding = format!(
+                    "the status was green, but without {name} the cluster has not worked for {limit:?}"
+                );
+                world.fail(Check::GreenIsTrue, &format!("{finding}\n{error}"));
+            }
+            thread::sleep(Duration::from_millis(200));
+        }
+        world.start(stopped);
+    }
+    world.state().is_audited = false;
+}

@@ -1,0 +1,243 @@
+//! The process outside the simulation: runs the seeds, and reports failures and coverage.
+
+use crate::options::Options;
+use crate::shorten::shorten;
+use crate::transcript::Transcript;
+use quorate_lockstep::{Report, Simulation};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::process::ExitCode;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+/// The virtual time after which a run counts as hung. An ordinary one takes about a minute.
+const TIME_LIMIT: Duration = Duration::from_secs(900);
+
+/// Seeds that are multiples of this run twice, and must give the same trace.
+const REPEAT_EVERY: u64 = 10;
+
+/// The variables that change a run, and so belong to the command that replays it.
+const VARIABLES: [&str; 2] = ["QUORATE_BIN", "QUORATE_IGNORE_SYNC"];
+
+/// A finished run.
+struct Run {
+    deployment: &'static str,
+    seed: u64,
+    report: Report,
+}
+
+pub(crate) fn search(options: &Options) -> ExitCode {
+    let runs = run_seeds(options);
+    for deployment in options.deployments() {
+        let own = runs.iter().filter(|run| run.deployment == deployment);
+        print_coverage(deployment, &Vec::from_iter(own.map(|run| &run.report)));
+    }
+    let failed = Vec::from_iter(runs.iter().filter(|run| run.report.failure.is_some()));
+    if options.without_each_sync && (failed.is_empty() || options.keep_going) {
+        remove_each_sync(options, &runs);
+    }
+    println!("\n{} of {} runs have failed", failed.len(), runs.len());
+    for run in &failed {
+        let replay = replay_command(options, run, options.keep.as_deref());
+        println!("{replay}\n    {}", verdict(&run.report));
+    }
+    ExitCode::from(u8::from(!failed.is_empty()))
+}
+
+fn run_seeds(options: &Options) -> Vec<Run> {
+    let first = options
+        .seed
+        .unwrap_or_else(|| RandomState::new().hash_one(0) % 1_000_000_000);
+    let seeds = (0..options.seeds().unwrap_or(u64::MAX)).map(|step| first.wrapping_add(step));
+    let deployments = options.deployments();
+    let tasks = seeds.flat_map(|seed| deployments.iter().map(move |it| (*it, seed)));
+    let (begun, has_failed) = (Instant::now(), AtomicBool::new(false));
+    let is_over = || {
+        let is_late = |minutes| begun.elapsed().as_secs() >= 60 * u64::from(minutes);
+        let must_stop = has_failed.load(Ordering::Relaxed) && !options.keep_going;
+        must_stop || options.minutes.is_some_and(is_late)
+    };
+    let is_single = options.seeds() == Some(1) && deployments.len() == 1;
+    in_parallel(
+        options,
+        tasks.take_while(|_| !is_over()),
+        |(deployment, seed)| {
+            let mut simulation = simulation(options, deployment, seed, options.keep.as_deref());
+            simulation.repeats |= seed % REPEAT_EVERY == 0;
+            let report = simulation.run();
+            let run = Run {
+                deployment,
+                seed,
+                report,
+            };
+            let (mut text, is_failure) = (String::new(), run.report.failure.is_some());
+            if is_single || is_failure {
+                text.extend(
+                    Transcript(&run.report.output)
+                        .story()
+                        .flat_map(|it| [it, "\n"]),
+                );
+            }
+            println!("{text}{deployment}, seed {seed}: {}", run.report);
+            if is_failure {
+                has_failed.store(true, Ordering::Relaxed);
+                explain(options, &run);
+            }
+            run
+        },
+    )
+}
+
+/// Maps the tasks on `--jobs` threads. The results are in the order in which they were finished.
+fn in_parallel<T, R: Send>(
+    options: &Options,
+    tasks: impl Iterator<Item = T> + Send,
+    work: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    let (tasks, results) = (Mutex::new(tasks), Mutex::new(Vec::new()));
+    let next = || tasks.lock().expect("drawing a task does not panic").next();
+    thread::scope(|scope| {
+        for _ in 0..options.jobs {
+            scope.spawn(|| {
+                while let Some(task) = next() {
+                    let result = work(task);
+                    results.lock().expect("a push does not panic").push(result);
+                }
+            });
+        }
+    });
+    results.into_inner().expect("a push does not panic")
+}
+
+fn simulation(options: &Options, deployment: &str, seed: u64, keep: Option<&[u32]>) -> Simulation {
+    let program = env::current_exe().expect("a running program has a path");
+    let mut simulation = Simulation::new(program, seed);
+    let arguments = options.of_run(deployment, seed, keep);
+    simulation.arguments = arguments.into_iter().map(Into::into).collect();
+    simulation.time_limit = TIME_LIMIT;
+    // A backtrace would push the cause of a panic out of the end of the log.
+    let backtrace = ("RUST_BACKTRACE".to_owned(), "0".to_owned());
+    simulation.variables.push(backtrace);
+    simulation
+}
+
+fn replay_command(options: &Options, run: &Run, keep: Option<&[u32]>) -> String {
+    let variable = |name| Some(format!("{name}='{}' ", env::var(name).ok()?));
+    let variables = String::from_iter(VARIABLES.into_iter().filter_map(variable));
+    let arguments = options.of_run(run.deployment, run.seed, keep).join(" ");
+    format!("{variables}cargo xtask simulate {arguments} --shorten 0")
+}
+
+/// Why a run has failed, in one line.
+fn verdict(report: &Report) -> String {
+    let transcript = Transcript(&report.output);
+    match (transcript.violated(), transcript.finding()) {
+        (Some(check), Some(finding)) => format!("violates \"{check}\": {finding}"),
+        _ => report.failure.clone().unwrap_or_default(),
+    }
+}
+
+/// Prints how to replay a failure, and the faults that it needs.
+fn explain(options: &Options, run: &Run) {
+    let Run {
+        deployment,
+        seed,
+        report,
+    } = run;
+    let replay = replay_command(options, run, options.keep.as_deref());
+    println!(
+        "{deployment}, seed {seed} FAILED: {}\nreplay it with: {replay}",
+        verdict(report)
+    );
+    let transcript = Transcript(&report.output);
+    let Some(check) = transcript.violated().filter(|_| options.shorten > 0) else {
+        return;
+    };
+    let mut shortest = None;
+    let kept = shorten(transcript.fault_numbers(), options.shorten, |faults| {
+        let output = simulation(options, deployment, *seed, Some(faults))
+            .run()
+            .output;
+        let still_fails = Transcript(&output).violated() == Some(check);
+        if still_fails {
+            shortest = Some(output);
+        }
+        still_fails
+    });
+    let (output, replay) = match &shortest {
+        Some(output) => (output, replay_command(options, run, Some(&kept))),
+        None => (&report.output, replay),
+    };
+    let lines = String::from_iter(Transcript(output).faults().flat_map(|(_, it)| [it, "\n"]));
+    let (needed, all) = (kept.len(), transcript.fault_numbers().len());
+    println!(
+        "{deployment}, seed {seed} fails with {needed} of its {all} faults:\n{lines}replay that with: {replay}"
+    );
+}
+
+fn print_coverage(deployment: &str, reports: &[&Report]) {
+    let sum = |figure: fn(&Report) -> u64| reports.iter().copied().map(figure).sum::<u64>();
+    println!(
+        "\n{deployment}: {} runs, {} s of virtual time, {} s of CPU time, {} power failures, {} lost changes",
+        reports.len(),
+        sum(|report| report.virtual_time.as_millis() as u64) / 1000,
+        sum(|report| report.cpu_time.as_millis() as u64) / 1000,
+        sum(|report| report.power_failures),
+        sum(|report| report.lost_changes),
+    );
+    let mut groups = BTreeMap::<&str, BTreeMap<&str, u64>>::new();
+    for (name, count) in reports
+        .iter()
+        .flat_map(|it| Transcript(&it.output).counts())
+    {
+        let (group, name) = name.split_once(": ").unwrap_or(("other", name));
+        *groups.entry(group).or_default().entry(name).or_default() += count;
+    }
+    for (group, counts) in groups {
+        let counts = counts
+            .iter()
+            .map(|(name, count)| format!("{name} ({count})"));
+        println!("  {group}: {}", Vec::from_iter(counts).join(", "));
+    }
+}
+
+/// Ignores each sync in turn, in the runs that have made it and passed, until one of them fails.
+fn remove_each_sync(options: &Options, runs: &[Run]) {
+    let mut passed = Vec::from_iter(runs.iter().filter(|run| run.report.failure.is_none()));
+    // Only a power failure can show that a sync is missing.
+    passed.retain(|run| run.report.power_failures > 0);
+    passed.sort_by_key(|run| run.seed);
+    let names = BTreeSet::from_iter(runs.iter().flat_map(|run| run.report.syncs.keys()));
+    println!("\n| ignored sync | runs | CPU time | found by | finding |\n|---|--:|--:|---|---|");
+    in_parallel(options, names.into_iter(), |name| {
+        let (mut count, mut cpu_time) = (0, Duration::ZERO);
+        let mut candidates = passed
+            .iter()
+            .filter(|run| run.report.syncs.contains_key(name));
+        let found = candidates.find_map(|run| {
+            let keep = options.keep.as_deref();
+            let mut simulation = simulation(options, run.deployment, run.seed, keep);
+            simulation.ignored_sync = Some(name.clone());
+            let report = simulation.run();
+            count += 1;
+            cpu_time += report.cpu_time;
+            let cells = || {
+                format!(
+                    "{} --seed {} | {}",
+                    run.deployment,
+                    run.seed,
+                    verdict(&report)
+                )
+            };
+            report.failure.is_some().then(cells)
+        });
+        let (found, seconds) = (
+            found.as_deref().unwrap_or("not found |"),
+            cpu_time.as_secs(),
+        );
+        println!("| `{name}` | {count} | {seconds} s | {found} |");
+    });
+    println!("\nTo replay a row, set QUORATE_IGNORE_SYNC to its name.");
+}

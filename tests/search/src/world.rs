@@ -1,0 +1,422 @@
+//! The nodes of one run and their processes, as the operator and the faults see them.
+//!
+//! A node's process runs whenever the operator wants it to and no fault keeps it down. [`World::supervise`] brings that about.
+
+mod supervision;
+
+use crate::deployment::{Check, Deployment};
+use crate::transcript;
+use quorate_lockstep::Host;
+use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{self, Child, Command, Stdio};
+use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The interval at which exits are noticed.
+const SUPERVISION: Duration = Duration::from_millis(50);
+
+/// The interval between the attempts of [`World::wait_for`].
+const POLL: Duration = Duration::from_millis(500);
+
+/// The number of lines of each log that a failure prints.
+const LINES_SHOWN: usize = 25;
+
+/// A node, by the order in which it was added, from 0.
+pub(crate) type Node = usize;
+
+/// How a node's process has ended by itself.
+#[derive(Debug)]
+pub(crate) struct Exit {
+    /// The exit status.
+    pub(crate) code: i32,
+    /// The standard output and standard error of this process.
+    pub(crate) log: String,
+    /// Whether the disk was failing or full at some time while the process ran.
+    pub(crate) had_disk_error: bool,
+    /// Whether a fault has damaged a file since the data directory was created.
+    pub(crate) is_damaged: bool,
+}
+
+/// A host, with a directory and at most one process.
+pub(crate) struct Machine {
+    pub(crate) name: String,
+    pub(crate) host: Host,
+    command: Option<Command>,
+    child: Option<Child>,
+    /// The length of the log when the latest process started.
+    log_offset: usize,
+    is_wanted: bool,
+    is_retired: bool,
+    is_in_repair: bool,
+    /// Whether the process has been sent SIGTERM.
+    is_terminated: bool,
+    /// The number of faults that prevent a start.
+    pub(crate) holds: u32,
+    /// The number of faults that wait for a power failure. A start would restore the power before they have seen it.
+    pub(crate) power_watchers: u32,
+    /// No process starts before this time.
+    not_before: Duration,
+    /// The number of faults that make the disk fail or fill it.
+    pub(crate) disk_faults: u32,
+    pub(crate) had_disk_error: bool,
+    pub(crate) is_damaged: bool,
+    /// Whether the data was erased, or chosen for that, in this round.
+    pub(crate) is_rebuilt: bool,
+}
+
+impl Machine {
+    pub(crate) fn runs(&self) -> bool {
+        self.child.is_some()
+    }
+
+    /// Sends a signal to the process, if there is one. A process gets SIGTERM only once, because a second one ends it at once.
+    pub(crate) fn signal(&mut self, signal: Signal) {
+        let is_repeated = signal == Signal::TERM && self.is_terminated;
+        if let (Some(child), false) = (&self.child, is_repeated) {
+            self.is_terminated |= signal == Signal::TERM;
+            kill_process(Pid::from_child(child), signal).expect("a child can be signalled");
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) leader: Option<Node>,
+    /// The number of faults that have begun and not ended.
+    pub(crate) active_faults: u32,
+    /// The node at which the latest fault has aimed.
+    pub(crate) latest_target: Option<Node>,
+    /// Whether an audit keeps the faults from ending.
+    pub(crate) is_audited: bool,
+    /// The time at which the latest fault or repair ended.
+    pub(crate) calm_since: Duration,
+    /// The number of processes that have ended.
+    pub(crate) exits: u64,
+}
+
+/// Everything in one run, apart from the deployment's own records.
+pub(crate) struct World {
+    directory: PathBuf,
+    programs: PathBuf,
+    begun: Instant,
+    deployment: OnceLock<Box<dyn Deployment>>,
+    state: Mutex<State>,
+    counts: Mutex<BTreeMap<String, u64>>,
+}
+
+/// For deployments.
+impl World {
+    /// The path of a program of this workspace, such as `quorate` or `quorate-etcd`. `QUORATE_BIN` replaces `quorate`. A
+    /// deployment that embeds a library runs [`std::env::current_exe`] instead.
+    pub(crate) fn program(&self, name: &str) -> PathBuf {
+        let replacement = std::env::var_os("QUORATE_BIN").filter(|_| name == "quorate");
+        replacement.map_or_else(|| self.programs.join(name), PathBuf::from)
+    }
+
+    /// A directory for configurations and backups. Files that the deployment writes itself are never lost.
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Adds a stopped node on a new host. Faults hit it from now on.
+    pub(crate) fn add_node(&self, name: &str) -> Node {
+        fs::create_dir(self.directory.join(name)).expect("each node has its own name");
+        let mut state = self.state();
+        state.machines.push(Machine {
+            name: name.to_owned(),
+            host: Host::named(name),
+            command: None,
+            child: None,
+            log_offset: 0,
+            is_wanted: false,
+            is_retired: false,
+            is_in_repair: false,
+            is_terminated: false,
+            holds: 0,
+            power_watchers: 0,
+            not_before: Duration::ZERO,
+            disk_faults: 0,
+            had_disk_error: false,
+            is_damaged: false,
+            is_rebuilt: false,
+        });
+        state.machines.len() - 1
+    }
+
+    /// The node's data directory, which its program must create. Faults damage the files below it.
+    pub(crate) fn data(&self, node: Node) -> PathBuf {
+        self.directory.join(self.name(node)).join("data")
+    }
+
+    /// The name that was given to [`World::add_node`].
+    pub(crate) fn name(&self, node: Node) -> String {
+        self.state().machines[node].name.clone()
+    }
+
+    /// The node's host.
+    pub(crate) fn host(&self, node: Node) -> Host {
+        self.state().machines[node].host
+    }
+
+    /// Sets the command of the node's next starts. Its output goes to the node's log.
+    pub(crate) fn set_command(&self, node: Node, command: Command) {
+        self.state().machines[node].command = Some(command);
+    }
+
+    /// The nodes that have not been retired, whether they run or not.
+    pub(crate) fn nodes(&self) -> Vec<Node> {
+        let state = self.state();
+        let nodes = 0..state.machines.len();
+        nodes.filter(|n| !state.machines[*n].is_retired).collect()
+    }
+
+    /// Names the node that has last been seen to lead. Some faults aim at it.
+    pub(crate) fn set_leader(&self, node: Node) {
+        self.state().leader = Some(node);
+    }
+
+    /// Chooses the node whose data a procedure will destroy: the [casualty](World::casualty), or else `preferred`.
+    pub(crate) fn choose_casualty(&self, preferred: Node) -> Node {
+        let node = self.casualty().unwrap_or(preferred);
+        self.state().machines[node].is_rebuilt = true;
+        node
+    }
+
+    /// Starts the node as soon as the faults allow it, and again after each of them. Does not wait.
+    pub(crate) fn start(&self, node: Node) {
+        self.note(&format!("the operator starts {}", self.name(node)));
+        self.state().machines[node].is_wanted = true;
+    }
+
+    /// Sends the node SIGTERM or SIGKILL, and waits until its process has ended. The node stays stopped.
+    pub(crate) fn stop(&self, node: Node, signal: Signal) {
+        let name = self.name(node);
+        let verb = if signal == Signal::KILL {
+            "kills"
+        } else {
+            "stops"
+        };
+        self.note(&format!("the operator {verb} {name}"));
+        self.with(node, |machine| {
+            machine.is_wanted = false;
+            machine.signal(signal);
+        });
+        self.poll(
+            Check::Recovery,
+            &format!("{name} exits"),
+            SUPERVISION,
+            || {
+                let is_busy = self.with(node, |machine| machine.runs() || machine.is_in_repair);
+                if is_busy {
+                    Err("it runs".to_owned())
+                } else {
+                    Ok(())
+                }
+            },
+        );
+    }
+
+    /// Kills the node for good, after it has left the cluster.
+    pub(crate) fn retire(&self, node: Node) {
+        self.stop(node, Signal::KILL);
+        self.state().machines[node].is_retired = true;
+    }
+
+    /// Deletes the data directory of a stopped node, so that no power failure brings it back.
+    pub(crate) fn erase_data(&self, node: Node) {
+        self.note(&format!("the data of {} is erased", self.name(node)));
+        let data = self.data(node);
+        if data.exists() {
+            fs::remove_dir_all(data).expect("a data directory can be removed");
+        }
+        self.with(node, |it| (it.is_damaged, it.is_rebuilt) = (false, true));
+    }
+
+    /// Records that the node's data is damaged or outdated, so that it may refuse to start.
+    pub(crate) fn mark_damaged(&self, node: Node) {
+        self.state().machines[node].is_damaged = true;
+    }
+
+    /// Whether the node's data was marked as damaged since it was last erased.
+    pub(crate) fn is_damaged(&self, node: Node) -> bool {
+        self.state().machines[node].is_damaged
+    }
+
+    /// The node whose data is damaged or being rebuilt, if there is one. No other node may lose data meanwhile.
+    pub(crate) fn casualty(&self) -> Option<Node> {
+        let is_casualty = |node: &Node| self.with(*node, |it| it.is_damaged || it.is_rebuilt);
+        self.nodes().into_iter().find(is_casualty)
+    }
+
+    /// Runs a command to its end, on a node's host or else on a host without faults. Returns its standard output if it
+    /// exits with 0, and otherwise its status and all of its output. A power failure of the host kills it.
+    pub(crate) fn run(&self, node: Option<Node>, command: &mut Command) -> Result<String, String> {
+        command.stdin(Stdio::null());
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let child = match node {
+            None => command.spawn(),
+            Some(node) => self.with(node, |machine| match machine.holds {
+                0 => Ok(machine.host.run(|| command.spawn())),
+                _ => Err(format!("{} is down", machine.name)),
+            })?,
+        };
+        let output = child.and_then(Child::wait_with_output);
+        let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        let [out, errors] = [&output.stdout, &output.stderr].map(|b| String::from_utf8_lossy(b));
+        if errors.contains("panicked at") {
+            self.fail(Check::Exits, &format!("{command:?} has panicked: {errors}"));
+        }
+        match output.status.success() {
+            true => Ok(out.into_owned()),
+            false => Err(format!("{}\n{out}{errors}", output.status)),
+        }
+    }
+
+    /// Repeats `attempt` until it succeeds. Fails the run with the last error if an attempt fails that began when the wait
+    /// had lasted for the recovery time without a fault.
+    pub(crate) fn wait_for<T>(&self, what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
+        self.poll(Check::Recovery, what, POLL, attempt)
+    }
+
+    /// Like [`World::wait_for`], for another check: for example, data that spreads in the background must arrive.
+    pub(crate) fn eventually<T>(
+        &self,
+        check: Check,
+        what: &str,
+        attempt: impl FnMut() -> Result<T, String>,
+    ) -> T {
+        self.poll(check, what, POLL, attempt)
+    }
+
+    /// Waits until [`Deployment::status`] is green.
+    pub(crate) fn wait_until_green(&self) {
+        self.wait_for("the status is green", || {
+            self.deployment().status()?;
+            // A node that has been told to stop may still answer.
+            let state = self.state();
+            let is_down = |it: &&Machine| it.is_wanted && (!it.runs() || it.is_terminated);
+            match state.machines.iter().find(is_down) {
+                Some(machine) => Err(format!("{} does not run", machine.name)),
+                None => Ok(()),
+            }
+        });
+    }
+
+    /// The output of all processes of a node.
+    pub(crate) fn whole_log(&self, node: Node) -> String {
+        self.with(node, |machine| self.log(machine, 0))
+    }
+
+    /// The virtual time since the run began. It is exact, so histories may use it.
+    pub(crate) fn now(&self) -> Duration {
+        self.begun.elapsed()
+    }
+
+    /// Adds a line to the transcript.
+    pub(crate) fn note(&self, text: &str) {
+        // One write is cheaper than a write for each piece.
+        let line = format!("{:8.3} s  {text}\n", self.now().as_secs_f64());
+        eprint!("{line}");
+    }
+
+    /// Counts something for the summary of what the search has covered, such as `("operations", "put acknowledged")`.
+    pub(crate) fn count(&self, group: &str, name: &str) {
+        let mut counts = self.counts.lock().expect("a panic ends the run");
+        *counts.entry(format!("{group}: {name}")).or_default() += 1;
+    }
+
+    /// Ends the run with a broken promise, and prints the ends of the logs.
+    pub(crate) fn fail(&self, check: Check, finding: &str) -> ! {
+        // The lock stops the other threads, so that only one failure is reported.
+        let state = self.state();
+        self.note("the run has failed");
+        for machine in &state.machines {
+            let log = self.log(machine, 0);
+            let lines = Vec::from_iter(log.lines());
+            let end = &lines[lines.len().saturating_sub(LINES_SHOWN)..];
+            eprintln!("\nThe log of {} ends:\n{}", machine.name, end.join("\n"));
+        }
+        eprintln!("\n{}{check}\n{}", transcript::VIOLATED, finding.trim_end());
+        self.exit(1)
+    }
+}
+
+/// For the framework.
+impl World {
+    /// Creates the world of this process. `programs` is the directory of the programs under test.
+    pub(crate) fn create(programs: PathBuf) -> &'static World {
+        let directory = std::env::temp_dir().join("search");
+        fs::create_dir(&directory).expect("each run has its own temporary directory");
+        Box::leak(Box::new(World {
+            directory,
+            programs,
+            begun: Instant::now(),
+            deployment: OnceLock::new(),
+            state: Mutex::default(),
+            counts: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn deployment(&self) -> &dyn Deployment {
+        &**self
+            .deployment
+            .get()
+            .expect("the deployment has been created")
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("a panic ends the run")
+    }
+
+    pub(crate) fn with<T>(&self, node: Node, action: impl FnOnce(&mut Machine) -> T) -> T {
+        action(&mut self.state().machines[node])
+    }
+
+    /// Prints the counts, and ends the run.
+    pub(crate) fn exit(&self, code: i32) -> ! {
+        for (name, count) in &*self.counts.lock().expect("a panic ends the run") {
+            eprintln!("{}{count} {name}", transcript::COUNTED);
+        }
+        process::exit(code)
+    }
+
+    fn poll<T>(
+        &self,
+        check: Check,
+        what: &str,
+        interval: Duration,
+        mut attempt: impl FnMut() -> Result<T, String>,
+    ) -> T {
+        let (begun, limit) = (self.now(), self.deployment().recovery_time());
+        loop {
+            let attempted = self.now();
+            let error = match attempt() {
+                Ok(result) => return result,
+                Err(error) => error,
+            };
+            let state = self.state();
+            let is_late =
+                state.active_faults == 0 && attempted > begun.max(state.calm_since) + limit;
+            drop(state);
+            if is_late {
+                let finding = format!("after {limit:?} without a fault, not yet: {what}\n{error}");
+                self.fail(check, &finding);
+            }
+            thread::sleep(interval);
+        }
+    }
+
+    fn log_path(&self, machine: &Machine) -> PathBuf {
+        self.directory.join(format!("{}.log", machine.name))
+    }
+
+    fn log(&self, machine: &Machine, offset: usize) -> String {
+        let bytes = fs::read(self.log_path(machine)).unwrap_or_default();
+        String::from_utf8_lossy(&bytes[offset..]).into_owned()
+    }
+}

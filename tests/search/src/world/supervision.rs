@@ -1,0 +1,115 @@
+//! The service manager of all nodes: starts their processes, and judges their exits.
+
+use super::{Exit, Node, SUPERVISION, World};
+use crate::deployment::{Check, Deployment, Reaction};
+use rustix::process::Signal;
+use std::fs::File;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitStatus, Stdio};
+use std::thread;
+use std::time::Duration;
+
+/// The time for which a node stays down after a failure of its disk.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+
+impl World {
+    /// Takes the deployment, and starts a thread that starts the nodes and judges their exits.
+    pub(crate) fn supervise(&'static self, deployment: Box<dyn Deployment>) {
+        assert!(
+            self.deployment.set(deployment).is_ok(),
+            "a run has one deployment"
+        );
+        thread::spawn(move || {
+            loop {
+                for node in self.nodes() {
+                    self.notice_exit(node);
+                    self.start_if_due(node);
+                }
+                thread::sleep(SUPERVISION);
+            }
+        });
+    }
+
+    fn start_if_due(&self, node: Node) {
+        let machine = &mut self.state().machines[node];
+        let is_blocked = machine.holds > 0 || machine.is_in_repair || machine.runs();
+        if is_blocked || !machine.is_wanted || self.now() < machine.not_before {
+            return;
+        }
+        if machine.power_watchers > 0 && !machine.host.has_power() {
+            return;
+        }
+        self.note(&format!("{} starts", machine.name));
+        let path = self.log_path(machine);
+        let log = File::options().create(true).append(true).open(path);
+        let log = log.expect("a log can be opened");
+        machine.log_offset = log.metadata().expect("a log has a length").len() as usize;
+        let command = machine.command.as_mut().expect("a node has a command");
+        command.stdout(log.try_clone().expect("a descriptor is free"));
+        command.stderr(log).stdin(Stdio::null());
+        let child = machine.host.run(|| command.spawn());
+        machine.child = Some(child.unwrap_or_else(|error| panic!("{command:?}: {error}")));
+        machine.is_terminated = false;
+        machine.had_disk_error = machine.disk_faults > 0;
+    }
+
+    /// Takes the node's process if it has ended.
+    fn reap(&self, node: Node) -> Option<(ExitStatus, Exit, bool)> {
+        let mut state = self.state();
+        let machine = &mut state.machines[node];
+        let status = machine.child.as_mut()?.try_wait();
+        let status = status.expect("a child can be waited for")?;
+        machine.child = None;
+        let exit = Exit {
+            code: status.code().unwrap_or(-1),
+            log: self.log(machine, machine.log_offset),
+            had_disk_error: machine.had_disk_error,
+            is_damaged: machine.is_damaged,
+        };
+        let is_terminated = machine.is_terminated;
+        state.exits += 1;
+        Some((status, exit, is_terminated))
+    }
+
+    fn notice_exit(&'static self, node: Node) {
+        let Some((status, exit, is_terminated)) = self.reap(node) else {
+            return;
+        };
+        let name = self.name(node);
+        self.note(&format!("{name} has ended, {status}"));
+        if let Some(start) = exit.log.find("panicked at") {
+            let message = Vec::from_iter(exit.log[start..].lines().take(2)).join(" ");
+            self.fail(Check::Exits, &format!("{name} has {message}"));
+        }
+        // SIGTERM kills a process that has not installed its handler yet.
+        let is_stopped = status.success() || status.signal() == Some(Signal::TERM.as_raw());
+        if status.signal() == Some(Signal::KILL.as_raw()) || (is_terminated && is_stopped) {
+            return;
+        }
+        let reaction = match status.code() {
+            Some(_) => self.deployment().judge_exit(node, &exit),
+            None => Reaction::Fail,
+        };
+        self.count("exits", &format!("status {}", exit.code));
+        match reaction {
+            Reaction::Restart => self.with(node, |m| m.not_before = self.now() + RESTART_DELAY),
+            Reaction::Leave => self.with(node, |machine| machine.is_wanted = false),
+            Reaction::Repair => self.begin_repair(node),
+            Reaction::Fail => {
+                let last = exit.log.lines().last().unwrap_or_default();
+                self.fail(Check::Exits, &format!("{name} has ended, {status}: {last}"));
+            }
+        }
+    }
+
+    fn begin_repair(&'static self, node: Node) {
+        self.with(node, |machine| machine.is_in_repair = true);
+        self.state().calm_since = self.now();
+        self.count("procedures", "repair");
+        thread::spawn(move || {
+            self.deployment().repair(node);
+            self.with(node, |machine| machine.is_in_repair = false);
+            self.state().calm_since = self.now();
+        });
+    }
+}
