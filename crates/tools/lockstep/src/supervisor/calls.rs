@@ -65,7 +65,9 @@ impl Call {
         let has_timeout = self.deadline.is_some_and(|deadline| deadline != NEVER);
         match self.entry.number {
             SYS_fsync | SYS_fdatasync => return Ok(false),
-            SYS_pause | SYS_poll | SYS_ppoll => self.entry.finish((-EINTR).into())?,
+            SYS_pause | SYS_poll | SYS_ppoll | SYS_epoll_wait | SYS_epoll_pwait => {
+                self.entry.finish((-EINTR).into())?
+            }
             _ if has_timeout => self.entry.finish((-EINTR).into())?,
             _ => self.entry.rewind()?,
         }
@@ -138,7 +140,7 @@ impl World<'_> {
             SYS_rename => self.rename(call, [here, a, here, b]),
             SYS_renameat2 if e as u32 & RENAME_EXCHANGE != 0 => fail(EINVAL),
             SYS_renameat | SYS_renameat2 => self.rename(call, [a, b, c, d]),
-            SYS_ftruncate => self.truncate(fd, b),
+            SYS_ftruncate => self.truncate(call, fd, b),
             SYS_fallocate => self.allocate(fd, b as i32, c, d),
             SYS_fsync | SYS_fdatasync => self.sync(call),
             SYS_sync | SYS_syncfs => {

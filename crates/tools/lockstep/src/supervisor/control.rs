@@ -76,7 +76,7 @@ impl World<'_> {
                     self.network.lose_power(number, now);
                     self.report.power_failures += 1;
                 }
-                self.report.lost_changes += self.disk.copy(&from, &to, loses_power)?;
+                self.report.lost_changes += self.disk.copy(number, &from, &to, loses_power)?;
             }
             HostRequest::SlowDisk(delay) => host.device.sync_delay = nanoseconds(delay),
             HostRequest::FailNextWrite(fails) => host.device.fails_write = fails,

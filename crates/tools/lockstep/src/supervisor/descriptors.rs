@@ -54,8 +54,6 @@ impl World<'_> {
         let (stat, flags) = (fstat(&fd)?, fcntl_getfl(&fd)?);
         let device = (major(stat.st_rdev), minor(stat.st_rdev));
         let descriptor = match FileType::from_raw_mode(stat.st_mode) {
-            // A power failure must not take the log that explains it.
-            _ if matches!(number, 1 | 2) && stat.st_dev == self.disk.device => Descriptor::Other,
             FileType::RegularFile | FileType::Directory if stat.st_dev == self.disk.device => {
                 Descriptor::File(Rc::new(OpenFile::new(fd, &stat, flags)))
             }

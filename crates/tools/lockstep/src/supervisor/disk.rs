@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A change becomes durable by itself after this time. Linux takes about half as long by default.
 const WRITE_BACK_TIME: Time = 60 * SECOND;
@@ -120,16 +120,18 @@ impl Disk {
         self.contents(inode, path, host)?.before_write(range, stamp)
     }
 
-    /// Returns the space that the change frees.
-    pub(super) fn before_resize(
+    /// Changes a file's size with `execute`. Returns the result of that call, and the space that it has freed.
+    pub(super) fn resize(
         &mut self,
         path: &Path,
         size: u64,
         host: usize,
         now: Time,
-    ) -> Result<u64> {
+        execute: impl FnOnce() -> Result<i64>,
+    ) -> Result<(i64, u64)> {
         let (stamp, inode) = (self.stamp(host, now), path.metadata()?.ino());
-        self.contents(inode, path, host)?.before_resize(size, stamp)
+        self.contents(inode, path, host)?
+            .resize(size, stamp, execute)
     }
 
     /// Makes the changes of a file or directory durable, up to the one with the number `covered`.
@@ -192,18 +194,37 @@ impl Disk {
     }
 
     /// Copies a directory as it is, or as a power failure would leave it. Returns the number of changes that the copy lacks.
-    pub(super) fn copy(&mut self, from: &Path, to: &Path, loses_power: bool) -> Result<u64> {
+    pub(super) fn copy(
+        &mut self,
+        host: usize,
+        from: &Path,
+        to: &Path,
+        loses_power: bool,
+    ) -> Result<u64> {
         let from = from.canonicalize()?;
         if loses_power && from.metadata()?.dev() != self.device {
             return Err("only files below `std::env::temp_dir()` can lose power".into());
         }
-        let undone = (self.entries).lose(|it| loses_power && it.is_below(&from), &mut self.dice);
-        let lost = self.copy_tree(&from, to, loses_power);
+        // A directory that was removed with its files is in the trash, and the files can return with it.
+        let trash = self.entries.trash()?;
+        let is_inside = |it: &entries::Change| {
+            it.is_below(&from) || it.stamp.host == host && it.is_below(&trash)
+        };
+        let undone = (self.entries).lose(|it| loses_power && is_inside(it), &mut self.dice);
+        let lost = self.copy_tree(host, &from, to, loses_power, &mut BTreeMap::new());
         undone.iter().for_each(entries::Change::redo);
         Ok(lost? + undone.len() as u64)
     }
 
-    fn copy_tree(&mut self, from: &Path, to: &Path, loses_power: bool) -> Result<u64> {
+    /// `copies` has the files that have been copied, by the inodes of their originals.
+    fn copy_tree(
+        &mut self,
+        host: usize,
+        from: &Path,
+        to: &Path,
+        loses_power: bool,
+        copies: &mut BTreeMap<u64, PathBuf>,
+    ) -> Result<u64> {
         fs::create_dir_all(to)?;
         let mut entries = from.read_dir()?.collect::<std::io::Result<Vec<_>>>()?;
         entries.sort_by_key(fs::DirEntry::file_name);
@@ -212,17 +233,27 @@ impl Disk {
             let (source, target) = (entry.path(), to.join(entry.file_name()));
             let metadata = entry.metadata()?;
             if metadata.is_dir() {
-                lost += self.copy_tree(&source, &target, loses_power)?;
+                lost += self.copy_tree(host, &source, &target, loses_power, copies)?;
             } else if metadata.is_symlink() {
                 std::os::unix::fs::symlink(fs::read_link(source)?, target)?;
+            } else if let Some(copy) = copies.get(&metadata.ino()) {
+                fs::hard_link(copy, target)?;
             } else if metadata.is_file() {
                 let (source, copy) = (File::open(source)?, File::create(&target)?);
                 copy.write_all_at(&contents::read_data(&source, 0)?, 0)?;
                 copy.set_len(metadata.len())?;
-                if let Some(contents) = self.files.get(&metadata.ino()).filter(|_| loses_power) {
-                    lost += contents.lose(&target, &mut self.dice)?;
+                match self.files.get(&metadata.ino()) {
+                    Some(it) if loses_power => lost += it.lose(&target, &mut self.dice)?,
+                    // A crash syncs nothing, so a later power failure can still lose the host's writes.
+                    Some(it) if it.first.host == host && copy.metadata()?.dev() == self.device => {
+                        let mut contents = it.for_copy(File::open(&target)?);
+                        contents.first = self.stamp(host, 0);
+                        self.files.insert(copy.metadata()?.ino(), contents);
+                    }
+                    _ => {}
                 }
                 copy.set_permissions(metadata.permissions())?;
+                copies.insert(metadata.ino(), target);
             }
         }
         Ok(lost)

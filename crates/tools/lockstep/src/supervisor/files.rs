@@ -133,7 +133,7 @@ impl World<'_> {
         match place.path().metadata() {
             Err(_) => self.create(call, dir, path),
             Ok(old) if old.is_file() && flags & (libc::O_TRUNC | libc::O_EXCL) == libc::O_TRUNC => {
-                self.resize(&place.path(), 0)
+                self.resize(&place.path(), 0, || call.execute())
             }
             Ok(_) => Ok(Action::Pass),
         }
@@ -200,7 +200,10 @@ impl World<'_> {
     }
 
     pub(super) fn write_file(&mut self, call: &Call, file: &OpenFile) -> Result<Action> {
-        if !file.is_writable() || !self.survives()? {
+        let is_synced = file.flags.bits() as i32 & libc::O_DSYNC != 0;
+        // A power failure must not take the log that explains it.
+        let is_log = matches!(call.entry.arguments[0], 1 | 2) && !is_synced;
+        if is_log || !file.is_writable() || !self.survives()? {
             return Ok(Action::Pass);
         }
         let ([_, buffer, count, offset, ..], number) = (call.entry.arguments, call.entry.number);
@@ -226,32 +229,35 @@ impl World<'_> {
         if !device.take(file, range.clone())? {
             return fail(libc::ENOSPC);
         }
-        match file.flags.bits() as i32 & libc::O_DSYNC {
-            0 => (self.disk).before_write(
-                file.inode,
-                &file.path(),
-                range,
-                self.host_number(),
-                self.now,
-            )?,
-            _ => self.disk.sync(file.inode, u64::MAX),
+        let (host, now) = (self.host_number(), self.now);
+        (self.disk).before_write(file.inode, &file.path(), range, host, now)?;
+        if is_synced {
+            self.disk.sync(file.inode, u64::MAX);
         }
         Ok(Action::Pass)
     }
 
-    pub(super) fn truncate(&mut self, fd: i32, size: u64) -> Result<Action> {
+    pub(super) fn truncate(&mut self, call: &Call, fd: i32, size: u64) -> Result<Action> {
         match self.file(fd)?.filter(|file| file.is_writable()) {
-            Some(file) => self.resize(&file.path(), size),
+            Some(file) => self.resize(&file.path(), size, || call.execute()),
             None => Ok(Action::Pass),
         }
     }
 
-    fn resize(&mut self, path: &Path, size: u64) -> Result<Action> {
-        if self.survives()? {
-            let freed = (self.disk).before_resize(path, size, self.host_number(), self.now)?;
-            self.host().device.release(freed);
+    /// `execute` changes the size and returns the call's result.
+    fn resize(
+        &mut self,
+        path: &Path,
+        size: u64,
+        execute: impl FnOnce() -> Result<i64>,
+    ) -> Result<Action> {
+        if !self.survives()? {
+            return Ok(Action::Pass);
         }
-        Ok(Action::Pass)
+        let (result, freed) =
+            (self.disk).resize(path, size, self.host_number(), self.now, execute)?;
+        self.host().device.release(freed);
+        Ok(Action::Return(result))
     }
 
     /// `fallocate`. Without a limit on the disk, the file stays sparse, which saves memory and time.
@@ -273,11 +279,12 @@ impl World<'_> {
             return fail(libc::ENOSPC);
         }
         if mode == 0 && end > size {
-            self.resize(&file.path(), end)?;
+            self.resize(&file.path(), end, || {
+                Ok(file.file.set_len(end).map(|()| 0)?)
+            })?;
             if self.thread().has_ended {
                 return Ok(Action::Pass);
             }
-            file.file.set_len(end)?;
             if self.host().device.free_bytes.is_some() {
                 let zeros = vec![0; (end - size) as usize];
                 file.file.write_all_at(&zeros, size)?;

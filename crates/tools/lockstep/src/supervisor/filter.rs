@@ -12,13 +12,13 @@ const HARMLESS: &[i64] = &[
     SYS_brk, SYS_mmap, SYS_munmap, SYS_mremap, SYS_mprotect, SYS_madvise, SYS_membarrier, SYS_mlock, SYS_munlock, SYS_mbind,
     SYS_memfd_create,
     // Threads and processes. The supervisor learns of new ones through events.
-    SYS_clone, SYS_clone3, SYS_fork, SYS_vfork, SYS_execve, SYS_set_tid_address, SYS_set_robust_list, SYS_arch_prctl, SYS_prctl,
+    SYS_clone, SYS_clone3, SYS_fork, SYS_vfork, SYS_set_tid_address, SYS_set_robust_list, SYS_arch_prctl, SYS_prctl,
     SYS_prlimit64, SYS_getrlimit, SYS_setrlimit, SYS_getpriority, SYS_setpriority, SYS_getppid, SYS_getpgrp, SYS_getpgid,
     SYS_setpgid, SYS_getsid, SYS_setsid, SYS_pidfd_open, SYS_uname, SYS_sysinfo, SYS_clock_getres, SYS_umask, SYS_capget,
     SYS_getuid, SYS_geteuid, SYS_getgid, SYS_getegid, SYS_getgroups, SYS_getresuid, SYS_getresgid,
     SYS_rt_sigaction, SYS_rt_sigprocmask, SYS_rt_sigreturn, SYS_rt_sigpending, SYS_sigaltstack,
     // Descriptors.
-    SYS_dup, SYS_pipe, SYS_pipe2, SYS_eventfd2, SYS_signalfd4, SYS_epoll_create, SYS_epoll_create1, SYS_epoll_ctl, SYS_socketpair,
+    SYS_dup, SYS_pipe, SYS_pipe2, SYS_eventfd2, SYS_epoll_create, SYS_epoll_create1, SYS_epoll_ctl, SYS_socketpair,
     SYS_listen, SYS_shutdown,
     // Reading files, and attributes that survive a power failure.
     SYS_pread64, SYS_preadv, SYS_lseek, SYS_getdents64, SYS_fstat, SYS_lstat, SYS_statx, SYS_access, SYS_faccessat, SYS_faccessat2,
@@ -61,6 +61,8 @@ pub(super) fn name(number: i64) -> String {
         self::SYS_alarm => "alarm",
         self::SYS_setitimer => "setitimer",
         self::SYS_rt_sigtimedwait => "sigtimedwait",
+        self::SYS_signalfd4 => "signalfd",
+        self::SYS_truncate => "truncate",
         self::SYS_inotify_init1 => "inotify_init",
         self::SYS_msync => "msync",
         self::SYS_sendmmsg => "sendmmsg",

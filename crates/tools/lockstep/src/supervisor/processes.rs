@@ -137,13 +137,17 @@ impl World<'_> {
 
     /// Lets the current thread run until its next simulated call. Returns `None` if it has ended, or waits for a child.
     pub(super) fn resume(&mut self) -> Result<Option<Entry>> {
-        let (thread, process) = (self.thread().real_id, self.thread().process);
+        let (mut thread, process) = (self.thread().real_id, self.thread().process);
         self.progress.running_thread.store(thread.as_raw(), Relaxed);
-        let mut signal = None;
+        let (mut signal, mut is_exec) = (None, false);
         loop {
             ptrace::cont(thread, signal)?;
-            // If a signal ends the process, its main thread is reported only after all others.
-            let status = tracee::wait(signal.take().is_none().then_some(thread))?;
+            // A signal or `exec` can end all threads, and the main one is reported only after the others are collected.
+            let (status, has_child_stopped) =
+                match signal.take().is_some() | std::mem::take(&mut is_exec) {
+                    true => self.wait_for_any_thread()?,
+                    false => (tracee::wait(Some(thread))?, false),
+                };
             if self.progress.is_stuck.load(Relaxed) {
                 let (thread, stack) = (self.thread().describe(), self.backtrace());
                 let time = self.simulation.watchdog;
@@ -155,9 +159,15 @@ impl World<'_> {
             }
             match status {
                 WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_SECCOMP) => {
-                    return Entry::read(thread).map(Some);
+                    let entry = Entry::read(thread)?;
+                    if entry.number != libc::SYS_execve {
+                        return Ok(Some(entry));
+                    }
+                    is_exec = true;
                 }
-                WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_EXEC) => {
+                WaitStatus::PtraceEvent(main, _, libc::PTRACE_EVENT_EXEC) => {
+                    thread = main;
+                    self.become_main_thread(main);
                     self.prepare_program(false)?;
                 }
                 WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_STOP) => {
@@ -165,7 +175,9 @@ impl World<'_> {
                 }
                 WaitStatus::PtraceEvent(_, _, event) => {
                     let child = Pid::from_raw(ptrace::getevent(thread)? as i32);
-                    tracee::wait(Some(child))?;
+                    if !has_child_stopped {
+                        tracee::wait(Some(child))?;
+                    }
                     let is_thread = Path::new(&format!("/proc/{thread}/task/{child}")).exists();
                     self.add_thread(child, process, !is_thread)?;
                     if event == libc::PTRACE_EVENT_VFORK {
@@ -181,6 +193,41 @@ impl World<'_> {
                 }
             }
         }
+    }
+
+    /// The next status of the current process, and whether the first stop of a new child was reported before it.
+    fn wait_for_any_thread(&mut self) -> Result<(WaitStatus, bool)> {
+        let (current, main) = (self.thread().real_id, self.process().real_id);
+        let mut has_child_stopped = false;
+        loop {
+            match tracee::wait(None)? {
+                WaitStatus::PtraceEvent(id, _, libc::PTRACE_EVENT_STOP) if id != current => {
+                    has_child_stopped = true;
+                }
+                // `exec` has ended this thread.
+                WaitStatus::Exited(id, _) if id != current && id != main => {}
+                status => return Ok((status, has_child_stopped)),
+            }
+        }
+    }
+
+    /// After `exec`, the current thread is the only one of its process, and has the ids of the main thread.
+    fn become_main_thread(&mut self, real_id: Pid) {
+        let process = self.thread().process;
+        for thread in self.threads.iter_mut().filter(|it| it.process == process) {
+            (thread.has_ended, thread.wait) = (true, Wait::Time);
+        }
+        let thread = self.thread();
+        (thread.id, thread.real_id, thread.has_ended) = (process, real_id, false);
+        self.progress
+            .running_thread
+            .store(real_id.as_raw(), Relaxed);
+    }
+
+    fn has_other_threads(&self) -> bool {
+        let Thread { id, process, .. } = self.threads[self.current];
+        let is_other = |it: &Thread| it.process == process && it.id != id && !it.has_ended;
+        self.threads.iter().any(is_other)
     }
 
     /// The stack of the current thread, which cannot continue afterwards.
@@ -203,6 +250,9 @@ impl World<'_> {
             process,
             ..
         } = *self.thread();
+        if !self.has_other_threads() {
+            return self.exit_process();
+        }
         if id == process {
             return Err("the main thread ends without its process, which is not supported".into());
         }

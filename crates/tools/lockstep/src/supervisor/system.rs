@@ -15,8 +15,9 @@ const SPIN_TIME: Time = 200 * MICROSECOND;
 /// The most random bytes that one call returns.
 const RANDOM_BYTES: u64 = 1 << 20;
 
-/// These describe the machine's limits and cores, and do not exist in the simulation.
-const HIDDEN: [&str; 4] = [
+/// These describe the machine's limits and cores or have real random bytes, and do not exist in the simulation.
+const HIDDEN: [&str; 5] = [
+    "/proc/sys/kernel/random/uuid",
     "/proc/self/cgroup",
     "/sys/fs/cgroup",
     "/sys/devices/system/cpu",

@@ -1,11 +1,12 @@
 //! What a power failure leaves, and the other faults of a disk.
 
 use crate::{SECOND, timed};
+use nix::libc;
 use quorate_lockstep::{Host, Simulation, simulate};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::process::Command;
 use std::thread;
@@ -155,6 +156,99 @@ fn a_failed_sync_loses_its_writes_although_the_next_one_succeeds() {
         assert_eq!(file.sync_data().unwrap_err().raw_os_error(), Some(5));
         file.sync_data().unwrap();
         assert_eq!(fs::read("f").unwrap(), sectors("ba"));
+    });
+}
+
+#[test]
+fn a_synchronous_write_repairs_a_failed_sync() {
+    assert_outcomes(&["f=ca"], || {
+        Host::named("a").fail_next_sync(true);
+        write_at(0, "b").sync_data().unwrap_err();
+        let file = File::options()
+            .write(true)
+            .custom_flags(libc::O_DSYNC)
+            .open("f");
+        file.unwrap().write_all(&sectors("c")).unwrap();
+    });
+}
+
+#[test]
+fn a_sync_of_the_standard_output_counts() {
+    assert_outcomes(&["f=0"], || {
+        // `dd` truncates the file, and moves it to descriptor 1.
+        let arguments = [
+            "if=/dev/zero",
+            "of=f",
+            "count=1",
+            "conv=fsync",
+            "status=none",
+        ];
+        assert!(
+            Command::new("dd")
+                .args(arguments)
+                .status()
+                .unwrap()
+                .success()
+        );
+    });
+}
+
+#[test]
+fn a_truncation_that_fails_changes_nothing() {
+    assert_outcomes(&["f=aa"], || {
+        let flags = libc::O_TRUNC | libc::O_DIRECTORY;
+        File::options()
+            .write(true)
+            .custom_flags(flags)
+            .open("f")
+            .unwrap_err();
+    });
+}
+
+#[test]
+fn hard_links_lose_the_same_writes() {
+    assert_outcomes(&["f=aa g=aa", "f=ba g=ba"], || {
+        fs::hard_link("f", "g").unwrap();
+        sync(".");
+        write_at(0, "b");
+    });
+}
+
+#[test]
+fn a_removed_directory_can_return_with_its_files() {
+    assert_outcomes(&["d=[f=aa]", "d=[]", ""], || {
+        fs::create_dir("d").unwrap();
+        fs::rename("f", "d/f").unwrap();
+        ["d", "."].into_iter().for_each(sync);
+        fs::remove_dir_all("d").unwrap();
+    });
+}
+
+#[test]
+fn a_replaced_directory_can_return() {
+    assert_outcomes(&["d=[] e=[] f=aa", "e=[] f=aa"], || {
+        fs::create_dir("d").and(fs::create_dir("e")).unwrap();
+        sync(".");
+        fs::rename("d", "e").unwrap();
+    });
+}
+
+#[test]
+fn a_copy_after_a_crash_can_still_lose_unsynced_writes() {
+    simulate(1, || {
+        let host = Host::named("a");
+        let outcome = |round: u8| {
+            let root = std::env::temp_dir().join(round.to_string());
+            let [first, second, third] = ["1", "2", "3"].map(|name| root.join(name));
+            fs::create_dir_all(&first).unwrap();
+            host.run(|| fs::write(first.join("f"), sectors("a")).unwrap());
+            sync(&first);
+            host.copy_files(&first, &second, false);
+            host.copy_files(&second, &third, true);
+            listing(&third)
+        };
+        let seen = BTreeSet::from_iter((0..100).map(outcome));
+        assert_eq!(Vec::from_iter(seen), ["f=", "f=0", "f=a"]);
     });
 }
 

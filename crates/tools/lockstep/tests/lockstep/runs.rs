@@ -5,7 +5,7 @@ use quorate_lockstep::{Host, Report, Simulation, is_simulated, simulate};
 use std::collections::{BTreeSet, HashSet};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::Command;
 use std::sync::{Mutex, mpsc};
 use std::thread;
@@ -16,6 +16,20 @@ fn shell(script: &str, change: impl FnOnce(&mut Simulation)) -> Report {
     simulation.arguments = vec!["-c".into(), script.into()];
     change(&mut simulation);
     simulation.run()
+}
+
+/// Runs the body of a C function `main`, for calls that safe Rust cannot make.
+fn c_program(body: &str) -> Report {
+    let dir = tempfile::tempdir().unwrap();
+    let headers = ["errno", "signal", "sys/epoll", "sys/syscall", "unistd"];
+    let headers = headers
+        .map(|name| format!("#include <{name}.h>\n"))
+        .concat();
+    let source = format!("{headers} void handler(int number) {{}} int main() {{ {body} }}");
+    std::fs::write(dir.path().join("main.c"), source).unwrap();
+    let status = Command::new("cc").arg("main.c").current_dir(&dir).status();
+    assert!(status.unwrap().success());
+    Simulation::new(dir.path().join("a.out"), 1).run()
 }
 
 /// Prints values that differ between any two runs in real time.
@@ -192,4 +206,66 @@ fn a_power_failure_kills_the_processes_of_its_host_only() {
         assert_eq!(signals, [Some(9), None]);
         assert!(!Host::named("a").has_power() && Host::named("b").has_power());
     });
+}
+
+#[test]
+fn exec_replaces_a_process_with_several_threads() {
+    if is_simulated() {
+        thread::spawn(thread::park);
+        let exec = |program| {
+            Command::new(program)
+                .args(["-c", "sleep 1; echo $$"])
+                .exec()
+        };
+        assert_eq!(
+            exec("/no/such/program").kind(),
+            std::io::ErrorKind::NotFound
+        );
+        panic!("{:?}", thread::spawn(move || exec("sh")).join());
+    }
+    let mut simulation = Simulation::new(std::env::current_exe().unwrap(), 1);
+    simulation.arguments = vec![thread::current().name().unwrap().into()];
+    simulation.repeats = true;
+    let report = simulation.run();
+    assert_eq!(report.failure, None);
+    assert!(report.output.ends_with("5000000\n"), "{}", report.output);
+}
+
+#[test]
+fn a_fork_can_follow_a_signal_handler_at_once() {
+    let body = "signal(SIGUSR1, handler);
+        signal(SIGCHLD, SIG_IGN);
+        for (int round = 0; round < 500; round++) {
+            raise(SIGUSR1);
+            if (fork() == 0) return 0;
+        }";
+    assert_eq!(c_program(body).failure, None);
+}
+
+#[test]
+#[should_panic(expected = "`signalfd`")]
+fn signalfd_is_refused() {
+    use nix::sys::signalfd::{SigSet, SignalFd};
+    simulate(1, || SignalFd::new(&SigSet::empty()).map(drop));
+}
+
+#[test]
+fn a_process_ends_with_its_only_thread() {
+    let failure = c_program("syscall(SYS_exit, 7);").failure;
+    assert_eq!(failure.unwrap(), "the exit status is 7");
+}
+
+#[test]
+fn a_signal_interrupts_epoll_wait_without_a_timeout() {
+    let body = "struct epoll_event event;
+        signal(SIGCHLD, handler);
+        if (fork() == 0) return sleep(1);
+        return epoll_wait(epoll_create1(0), &event, 1, -1) != -1 || errno != EINTR;";
+    assert_eq!(c_program(body).failure, None);
+}
+
+#[test]
+fn the_kernels_random_uuids_are_hidden() {
+    let report = shell("! cat /proc/sys/kernel/random/uuid", |_| {});
+    assert_eq!(report.failure, None);
 }

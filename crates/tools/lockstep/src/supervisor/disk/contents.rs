@@ -18,6 +18,7 @@ const SECTOR_BYTES: u64 = 512;
 const PAGE_BYTES: u64 = 4096;
 
 /// A write, or a change of the size.
+#[derive(Clone)]
 struct Change {
     stamp: Stamp,
     /// The bytes that were written. For a change of the size, the range is empty and begins at the new size.
@@ -78,6 +79,16 @@ impl Contents {
         }
     }
 
+    /// The same unsynced changes, for a copy of the file.
+    pub(super) fn for_copy(&self, file: File) -> Self {
+        Contents {
+            first: self.first,
+            file,
+            changes: self.changes.clone(),
+            stale_pages: self.stale_pages.clone(),
+        }
+    }
+
     /// A path that is valid even if the file has been renamed or removed.
     pub(super) fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
@@ -100,18 +111,27 @@ impl Contents {
         Ok(())
     }
 
-    /// Returns the number of bytes of data that the change cuts off.
-    pub(super) fn before_resize(&mut self, size: u64, stamp: Stamp) -> Result<u64> {
-        let old_bytes = read_data(&self.file, size)?;
+    /// Returns the result of `execute`, and the number of bytes of data that it has cut off.
+    pub(super) fn resize(
+        &mut self,
+        size: u64,
+        stamp: Stamp,
+        execute: impl FnOnce() -> Result<i64>,
+    ) -> Result<(i64, u64)> {
+        let (old_bytes, old_size) = (read_data(&self.file, size)?, self.file.metadata()?.len());
+        let result = execute()?;
+        if result < 0 {
+            return Ok((result, 0));
+        }
         let freed = old_bytes.len() as u64;
         self.stale_pages.retain(|page, _| page + PAGE_BYTES <= size);
         self.changes.push(Change {
             stamp,
             range: size..size,
             old_bytes,
-            old_size: self.file.metadata()?.len(),
+            old_size,
         });
-        Ok(freed)
+        Ok((result, freed))
     }
 
     /// Forgets the changes that have become durable. Returns whether anything is left to lose.

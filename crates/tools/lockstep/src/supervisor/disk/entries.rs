@@ -125,6 +125,10 @@ impl Entries {
         })
     }
 
+    pub(super) fn trash(&self) -> Result<PathBuf> {
+        Ok(fs::read_link(self.trash.directory())?)
+    }
+
     fn place_in_trash(&mut self) -> Kept {
         self.last_name += 1;
         let name = self.last_name.to_string().into();
@@ -136,7 +140,11 @@ impl Entries {
 
     pub(super) fn keep(&mut self, place: &Place) -> Option<Kept> {
         let kept = self.place_in_trash();
-        fs::hard_link(place.path(), kept.0.path()).ok()?;
+        match place.path().symlink_metadata().ok()?.is_dir() {
+            // A directory has no hard links, but only an empty one can be replaced.
+            true => fs::create_dir(kept.0.path()).ok()?,
+            false => fs::hard_link(place.path(), kept.0.path()).ok()?,
+        }
         Some(kept)
     }
 
