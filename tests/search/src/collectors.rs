@@ -1,0 +1,315 @@
+//! The deployment `collectors`: a cluster of three or four `quorate collector` processes.
+//!
+//! A seed draws the number of nodes and copies, the mode, and how long traces stay open. Clients send spans and read them back.
+
+mod http;
+mod procedures;
+mod traces;
+mod workload;
+
+use crate::deployment::{Check, Deployment, Reaction};
+use crate::faults::Kind;
+use crate::world::{Exit, Node, World};
+use fastrand::Rng;
+use http::Api;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{fs, thread};
+use traces::Traces;
+
+/// A request waits eight seconds for its owners, so a node has had this time to notice why it refuses one.
+const REFUSAL_TIME: Duration = Duration::from_secs(8);
+
+/// What the operator has decided, and has learned from the nodes.
+struct Settings {
+    copies: u8,
+    is_ap: bool,
+    /// The nodes that have been asked to leave, and have not exited yet.
+    leaving: BTreeSet<Node>,
+    /// The removed nodes that have reported that they have passed on everything.
+    drained: BTreeSet<Node>,
+}
+
+struct Collectors {
+    world: &'static World,
+    api: Api,
+    /// The value of `assembly.deadline`. With a long one, a trace without a root stays open through all faults.
+    deadline: &'static str,
+    /// Whether the cluster was founded with one copy. No disk may then be lost.
+    has_one_copy: bool,
+    /// The seed of the traces that are sent after the founding.
+    history_seed: u64,
+    settings: Mutex<Settings>,
+    traces: Mutex<Traces>,
+    /// Whether a thread is following the advice of the status.
+    is_advised: AtomicBool,
+}
+
+pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment> {
+    let (copies, is_ap) = ([1, 2, 2, 2, 2, 3][rng.usize(0..6)], rng.u32(0..4) == 0);
+    let count = if rng.u32(0..3) == 0 { 4 } else { 3 };
+    let deadline = if rng.bool() { "3s" } else { "1h" };
+    let mode = mode(is_ap);
+    world.note(&format!(
+        "{count} collectors, {copies} copies, mode {mode}, deadline {deadline}"
+    ));
+    let collectors = Collectors {
+        world,
+        api: Api::new(),
+        deadline,
+        has_one_copy: copies == 1,
+        history_seed: rng.u64(..),
+        settings: Mutex::new(Settings {
+            copies,
+            is_ap,
+            leaving: BTreeSet::new(),
+            drained: BTreeSet::new(),
+        }),
+        traces: Mutex::new(Traces::new(copies, is_ap)),
+        is_advised: AtomicBool::new(false),
+    };
+    let nodes = Vec::from_iter((0..count).map(|_| collectors.add_machine()));
+    nodes.into_iter().for_each(|it| collectors.configure(it));
+    Box::new(collectors)
+}
+
+fn mode(is_ap: bool) -> &'static str {
+    if is_ap { "ap" } else { "cp" }
+}
+
+fn nodes_in(status: &Value) -> &[Value] {
+    status["nodes"].as_array().expect("a status lists nodes")
+}
+
+/// Whether `quorate collector status` exits with 0.
+fn is_well(status: &Value) -> bool {
+    let has_no_warning = status["warnings"] == Value::Array(Vec::new());
+    status["notReady"].is_null() && status["slotsUnderReplicated"] == 0 && has_no_warning
+}
+
+/// The parts of a status that explain why it is not green.
+fn describe(status: &Value) -> String {
+    let keys = [
+        "notReady",
+        "slotsUnderReplicated",
+        "slotsUnavailable",
+        "warnings",
+        "moves",
+    ];
+    let mut parts = Vec::from(keys.map(|key| format!("{key}: {}", status[key])));
+    for node in nodes_in(status) {
+        let keys = ["id", "peer", "health", "leaving", "problem", "delayedBytes"];
+        parts.push(keys.map(|key| format!("{key} {}", node[key])).join(", "));
+    }
+    parts.join("; ")
+}
+
+impl Collectors {
+    fn add_machine(&self) -> Node {
+        let number = self.world.state().machines.len() + 1;
+        self.world.add_node(&format!("c{number}"))
+    }
+
+    /// Sets the command of a node's next starts. All present nodes are its seeds.
+    fn configure(&self, node: Node) {
+        let peer = |node| http::address(node, http::PEER_PORT);
+        let join = Vec::from_iter(self.world.nodes().into_iter().map(peer));
+        let [grpc, intake, query] = [http::GRPC_PORT, http::INTAKE_PORT, http::QUERY_PORT]
+            .map(|port| http::address(node, port));
+        let (data, peer, deadline) = (self.world.data(node), peer(node), self.deadline);
+        let settings = self.settings.lock();
+        let (copies, mode) = (settings.copies, mode(settings.is_ap));
+        let max_bytes = traces::STORE_BYTES;
+        let config = format!(
+            "[data]\ndir = {data:?}\n\
+             [listen]\ngrpc = {grpc:?}\nhttp = {intake:?}\nquery = {query:?}\n\
+             [assembly]\nquiet = \"300ms\"\ndeadline = {deadline:?}\n\
+             [store]\nmax_size = \"{max_bytes} B\"\n\
+             [cluster]\nname = \"search\"\npeer = {peer:?}\njoin = {join:?}\ncopies = {copies}\nmode = {mode:?}\n"
+        );
+        let name = format!("{}-{mode}.toml", self.world.name(node));
+        let path = self.world.directory().join(name);
+        fs::write(&path, config).expect("the test's host has no faults");
+        let mut command = Command::new(self.world.program("quorate"));
+        command.args(["-v", "collector", "--config"]).arg(path);
+        self.world.set_command(node, command);
+    }
+
+    fn status_at(&self, node: Node) -> Result<Value, String> {
+        let status = self.api.json(node, "/api/quorate/cluster");
+        let status = status.map_err(|why| format!("{}: {why}", self.world.name(node)))?;
+        if status["leader"] == status["node"] {
+            self.world.set_leader(node);
+        }
+        Ok(status)
+    }
+
+    fn readiness(&self, node: Node) -> Result<(), String> {
+        match self.api.get(node, "/readyz") {
+            Ok((200, _)) => Ok(()),
+            other => Err(format!("/readyz of {}: {other:?}", self.world.name(node))),
+        }
+    }
+
+    /// Whether all nodes report that they are settled, with no warning and empty outboxes.
+    fn is_green(&self) -> Result<(), String> {
+        let members = self.world.nodes();
+        for &node in &members {
+            let status = self.status_at(node)?;
+            let nodes = nodes_in(&status);
+            let is_delivered = nodes.iter().all(|it| it["delayedBytes"] == 0);
+            let is_settled = status["settled"] == true && nodes.len() == members.len();
+            if !(is_well(&status) && is_settled && is_delivered) {
+                let name = self.world.name(node);
+                return Err(format!("{name} reports {}", describe(&status)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails the run if the node refuses spans for [`REFUSAL_TIME`], while `/readyz` and its status say that all is well.
+    fn audit_readiness(&self, node: Node, rng: &mut Rng) {
+        let claims_health =
+            || self.readiness(node).is_ok() && self.status_at(node).is_ok_and(|it| is_well(&it));
+        let (begun, batch) = (self.world.now(), self.traces.lock().for_all_owners(rng));
+        while claims_health() {
+            let (result, has_claimed_health) = thread::scope(|scope| {
+                let request = scope.spawn(|| self.send(node, &batch));
+                let mut has_claimed_health = true;
+                while has_claimed_health && !request.is_finished() {
+                    thread::sleep(Duration::from_millis(500));
+                    has_claimed_health = claims_health();
+                }
+                (
+                    request.join().expect("a panic ends the run"),
+                    has_claimed_health,
+                )
+            });
+            let (Err(error), true) = (result, has_claimed_health) else {
+                return;
+            };
+            let time = self.world.now() - begun;
+            if time >= REFUSAL_TIME {
+                let name = self.world.name(node);
+                let finding = format!(
+                    "{name} has refused spans for {time:.1?}, although it was ready and its status was well\n{error}"
+                );
+                self.world.fail(Check::GreenIsTrue, &finding);
+            }
+        }
+    }
+}
+
+impl Deployment for Collectors {
+    fn recovery_time(&self) -> Duration {
+        Duration::from_secs(30)
+    }
+
+    fn tolerates(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Damage | Kind::DamageRunning | Kind::BitRot => !self.has_one_copy,
+            // Two of three nodes would need new directories, which loses the majority.
+            Kind::DamageTwo => false,
+            Kind::StuckStore | Kind::FailingStore => false,
+            _ => true,
+        }
+    }
+
+    fn found(&self) {
+        self.send_history(&mut Rng::with_seed(self.history_seed));
+    }
+
+    fn clients(&self) -> usize {
+        2
+    }
+
+    fn operate(&self, _client: usize, rng: &mut Rng) {
+        match rng.u32(0..12) {
+            0..7 => self.send_some(rng),
+            7..11 => self.read_one(rng),
+            _ => self.search_once(rng),
+        }
+        // A request costs a cluster of collectors several times as much CPU time as it costs other deployments.
+        thread::sleep(Duration::from_millis(rng.u64(0..800)));
+    }
+
+    fn procedures(&self) -> Vec<&'static str> {
+        let allowed = procedures::ALL.into_iter();
+        let allowed = allowed.filter(|it| !self.has_one_copy || *it != procedures::REPLACE_DISK);
+        allowed.collect()
+    }
+
+    fn perform(&self, procedure: &str, rng: &mut Rng) {
+        self.follow_manual(procedure, rng);
+    }
+
+    /// An operator who sees advice in the status follows it.
+    fn status(&self) -> Result<(), String> {
+        let result = self.is_green();
+        if result.is_err() && !self.is_advised.swap(true, Ordering::Relaxed) {
+            self.follow_advice();
+            self.is_advised.store(false, Ordering::Relaxed);
+        }
+        result
+    }
+
+    fn audit(&self, rng: &mut Rng) {
+        thread::scope(|scope| {
+            for node in self.world.nodes() {
+                let mut rng = rng.fork();
+                scope.spawn(move || self.audit_readiness(node, &mut rng));
+            }
+        });
+    }
+
+    fn probe(&self, stopped: Node) -> Result<(), String> {
+        let mut nodes = self.world.nodes();
+        nodes.retain(|node| *node != stopped);
+        let (copies, is_ap) = {
+            let settings = self.settings.lock();
+            (usize::from(settings.copies), settings.is_ap)
+        };
+        if is_ap || nodes.len() >= copies {
+            let batch = self.traces.lock().for_all_owners(&mut Rng::new());
+            self.send(nodes[0], &batch)?;
+        }
+        // In AP mode, every answer warns of the stopped node's outbox.
+        if copies > 1 && !is_ap {
+            self.search_confirmed(nodes[0])?;
+        }
+        Ok(())
+    }
+
+    fn judge_exit(&self, node: Node, exit: &Exit) -> Reaction {
+        let mut settings = self.settings.lock();
+        let last = exit.log.lines().last().unwrap_or_default();
+        let is_removed = exit.code == 0 || (exit.code == 4 && last.contains("removed"));
+        if is_removed && settings.leaving.remove(&node) {
+            if exit.log.contains("can be deleted") {
+                settings.drained.insert(node);
+            }
+            return Reaction::Leave;
+        }
+        match exit {
+            Exit { code: 0, .. } => Reaction::Fail,
+            // A new node tries to join for a minute.
+            _ if exit.had_disk_error || last.contains("cannot join the cluster") => {
+                Reaction::Restart
+            }
+            _ if exit.is_damaged => Reaction::Repair,
+            _ => Reaction::Fail,
+        }
+    }
+
+    fn repair(&self, node: Node) {
+        self.give_new_directory(node);
+    }
+
+    fn check(&self) {
+        self.confirm_all();
+    }
+}

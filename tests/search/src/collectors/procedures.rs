@@ -1,0 +1,189 @@
+//! The operator: the procedures of `docs/collector/cluster.md`, and the advice that the status gives.
+
+use super::{Collectors, describe, http, nodes_in};
+use crate::world::Node;
+use fastrand::Rng;
+use rustix::process::Signal;
+use serde_json::Value;
+use std::process::Command;
+
+const RESTART: &str = "rolling restart";
+const CHANGE_MODE: &str = "change the mode";
+const CHANGE_COPIES: &str = "change the copies";
+const RESIZE: &str = "add or remove a node";
+pub(super) const REPLACE_DISK: &str = "replace a disk";
+
+pub(super) const ALL: [&str; 7] = [
+    RESTART,
+    CHANGE_MODE,
+    CHANGE_COPIES,
+    RESIZE,
+    RESIZE,
+    REPLACE_DISK,
+    REPLACE_DISK,
+];
+
+impl Collectors {
+    pub(super) fn follow_manual(&self, procedure: &str, rng: &mut Rng) {
+        let mut nodes = self.world.nodes();
+        rng.shuffle(&mut nodes);
+        match procedure {
+            RESTART => self.restart_in_turn(&nodes),
+            CHANGE_MODE => {
+                self.settings.lock().is_ap ^= true;
+                self.traces.lock().has_outboxes = true;
+                self.restart_in_turn(&nodes);
+            }
+            CHANGE_COPIES => self.change_copies(nodes[0]),
+            RESIZE if nodes.len() == 3 => self.add_node(),
+            RESIZE => self.remove_node(nodes[0], nodes[1]),
+            REPLACE_DISK => self.replace_disk(nodes[0]),
+            _ => unreachable!("{procedure} is not a procedure of collectors"),
+        }
+    }
+
+    fn wait_until_ready(&self, node: Node) {
+        self.world
+            .wait_for("a node is ready", || self.readiness(node));
+    }
+
+    /// Runs a subcommand of `quorate collector` that asks `node`.
+    fn ask(&self, node: Node, arguments: &[&str]) -> Result<String, String> {
+        let (line, name) = (arguments.join(" "), self.world.name(node));
+        self.world
+            .note(&format!("the operator asks {name}: {line}"));
+        let mut command = Command::new(self.world.program("quorate"));
+        let url = format!("http://{}", http::address(node, http::QUERY_PORT));
+        command
+            .arg("collector")
+            .args(arguments)
+            .args(["--from", &url]);
+        self.world.run(None, &mut command)
+    }
+
+    fn restart_in_turn(&self, nodes: &[Node]) {
+        for &node in nodes {
+            self.world.stop(node, Signal::TERM);
+            self.configure(node);
+            self.world.start(node);
+            self.wait_until_ready(node);
+        }
+    }
+
+    fn change_copies(&self, asked: Node) {
+        let copies = if self.settings.lock().copies == 2 {
+            3
+        } else {
+            2
+        };
+        self.settings.lock().copies = copies;
+        let change = || self.ask(asked, &["copies", &copies.to_string()]);
+        self.world.wait_for("the copies are changed", change);
+        self.world.wait_for("the status has the new copies", || {
+            let status = self.status_at(asked)?;
+            let is_changed = status["copies"] == copies;
+            is_changed.then_some(()).ok_or_else(|| describe(&status))
+        });
+    }
+
+    fn add_node(&self) {
+        let node = self.add_machine();
+        self.configure(node);
+        self.world.start(node);
+        self.wait_until_ready(node);
+    }
+
+    fn remove_node(&self, node: Node, asked: Node) {
+        let status = self
+            .world
+            .wait_for("a node answers", || self.status_at(node));
+        let id = &status["node"];
+        self.settings.lock().leaving.insert(node);
+        self.world.wait_for("the node is removed", || {
+            // A command that has failed may have begun the removal.
+            match nodes_in(&self.status_at(asked)?)
+                .iter()
+                .any(|it| it["id"] == *id)
+            {
+                true => self.ask(asked, &["remove", &id.to_string()]).map(drop),
+                false => Ok(()),
+            }
+        });
+        self.world.wait_for("the removed node exits", || {
+            match self.settings.lock().leaving.contains(&node) {
+                true => Err(format!(
+                    "{} has not noticed its removal",
+                    self.world.name(node)
+                )),
+                false => Ok(()),
+            }
+        });
+        self.world.retire(node);
+        if !self.settings.lock().drained.contains(&node) {
+            self.traces.lock().lose_outbox(node);
+        }
+    }
+
+    fn replace_disk(&self, node: Node) {
+        self.world.stop(node, Signal::KILL);
+        self.give_new_directory(node);
+        self.world.start(node);
+    }
+
+    /// Erases the data of a stopped node. The run ends if that loses the majority, because nothing is promised then.
+    pub(super) fn give_new_directory(&self, node: Node) {
+        let nodes = self.world.nodes();
+        let is_new =
+            |other: &&Node| **other == node || self.world.with(**other, |it| it.is_rebuilt);
+        if nodes.iter().filter(is_new).count() * 2 >= nodes.len() {
+            self.world
+                .count("procedures", "ended with the loss of a majority");
+            self.world.exit(0);
+        }
+        self.traces.lock().lose_outbox(node);
+        self.traces.lock().casualties.insert(node);
+        self.world.erase_data(node);
+        self.configure(node);
+    }
+
+    /// Acts only while all nodes answer, because a node that is down might otherwise be taken for a lost one.
+    pub(super) fn follow_advice(&self) {
+        let nodes = self.world.nodes();
+        let statuses = nodes.iter().map(|node| self.status_at(*node));
+        let Ok(statuses) = statuses.collect::<Result<Vec<_>, _>>() else {
+            return;
+        };
+        let status = &statuses[0];
+        for member in nodes_in(status) {
+            let position = statuses.iter().position(|it| it["node"] == member["id"]);
+            match position {
+                None if member["problem"].to_string().contains("remove it") => {
+                    self.remove_lost(&member["id"].to_string(), nodes[0]);
+                }
+                Some(at) if member["impairment"] == "damaged_store" && is_copied(status) => {
+                    return self.replace_disk(nodes[at]);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Removes an id whose disk is lost. After a failure, the status repeats its advice.
+    fn remove_lost(&self, id: &str, asked: Node) {
+        let result = self.ask(asked, &["remove", id]);
+        if result.is_err_and(|refusal| refusal.contains("its outbox")) {
+            let _ = self.ask(asked, &["remove", id, "--force"]);
+        }
+    }
+}
+
+/// Whether the other nodes have made as many copies of a damaged store's traces as they can.
+fn is_copied(status: &Value) -> bool {
+    let has_spare_node = status["copies"].as_u64() < Some(nodes_in(status).len() as u64);
+    let lacking = if has_spare_node {
+        "slotsUnderReplicated"
+    } else {
+        "slotsUnavailable"
+    };
+    status[lacking] == 0
+}

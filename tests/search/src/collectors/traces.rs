@@ -1,0 +1,173 @@
+//! Draws spans, and records which of them the cluster must return.
+
+use crate::world::Node;
+use fastrand::Rng;
+use quorate_tests::spans::{Span, TraceNumber, attribute, request, span};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The limit of each store. A sixteenth of it is a partition, so a small limit lets spans reach their final files soon.
+pub(super) const STORE_BYTES: usize = 4 << 20;
+
+/// The most random text in all spans together. No store may reach its limit, because it would delete traces.
+const TEXT_BYTES_MAX: usize = STORE_BYTES / 2;
+
+/// A search returns at most 1 500 traces. Beyond this number, requests only add spans to existing traces.
+const TRACES_MAX: usize = 1200;
+
+/// The root of each trace, and the parent of its other spans.
+const ROOT: u64 = 1;
+
+/// The numbers of a trace's spans. Each set is part of the one before it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Trace {
+    pub(super) sent: BTreeSet<u64>,
+    pub(super) acknowledged: BTreeSet<u64>,
+    /// The spans that every node has shown after a round.
+    pub(super) confirmed: BTreeSet<u64>,
+    /// How many spans a search has shown as sealed after a round. After a hand-over, it finds open ones only with a delay.
+    pub(super) sealed: usize,
+    /// The nodes whose outboxes may have acknowledged spans.
+    pub(super) outboxes: BTreeSet<Node>,
+}
+
+/// An OTLP request, and the trace and number of each of its spans.
+pub(super) struct Batch {
+    pub(super) request: Vec<u8>,
+    spans: Vec<(TraceNumber, u64)>,
+}
+
+pub(super) struct Traces {
+    pub(super) all: BTreeMap<TraceNumber, Trace>,
+    text_bytes: usize,
+    /// Whether any node may be in AP mode.
+    pub(super) has_outboxes: bool,
+    /// The lowest number of copies since all traces were last confirmed.
+    pub(super) fewest_copies: u8,
+    /// How many outboxes each node has lost.
+    lost_outboxes: BTreeMap<Node, u32>,
+    /// The nodes that may have lost stored traces since all traces were last confirmed.
+    pub(super) casualties: BTreeSet<Node>,
+    /// How often each node had logged a deletion for lack of space, when that was last looked up.
+    pub(super) deletions: BTreeMap<Node, usize>,
+}
+
+impl Traces {
+    pub(super) fn new(copies: u8, has_outboxes: bool) -> Self {
+        Traces {
+            all: BTreeMap::new(),
+            text_bytes: 0,
+            has_outboxes,
+            fewest_copies: copies,
+            lost_outboxes: BTreeMap::new(),
+            casualties: BTreeSet::new(),
+            deletions: BTreeMap::new(),
+        }
+    }
+
+    /// Draws whole traces, traces without a root, and late spans.
+    pub(super) fn mixed(&mut self, rng: &mut Rng) -> Batch {
+        let text_bytes = [0, 0, 200, 2000, 8000][rng.usize(0..5)];
+        let mut spans = Vec::new();
+        for _ in 0..rng.usize(1..=4) {
+            let trace = match rng.u32(0..3) {
+                0 => self.any(rng).unwrap_or_else(|| self.new_trace(rng)),
+                _ => self.new_trace(rng),
+            };
+            if rng.u32(0..4) > 0 {
+                spans.push((trace, ROOT));
+            }
+            let sent = &self.all[&trace].sent;
+            spans.push((trace, sent.last().unwrap_or(&ROOT) + 1));
+        }
+        self.encode(spans, text_bytes, rng)
+    }
+
+    /// Draws enough traces that each owner is likely to get more than a packet of them.
+    pub(super) fn for_all_owners(&mut self, rng: &mut Rng) -> Batch {
+        self.roots(12, 1500, rng)
+    }
+
+    /// Draws `count` traces of one span each.
+    pub(super) fn roots(&mut self, count: usize, text_bytes: usize, rng: &mut Rng) -> Batch {
+        let spans = Vec::from_iter((0..count).map(|_| (self.new_trace(rng), ROOT)));
+        self.encode(spans, text_bytes, rng)
+    }
+
+    pub(super) fn any(&self, rng: &mut Rng) -> Option<TraceNumber> {
+        rng.choice(self.all.keys()).copied()
+    }
+
+    fn new_trace(&mut self, rng: &mut Rng) -> TraceNumber {
+        let existing = (self.all.len() >= TRACES_MAX).then(|| self.any(rng));
+        let number = existing.flatten().unwrap_or_else(|| rng.u128(1..));
+        self.all.entry(number).or_default();
+        number
+    }
+
+    /// Leaves out the spans that were sent before, because one with the same id must have the same contents.
+    fn encode(
+        &mut self,
+        mut spans: Vec<(TraceNumber, u64)>,
+        text_bytes: usize,
+        rng: &mut Rng,
+    ) -> Batch {
+        spans.retain(|(trace, number)| self.all.entry(*trace).or_default().sent.insert(*number));
+        let encode = |&(trace, number): &(TraceNumber, u64)| -> Span {
+            let text_bytes = text_bytes.min(TEXT_BYTES_MAX - self.text_bytes);
+            self.text_bytes += text_bytes;
+            let mut span = span(trace, number, if number == ROOT { 0 } else { ROOT });
+            let text = String::from_iter((0..text_bytes).map(|_| rng.alphanumeric()));
+            span.attributes.push(attribute("text", &text));
+            span
+        };
+        Batch {
+            request: request("shop", spans.iter().map(encode).collect()),
+            spans,
+        }
+    }
+
+    /// Identifies the node's present outbox.
+    pub(super) fn outbox(&self, node: Node) -> u32 {
+        self.lost_outboxes.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Records an answer to a request that was sent when the node had this `outbox`.
+    pub(super) fn acknowledge(&mut self, batch: &Batch, node: Node, outbox: u32) {
+        if self.has_outboxes && outbox != self.outbox(node) {
+            return;
+        }
+        for (trace, number) in &batch.spans {
+            let trace = self.all.entry(*trace).or_default();
+            trace.acknowledged.insert(*number);
+            trace.outboxes.extend(self.has_outboxes.then_some(node));
+        }
+    }
+
+    /// The manual admits that a lost disk loses what waited in its outbox.
+    pub(super) fn lose_outbox(&mut self, node: Node) {
+        *self.lost_outboxes.entry(node).or_default() += 1;
+        let traces = self.all.values_mut();
+        for trace in traces.filter(|trace| trace.outboxes.contains(&node)) {
+            trace.acknowledged = trace.confirmed.clone();
+        }
+    }
+
+    /// Withdraws all promises, after a loss of as many stores as there are copies.
+    pub(super) fn give_up(&mut self) {
+        for trace in self.all.values_mut() {
+            trace.acknowledged.clear();
+            trace.confirmed.clear();
+            trace.sealed = 0;
+        }
+    }
+
+    /// Records that every node has shown all acknowledged spans. All nodes now have these settings.
+    pub(super) fn confirm(&mut self, copies: u8, is_ap: bool) {
+        for trace in self.all.values_mut() {
+            trace.confirmed = trace.acknowledged.clone();
+            trace.outboxes.clear();
+        }
+        (self.fewest_copies, self.has_outboxes) = (copies, is_ap);
+        self.casualties.clear();
+    }
+}

@@ -1,0 +1,241 @@
+//! The program of a member, which uses only the public API of the crate `quorate`.
+
+use super::protocol::{self, Call, Failure, GroupStatus, Reply, Request, Response};
+use super::store::{List, Position, Switches};
+use quorate::stored::{StoreError, StoreOptions, StoredReplica};
+use quorate::{
+    GroupId, GroupSet, GroupSetError, Node, NodeId, NodeOptions, NotReady, Outcome, RequestError,
+    RestoreError, RoleName, SessionId,
+};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::process::{self, ExitCode};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
+
+pub(super) const MEMBERS: usize = 3;
+
+/// Longer than two slow syncs, which the store needs for one of its own.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The program's only argument, in JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Settings {
+    pub(super) node: usize,
+    pub(super) data: PathBuf,
+    pub(super) switches: Switches,
+    pub(super) log_bytes: u64,
+    pub(super) balances_leaders: bool,
+    /// Restores the data directory from the other members, and exits.
+    pub(super) restores: bool,
+}
+
+type Replica = StoredReplica<List>;
+
+#[derive(Clone)]
+struct Member {
+    first: Replica,
+    set: GroupSet<Replica>,
+}
+
+pub(crate) fn main(arguments: &[String]) -> ExitCode {
+    let settings = serde_json::from_str(&arguments[0]).expect("the search passes valid settings");
+    let logger = tracing_subscriber::fmt().with_ansi(false);
+    logger.with_writer(std::io::stderr).init();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime can be started");
+    match runtime.block_on(run(settings)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => exit(&error.to_string()),
+    }
+}
+
+fn exit(reason: &str) -> ! {
+    eprintln!("{reason}");
+    process::exit(1)
+}
+
+async fn run(settings: Settings) -> Result<(), StoreError> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let id = |node| NodeId(node as u32 + 1);
+    let peer = |node| protocol::address(node, protocol::PEER_PORT).to_string();
+    let members = (0..MEMBERS).map(|node| (id(node), peer(node)));
+    let options = NodeOptions::new("search", id(settings.node), members, &settings.data);
+    if settings.restores {
+        let node = match Node::restore(options).await {
+            // An earlier attempt was complete when it was interrupted.
+            Err(RestoreError::NotEmpty { .. }) => return Ok(()),
+            other => other?,
+        };
+        Member::start(&node, &settings)?;
+        return Ok(node.shutdown().await?);
+    }
+    let node = Node::open(options).await?;
+    let member = Member::start(&node, &settings)?;
+    let address = protocol::address(settings.node, protocol::CLIENT_PORT);
+    let listener = TcpListener::bind(address).await?;
+    let serve = async {
+        loop {
+            tokio::spawn(member.clone().serve(listener.accept().await?.0));
+        }
+    };
+    tokio::select! {
+        result = serve => return result,
+        loss = node.data_loss() => return Err(loss.to_string().into()),
+        _ = terminate.recv() => {}
+    }
+    Ok(node.shutdown().await?)
+}
+
+fn start_group(
+    node: &Node,
+    id: GroupId,
+    dir: &Path,
+    settings: &Settings,
+) -> Result<Replica, StoreError> {
+    let mut options = StoreOptions::default();
+    options.log_bytes = settings.log_bytes;
+    options.stall_timeout = STALL_TIMEOUT;
+    options.max_wait = STALL_TIMEOUT;
+    let list = List::open(&settings.data, dir, settings.switches.clone())?;
+    let replica = StoredReplica::start(node, id, options, list)?;
+    tokio::spawn(supervise(replica.clone(), settings.switches.clone()));
+    Ok(replica)
+}
+
+/// Ends the process when a store has failed, because only a restart opens it again. While the volume still fails, the
+/// process serves its other groups.
+async fn supervise(replica: Replica, switches: Switches) {
+    // `ready` answers without waiting only after it has succeeded once.
+    let catch_up = async {
+        while replica.ready(Duration::from_secs(60)).await.is_err() {
+            sleep(Duration::from_secs(1)).await;
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = catch_up => {}
+        () = replica.stopped() => {}
+    }
+    if let Some(fault) = replica.store_status().fault {
+        while switches.failing.exists() {
+            sleep(Duration::from_millis(200)).await;
+        }
+        exit(&fault);
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Unknown(_) => Failure::Unknown(error.to_string()),
+            _ => Failure::Refused(error.to_string()),
+        }
+    }
+}
+
+fn unknown(error: impl ToString) -> Failure {
+    Failure::Unknown(error.to_string())
+}
+
+impl Member {
+    fn start(node: &Node, settings: &Settings) -> Result<Self, StoreError> {
+        let first = start_group(node, GroupId(1), &settings.data.join("first"), settings)?;
+        let own = settings.clone();
+        let set = GroupSet::start(first.log(), 100..1000, move |group| {
+            let started = start_group(group.node(), group.id(), &group.dir(), &own);
+            // The set would repeat the start for ever, which does not help a damaged store.
+            started.inspect_err(|error| {
+                if error.to_string().contains("damaged") {
+                    exit(&error.to_string());
+                }
+            })
+        })?;
+        if settings.balances_leaders {
+            node.balance_leaders();
+        }
+        node.connect();
+        Ok(Member { first, set })
+    }
+
+    async fn serve(self, stream: TcpStream) -> Result<(), StoreError> {
+        let (mut stream, mut line) = (BufReader::new(stream), String::new());
+        stream.read_line(&mut line).await?;
+        let reply = self.answer(serde_json::from_str(&line)?).await;
+        let line = serde_json::to_string(&reply)? + "\n";
+        Ok(stream.write_all(line.as_bytes()).await?)
+    }
+
+    fn group(&self, name: &str) -> Option<Replica> {
+        match name {
+            protocol::FIRST => Some(self.first.clone()),
+            _ => self.set.get_local(name),
+        }
+    }
+
+    async fn answer(&self, request: Request) -> Reply {
+        match request {
+            Request::Status(names) => {
+                let mut statuses = Vec::new();
+                for name in names {
+                    statuses.push(status(self.group(&name)).await);
+                }
+                Ok(Response::Status(statuses))
+            }
+            Request::Create(name) => match self.set.create(&name).await {
+                Ok(_) | Err(GroupSetError::Exists(_)) => Ok(Response::Done),
+                Err(error) => Err(unknown(error)),
+            },
+            Request::Remove(name) => match self.set.remove(&name).await {
+                Ok(()) | Err(GroupSetError::Missing(_)) => Ok(Response::Done),
+                Err(error) => Err(unknown(error)),
+            },
+            Request::Names => self.set.names().await.map(Response::Names).map_err(unknown),
+            Request::Group(name, call) => match self.group(&name) {
+                Some(replica) => call_group(&replica, call).await,
+                None => Err(Failure::Refused("the group does not run".to_owned())),
+            },
+        }
+    }
+}
+
+async fn status(replica: Option<Replica>) -> GroupStatus {
+    let Some(replica) = replica else {
+        return GroupStatus {
+            ready: Err("the group does not run".to_owned()),
+            leads: false,
+            is_down: false,
+        };
+    };
+    let ready = replica.ready(Duration::ZERO).await;
+    let is_behind = matches!(ready, Err(NotReady::StoreBehind { .. }));
+    GroupStatus {
+        ready: ready.map_err(|why| why.to_string()),
+        leads: replica.status().role == RoleName::Leader,
+        is_down: is_behind || replica.store_status().fault.is_some(),
+    }
+}
+
+async fn call_group(replica: &Replica, call: Call) -> Reply {
+    Ok(match call {
+        Call::Apply(append) => {
+            let space = replica.node().check_space();
+            space.map_err(|error| Failure::Refused(error.to_string()))?;
+            Response::Appended(replica.apply(append).await?.0)
+        }
+        Call::OpenSession => Response::Session(replica.open_session().await?.0),
+        Call::Write(session, append) => match replica.write(SessionId(session), 1, append).await? {
+            Outcome::Applied(Position(at)) | Outcome::Repeated(Position(at)) => {
+                Response::Appended(at)
+            }
+            other => return Err(unknown(format!("{other:?}"))),
+        },
+        Call::Read => Response::Numbers(replica.read(|it| it.numbers.clone()).await?),
+        Call::HandOver => {
+            replica.log().hand_over(None).await.map_err(unknown)?;
+            Response::Done
+        }
+    })
+}

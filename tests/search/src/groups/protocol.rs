@@ -1,0 +1,85 @@
+//! The protocol between the search and a member: one line of JSON in each direction, on a connection of its own.
+
+use super::store::Append;
+use crate::world::Node;
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+pub(super) const PEER_PORT: u16 = 7000;
+pub(super) const CLIENT_PORT: u16 = 8000;
+
+/// The group that decides the members. It is not part of the set.
+pub(super) const FIRST: &str = "first";
+
+/// Longer than the five election timeouts after which a member gives up.
+const TIMEOUT: Duration = Duration::from_secs(12);
+
+pub(super) fn address(node: Node, port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 1, node as u8 + 1], port))
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Reports on these groups. That sends no message to another member, so it wakes no group.
+    Status(Vec<String>),
+    /// Creates a group, unless it exists.
+    Create(String),
+    /// Removes a group, if it exists.
+    Remove(String),
+    Names,
+    Group(String, Call),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Call {
+    Apply(Append),
+    OpenSession,
+    /// The first command of a session.
+    Write(u64, Append),
+    Read,
+    HandOver,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Response {
+    Done,
+    Status(Vec<GroupStatus>),
+    Names(Vec<String>),
+    Session(u64),
+    Appended(usize),
+    Numbers(Vec<u64>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct GroupStatus {
+    /// The result of `StoredReplica::ready`.
+    pub(super) ready: Result<(), String>,
+    pub(super) leads: bool,
+    /// Whether the store has failed, is stuck, or waits for an image. The member then counts as down in this group.
+    pub(super) is_down: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Failure {
+    /// The request has had no effect, and will have none.
+    Refused(String),
+    Unknown(String),
+}
+
+pub(super) type Reply = Result<Response, Failure>;
+
+pub(super) fn ask(node: Node, request: &Request) -> Reply {
+    let stream = TcpStream::connect_timeout(&address(node, CLIENT_PORT), Duration::from_secs(1));
+    let stream = stream.map_err(|error| Failure::Refused(error.to_string()))?;
+    exchange(stream, request).unwrap_or_else(|error| Err(Failure::Unknown(error.to_string())))
+}
+
+fn exchange(mut stream: TcpStream, request: &Request) -> io::Result<Reply> {
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all((serde_json::to_string(request)? + "\n").as_bytes())?;
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line)?;
+    Ok(serde_json::from_str(&line)?)
+}

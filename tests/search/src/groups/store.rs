@@ -1,0 +1,150 @@
+//! The store of each group: a list of numbers, which reaches its file only with a sync.
+
+use quorate::stored::{Batch, Store, StoreError};
+use quorate::{BytesMut, Wire, wire_by_serde};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+
+const FILE: &str = "list";
+
+/// Appends a number. The response is its position.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Append {
+    pub(super) number: u64,
+    /// Makes the log grow, so that it is cut and members need images.
+    pub(super) padding: String,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Position(pub(super) usize);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Contents {
+    pub(super) numbers: Vec<u64>,
+    notes: BTreeMap<u64, Vec<u8>>,
+}
+
+wire_by_serde!(Append, Position, Contents);
+
+impl Contents {
+    fn load(dir: &Path) -> Result<Self, StoreError> {
+        let bytes = fs::read(dir.join(FILE))?;
+        match bytes.split_last_chunk() {
+            Some((body, sum)) if crc32fast::hash(body).to_le_bytes() == *sum => {
+                Ok(Contents::decode(body.to_vec().into())?)
+            }
+            _ => Err(format!("the store in {} is damaged", dir.display()).into()),
+        }
+    }
+
+    fn to_bytes(&self) -> BytesMut {
+        let mut bytes = BytesMut::new();
+        self.encode(&mut bytes);
+        let sum = crc32fast::hash(&bytes);
+        bytes.extend_from_slice(&sum.to_le_bytes());
+        bytes
+    }
+}
+
+/// The files whose existence makes a node's stores hang or fail, as a volume of their own could.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Switches {
+    pub(super) stuck: PathBuf,
+    pub(super) failing: PathBuf,
+}
+
+impl Switches {
+    pub(super) const FAILURE: &str = "the store's volume has failed";
+
+    fn pass(&self) -> Result<(), StoreError> {
+        while self.stuck.exists() {
+            sleep(Duration::from_millis(200));
+        }
+        match self.failing.exists() {
+            true => Err(Switches::FAILURE.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+pub(super) struct List {
+    dir: PathBuf,
+    contents: Arc<Contents>,
+    switches: Switches,
+}
+
+impl List {
+    /// Opens or creates the store in `dir`, which is below the node's directory `data`.
+    pub(super) fn open(data: &Path, dir: &Path, switches: Switches) -> Result<Self, StoreError> {
+        let contents = match fs::metadata(dir.join(FILE)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Contents::default(),
+            _ => Contents::load(dir)?,
+        };
+        fs::create_dir_all(dir)?;
+        // An earlier process may have created a directory or renamed the file, and crashed before its sync.
+        for ancestor in dir.ancestors().take_while(|it| it.starts_with(data)) {
+            File::open(ancestor)?.sync_all()?;
+        }
+        Ok(List {
+            dir: dir.to_owned(),
+            contents: Arc::new(contents),
+            switches,
+        })
+    }
+}
+
+impl Store for List {
+    type Command = Append;
+    type Response = Position;
+    type Reader = Arc<Contents>;
+
+    fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        Ok(self.contents.notes.clone().into_iter().collect())
+    }
+
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
+        self.switches.pass()?;
+        let mut next = Contents::clone(&self.contents);
+        let notes = batch.run(|_, append| {
+            next.numbers.push(append.number);
+            Ok(Position(next.numbers.len() - 1))
+        })?;
+        for (key, value) in notes {
+            match value {
+                Some(value) => next.notes.insert(key, value),
+                None => next.notes.remove(&key),
+            };
+        }
+        self.contents = Arc::new(next);
+        Ok(())
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.switches.pass()?;
+        let partial = self.dir.join("list.partial");
+        let mut file = File::create(&partial)?;
+        file.write_all(&self.contents.to_bytes())?;
+        file.sync_all()?;
+        fs::rename(partial, self.dir.join(FILE))?;
+        Ok(File::open(&self.dir)?.sync_all()?)
+    }
+
+    fn reader(&mut self) -> Result<Self::Reader, StoreError> {
+        Ok(self.contents.clone())
+    }
+
+    fn export(reader: &Self::Reader, dir: &Path) -> Result<(), StoreError> {
+        Ok(fs::write(dir.join(FILE), reader.to_bytes())?)
+    }
+
+    fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
+        self.contents = Arc::new(Contents::load(dir)?);
+        self.sync()
+    }
+}
