@@ -70,6 +70,7 @@ mod source;
 mod starting;
 mod summary;
 mod telemetry;
+mod waits;
 
 pub use access::Settings;
 pub use cluster::{ClusterSettings, Mode, recover_cluster};

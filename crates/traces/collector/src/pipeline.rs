@@ -38,6 +38,7 @@ use crate::region::Region;
 use crate::requests::Requests;
 use crate::sample::SamplingClock;
 use crate::telemetry::{Tracer, unix_nanos};
+use crate::waits::Waits;
 
 /// The log's group that requests are written to.
 pub(crate) const REQUESTS: GroupId = GroupId(1);
@@ -108,6 +109,7 @@ pub(crate) struct Pipeline {
     pub(crate) tracer: Tracer,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
+    pub(crate) query_waits: Waits,
     stage: AtomicU8,
     /// When all that was accepted before the start had been taken up.
     pub(crate) serving_since: OnceLock<Millis>,
@@ -162,6 +164,7 @@ impl Pipeline {
             intake: Arc::default(),
             tracer: Tracer::new(config.telemetry.traces_per_minute),
             runtime: Handle::current(),
+            query_waits: Waits::new(Handle::current()),
             started: Instant::now(),
             stage: AtomicU8::new(Stage::Recovering as u8),
             serving_since: OnceLock::new(),

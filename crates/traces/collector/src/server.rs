@@ -332,6 +332,7 @@ impl Collector {
             Some(cluster) => cluster.stop().await.map_err(|error| error.to_string()),
             None => Ok(()),
         };
+        self.pipeline.query_waits.stop().await;
         let Collector {
             pipeline,
             history,

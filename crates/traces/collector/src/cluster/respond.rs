@@ -128,7 +128,8 @@ fn take_turn<'t>(
 ) -> Result<SemaphorePermit<'t>, EngineError> {
     let turn = async { timeout(TURN_WAIT, turns.acquire()).await.ok()?.ok() };
     let busy = || EngineError::Unavailable("it is busy with other queries".to_owned());
-    pipeline.runtime.block_on(turn).ok_or_else(busy)
+    let permit = pipeline.query_waits.block_on(turn);
+    permit.flatten().ok_or_else(busy)
 }
 
 fn evaluate(

@@ -14,7 +14,6 @@ use quorate_trace::TraceId;
 use quorate_trace::wire::Span;
 use quorate_trace_store::TraceStore;
 use serde::de::DeserializeOwned;
-use tokio::runtime::Handle;
 
 use super::gather::{Failure, Nodes};
 use super::respond::{Question, Reply};
@@ -32,7 +31,7 @@ pub(crate) fn source(pipeline: &Arc<Pipeline>) -> Arc<dyn Source> {
         Some(cluster) => Arc::new(AllNodes {
             own,
             nodes: Nodes::new(Arc::clone(pipeline), cluster.clone()),
-            runtime: pipeline.runtime.clone(),
+            pipeline: Arc::clone(pipeline),
         }),
     }
 }
@@ -40,7 +39,7 @@ pub(crate) fn source(pipeline: &Arc<Pipeline>) -> Arc<dyn Source> {
 struct AllNodes {
     own: Answers,
     nodes: Nodes,
-    runtime: Handle,
+    pipeline: Arc<Pipeline>,
 }
 
 impl AllNodes {
@@ -64,7 +63,10 @@ impl AllNodes {
                     .to_owned(),
             );
         }
-        for (node, reply) in self.runtime.block_on(join_all(asked)) {
+        let Some(replies) = self.pipeline.query_waits.block_on(join_all(asked)) else {
+            return (total, vec!["This node is stopping.".to_owned()]);
+        };
+        for (node, reply) in replies {
             let counted = reply.and_then(|reply| match reply {
                 Reply::Json(json) => serde_json::from_slice(&json).map_err(Failure::answered),
                 _ => Err(Failure::answered("it answered another question")),
@@ -86,7 +88,10 @@ impl Source for AllNodes {
             let reason = "this node has not reached the majority of its cluster since it started";
             return Err(EngineError::Unavailable(reason.to_owned()));
         }
-        self.runtime.block_on(self.nodes.evaluate(request))
+        let stopping = || Err(EngineError::Unavailable("this node is stopping".to_owned()));
+        let evaluation = self.nodes.evaluate(request);
+        let result = self.pipeline.query_waits.block_on(evaluation);
+        result.unwrap_or_else(stopping)
     }
 
     fn total_span_metrics(&self) -> (SpanMetricsSnapshot, Vec<String>) {
