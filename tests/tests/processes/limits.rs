@@ -22,8 +22,13 @@ fn run(endpoints: &[String], words: &str) -> (i32, String) {
 
 #[simulated]
 async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
-    let mut cluster = Cluster::start(Setup::default());
+    let mut cluster = Cluster::create(Setup::default());
     let hosts = [1, 2, 3].map(|id| cluster.host(id));
+    for id in cluster.ids() {
+        // A member's reserve takes space only on a disk with a limit.
+        cluster.host(id).limit_disk(Some(96 << 20));
+        cluster.start_member(id);
+    }
     let client = cluster.retrying_client();
     client.put("a", "1").await.unwrap();
     let endpoints = cluster.endpoints();
