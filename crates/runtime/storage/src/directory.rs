@@ -80,7 +80,7 @@ impl Directory {
         }
     }
 
-    /// Writes the id of a new log, whole or not at all, and makes the directory's entries durable.
+    /// Makes the files of a new log durable, and then writes its id, whole or not at all.
     pub(crate) fn set_id(&self, id: LogId) -> Result<(), OpenError> {
         let mut bytes = Vec::with_capacity(ID_FILE_BYTES);
         bytes.extend_from_slice(FORMAT);
@@ -88,8 +88,9 @@ impl Directory {
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
 
         let path = self.id_file();
-        disk::replace(&path, &bytes).map_err(OpenError::io("writing", &path))?;
-        self.sync()
+        // A log with an id and without segments would be refused as damaged.
+        self.sync()?;
+        disk::replace(&path, &bytes).map_err(OpenError::io("writing", &path))
     }
 
     /// A file is there after a power failure only if the directory that names it was synced.

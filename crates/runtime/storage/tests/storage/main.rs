@@ -7,6 +7,8 @@ mod failures;
 mod grouping;
 mod moving;
 mod opening;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod power;
 mod releasing;
 mod space;
 mod support;
