@@ -49,6 +49,10 @@ pub(crate) fn lock_directory(dir: &Path) -> Result<File, Fatal> {
     let lock = created.and_then(|()| File::open(dir));
     let lock = lock.map_err(|why| format!("cannot open the data directory {name}: {why}"))?;
     (lock.try_lock()).map_err(|why| format!("{name} is used by another process: {why}"))?;
+    // A new directory survives a power failure only if its parents are synced. Those of other users may be unreadable.
+    for parent in dir.canonicalize()?.ancestors().skip(1) {
+        let _ = File::open(parent).and_then(|parent| parent.sync_all());
+    }
     Ok(lock)
 }
 

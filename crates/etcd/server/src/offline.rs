@@ -66,7 +66,9 @@ pub(crate) fn save(flags: &Flags) -> Result<(), Fatal> {
         file.rewind()?;
         let digest = verify(&mut file, true)?;
         file.write_all(&digest)?;
-        Ok(file.sync_all()?)
+        file.sync_all()?;
+        let directory = std::path::absolute(name)?.with_file_name(".");
+        Ok(File::open(directory)?.sync_all()?)
     };
     write().map_err(|why| format!("cannot save {name}: {why}"))?;
     let (keys, revision) = (view.summary.keys, view.summary.revision);

@@ -1,12 +1,14 @@
 //! The disk keeps the contract of a `Store`, and gives the same results as the table in memory that is model-checked.
 
 use bytes::Bytes;
-use quorate::stored::{StoreError, check_store};
+use quorate::GroupId;
+use quorate::stored::{StoreError, StoreOptions, StoredReplica, check_store};
 use quorate_etcd::disk::{Disk, Proto, Reader};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Command, Sweep};
 use quorate_etcd_core::pb::request_op::Request;
 use quorate_etcd_core::{MemoryTable, Table, Writer, pb};
+use std::time::Duration;
 
 fn txn(request: Request) -> Kind {
     let request = Some(request);
@@ -101,4 +103,58 @@ fn the_disk_opens_after_an_interrupted_first_start() {
     std::fs::create_dir(&store).unwrap();
     std::fs::write(store.join("0.jnl"), "").unwrap();
     Disk::open(dir.path()).unwrap();
+}
+
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[test]
+fn a_saved_snapshot_and_a_restored_directory_survive_a_power_failure() {
+    quorate_lockstep::simulate(8, || {
+        let host = quorate_lockstep::Host::named("operator");
+        std::env::set_current_dir(std::env::temp_dir()).unwrap();
+        std::fs::create_dir("old").unwrap();
+        drop(Disk::open("old".as_ref()).unwrap());
+        for line in [
+            "save first --data-dir old",
+            "restore first --data-dir new",
+            "save second --data-dir new",
+        ] {
+            let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_quorate-etcd"));
+            let output = host.run(|| command.args(line.split(' ')).output().unwrap());
+            assert!(output.status.success(), "{line}: {output:?}");
+            host.lose_power();
+        }
+        assert_eq!(
+            std::fs::read("first").unwrap(),
+            std::fs::read("second").unwrap()
+        );
+    });
+}
+
+#[test]
+fn keys_survive_a_power_failure_after_the_log_was_cut() {
+    quorate::testing::simulate(3, async || {
+        let cluster = quorate::testing::Cluster::start(1, |node, dir| {
+            let mut options = StoreOptions::default();
+            options.log_bytes = 1024;
+            Ok(StoredReplica::start(
+                node,
+                GroupId(1),
+                options,
+                Disk::open(dir)?,
+            )?)
+        });
+        let mut cluster = cluster.await.unwrap();
+        let id = cluster.leader().await.unwrap();
+        for _ in 0..10 {
+            let kind = Some(put("abc", 0));
+            cluster[id].apply(Proto(Command { kind })).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let read = |reader: &Reader| contents(reader).unwrap();
+        let before = cluster[id].read(read).await.unwrap();
+        cluster.lose_power(id).await.unwrap();
+        cluster.restart(id).await.unwrap();
+        cluster[id].ready(Duration::from_secs(10)).await.unwrap();
+        assert_eq!(cluster[id].read(read).await.unwrap(), before);
+    });
 }

@@ -96,6 +96,12 @@ impl SessionFile {
             file.write_all(line.as_bytes())?;
             file.set_len(line.len() as u64)?;
             file.sync_data()?;
+            if bytes.is_empty() {
+                // The file may be new. A path such as `/dev/fd/3` has no directory to sync.
+                let _ = quorate_process::disk::sync_dir(
+                    &std::path::absolute(&self.path)?.with_file_name("."),
+                );
+            }
         }
         Ok(merged)
     }
@@ -116,6 +122,21 @@ mod tests {
         other.merge(&written).unwrap();
         let both = one.merge(&SessionToken::default()).unwrap();
         assert_eq!((both.read.revision, both.written.revision), (3, 4));
+    }
+
+    #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+    #[test]
+    fn a_token_survives_a_power_failure() {
+        quorate_lockstep::simulate(10, || {
+            let host = quorate_lockstep::Host::named("client");
+            let path = std::env::temp_dir().join("session");
+            let merge = |token| SessionFile::open(&path).unwrap().merge(token).unwrap();
+            let [empty, mut token] = [(); 2].map(|()| SessionToken::default());
+            token.written.revision = 4;
+            host.run(|| merge(&token));
+            host.lose_power();
+            assert_eq!(merge(&empty).written.revision, 4);
+        });
     }
 
     #[test]

@@ -145,6 +145,9 @@ impl Store for List {
 
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
         self.contents = Arc::new(Contents::load(dir)?);
-        self.sync()
+        // The contract says that the image's files are synced.
+        self.switches.pass()?;
+        fs::rename(dir.join(FILE), self.dir.join(FILE))?;
+        Ok(File::open(&self.dir)?.sync_all()?)
     }
 }

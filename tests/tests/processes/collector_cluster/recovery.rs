@@ -18,7 +18,10 @@ pub(super) fn recover(cluster: &CollectorCluster, nodes: &[usize]) -> Result<Str
         command.arg(if at == 0 { "--data" } else { "--add" });
         command.arg(cluster.nodes[*node].data());
     }
-    let output = command.output().unwrap();
+    // What the command reports must survive a power failure.
+    let host = quorate_lockstep::Host::named("operator");
+    let output = host.run(|| command.output().unwrap());
+    host.lose_power();
     match output.status.success() {
         true => Ok(said(&output)),
         false => Err(said(&output)),

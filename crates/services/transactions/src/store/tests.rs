@@ -217,6 +217,33 @@ async fn a_restart_finds_what_was_there_with_and_without_checkpoints() {
     }
 }
 
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[test]
+fn a_checkpoint_survives_a_power_failure() {
+    let test = async || {
+        let [data, copy] = ["data", "copy"].map(|name| std::env::temp_dir().join(name));
+        let first = node(&data).await;
+        let (store, mut embedded) = Store::open(&first, GROUP).unwrap();
+        let operations = vec![Operation::add("sum", 7)];
+        embedded.try_prepare(1, operations).unwrap();
+        embedded.carry_out(1, Decision::Commit);
+        embedded.sync();
+        store.state().recent_bytes = CHECKPOINT_BYTES;
+        embedded.begin_checkpoint();
+        embedded.end_checkpoint().unwrap();
+        quorate_lockstep::Host::named("node").copy_files(&data, &copy, true);
+        drop((store, embedded));
+        first.shutdown().await.unwrap();
+
+        let (store, _embedded) = Store::open(&node(&copy).await, GROUP).unwrap();
+        assert_eq!(all(&store), [("sum".into(), "7".into())]);
+        assert!(store.state().recent.is_empty(), "the log was replayed");
+    };
+    quorate_lockstep::simulate(5, || {
+        tokio::runtime::Runtime::new().unwrap().block_on(test())
+    });
+}
+
 #[tokio::test]
 async fn files_that_lack_the_last_checkpoint_are_refused() {
     let temp = tempfile::tempdir().unwrap();

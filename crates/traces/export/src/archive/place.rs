@@ -89,3 +89,26 @@ fn bucket(url: &Url, environment: &Environment) -> Result<Place, String> {
     let (store, prefix) = parsed.map_err(|error| error.to_string())?;
     Ok((store.into(), prefix))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+    #[test]
+    fn a_file_in_a_directory_survives_a_power_failure() {
+        use object_store::ObjectStoreExt;
+        quorate_lockstep::simulate(10, || {
+            let host = quorate_lockstep::Host::named("collector");
+            let dir = std::env::temp_dir().join("archive");
+            host.run(|| {
+                let (store, _) = open(&format!("file://{}", dir.display())).unwrap();
+                let runtime = tokio::runtime::Runtime::new().unwrap();
+                let path = Path::from("day/file");
+                runtime.block_on(store.put(&path, "spans".into())).unwrap();
+            });
+            host.lose_power();
+            assert_eq!(std::fs::read(dir.join("day/file")).unwrap(), b"spans");
+        });
+    }
+}

@@ -58,6 +58,7 @@ impl Refused {
         let mut file = fs::File::create(&path)?;
         file.write_all(message)?;
         file.sync_all()?;
+        quorate_process::disk::sync_dir(&self.dir)?;
         files.bytes += message.len() as u64;
         files.names.push_back((path.clone(), message.len() as u64));
         while files.bytes > self.limit_bytes
@@ -74,6 +75,18 @@ impl Refused {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+    #[test]
+    fn a_message_survives_a_power_failure() {
+        quorate_lockstep::simulate(10, || {
+            let host = quorate_lockstep::Host::named("collector");
+            let dir = std::env::temp_dir().join("refused");
+            let path = host.run(|| Refused::open(dir, 25).unwrap().put(b"spans").unwrap());
+            host.lose_power();
+            assert_eq!(fs::read(path).unwrap(), b"spans");
+        });
+    }
 
     #[test]
     fn the_oldest_files_go_beyond_the_limit() {
