@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 /// How long a lower number of copies waits for comparisons. The command line gives up after a minute.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(40);
 
+/// A node that runs answers a probe within this time.
+const NEXT_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Why a change was not made.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -158,7 +161,11 @@ impl Cluster {
             let table = self.table();
             let is_open = |slot: &Slot| self.compared_secs(&table, *slot).is_none();
             let slots = table.slots().filter(is_open).count();
-            if slots == 0 || !table.members().keys().all(compares) {
+            // Since an earlier probe, a node may have restarted with an old copy of its store.
+            let is_probed = |node: &NodeId| monitor.received(*node).is_some_and(|it| it.at > begun);
+            let members = || table.members().keys();
+            let is_current = members().all(is_probed) || begun.elapsed() > NEXT_PROBE_TIMEOUT;
+            if is_current && (slots == 0 || !members().all(compares)) {
                 return Ok(());
             }
             if begun.elapsed() > COMPARISON_TIMEOUT {

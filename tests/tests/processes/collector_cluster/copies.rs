@@ -155,16 +155,6 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     cluster.launch(1);
     cluster.nodes[1].ready().await;
     all_have(&cluster, TRACES, 1, 1).await;
-    // Just after a restart, the asked node may still take all slots to be compared, and then the command does not wait.
-    until(
-        "the status shows the pending comparison, or its result",
-        || {
-            let status = cluster.status(0).unwrap();
-            let ages = status["slotComparedSecs"].as_array().unwrap();
-            ages.iter().any(Value::is_null) || metric(&cluster, 1, "quorate_store_traces") > Some(0)
-        },
-    )
-    .await;
     // The command waits for the comparison, after which the only copy of some traces is in that store.
     let lowered = cluster.command(0, &["copies", "1"]);
     assert!(lowered.status.success(), "{}", said(&lowered));
