@@ -447,11 +447,11 @@ impl<T> Cluster<T> {
             false => self.cuts.write().remove(&(from, to)),
         };
         if is_simulated() {
-            sender.cut(receiver, is_cut);
             // A simulated link holds the bytes, which must be lost as they are in real time.
             if has_changed && !is_cut {
                 sender.reset_connections(receiver);
             }
+            sender.cut(receiver, is_cut);
         }
     }
 

@@ -70,7 +70,7 @@ impl Request {
     pub(crate) fn send(&self) -> u64 {
         match self.try_send() {
             Some(Ok(answer)) => answer,
-            Some(Err(reason)) => panic!("the simulation refuses {self:?}: {reason}"),
+            Some(Err(reason)) => panic!("the simulation cannot inject the fault: {reason}"),
             None => panic!("{self:?} needs the simulation, and this test runs in real time"),
         }
     }

@@ -24,7 +24,7 @@ pub struct Simulation {
     /// The run fails if a thread makes no simulated call for so much real time; two minutes by default.
     pub watchdog: Duration,
     /// Whether the program runs a second time, and fails at the first step that differs. The default is whether the variable
-    /// `QUORATE_REPEAT` is set.
+    /// `QUORATE_REPEAT` is set, and not 0.
     pub repeats: bool,
     /// Syncs with this name, a key of [`Report::syncs`], have no effect. That shows whether a test would notice their removal.
     /// The default is the variable `QUORATE_IGNORE_SYNC`.
@@ -69,7 +69,7 @@ impl Simulation {
             seed,
             time_limit: Duration::from_secs(3600),
             watchdog: Duration::from_secs(120),
-            repeats: std::env::var_os("QUORATE_REPEAT").is_some(),
+            repeats: std::env::var("QUORATE_REPEAT").is_ok_and(|it| !matches!(&*it, "" | "0")),
             ignored_sync: std::env::var("QUORATE_IGNORE_SYNC").ok(),
             trace_file: std::env::var_os("QUORATE_TRACE").map(PathBuf::from),
         }

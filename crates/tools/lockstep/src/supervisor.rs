@@ -29,14 +29,17 @@ use nix::unistd::Pid;
 use rustix::process::{Resource, getrlimit, getuid, setrlimit};
 use std::fs::{self, DirBuilder, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, Write};
+use std::mem::replace;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
+use std::time::Duration;
 use trace::Trace;
 use world::World;
 
@@ -51,10 +54,14 @@ const MICROSECOND: Time = 1_000;
 const MILLISECOND: Time = 1_000_000;
 const SECOND: Time = 1_000_000_000;
 
+/// The real time after which a run says that it still runs.
+const NOTICE_SECONDS: u64 = 60;
+
 /// What the watchdog shares with the supervisor.
 #[derive(Default)]
 struct Progress {
-    steps: AtomicU64,
+    /// The virtual time of the latest step.
+    now: AtomicU64,
     running_thread: AtomicI32,
     is_stuck: AtomicBool,
 }
@@ -71,21 +78,43 @@ pub(crate) fn run(simulation: &Simulation) -> Report {
                 ..Report::default()
             })
         });
-        let mut seen = 0;
-        while has_ended.recv_timeout(simulation.watchdog) == Err(mpsc::RecvTimeoutError::Timeout) {
-            let (steps, thread) = (
-                progress.steps.load(Relaxed),
-                progress.running_thread.load(Relaxed),
-            );
-            if std::mem::replace(&mut seen, steps) == steps && thread > 0 {
-                progress.is_stuck.store(true, Relaxed);
-                // This fails only if the thread has ended, which wakes the supervisor too.
-                let _ = kill(Pid::from_raw(thread), Signal::SIGSTOP);
-            }
-        }
+        watch(simulation, &progress, &has_ended);
         let report = supervisor.join();
         report.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
+}
+
+/// Until the run has ended, stops a thread that keeps its turn, and says where the output of a long run is.
+fn watch(simulation: &Simulation, progress: &Progress, has_ended: &mpsc::Receiver<()>) {
+    let (mut seen, mut still_seconds) = (0, 0);
+    for seconds in 1.. {
+        if has_ended.recv_timeout(Duration::from_secs(1)) != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
+        let (now, thread) = (
+            progress.now.load(Relaxed),
+            progress.running_thread.load(Relaxed),
+        );
+        still_seconds = if replace(&mut seen, now) == now {
+            still_seconds + 1
+        } else {
+            0
+        };
+        if still_seconds >= simulation.watchdog.as_secs().max(1) && thread > 0 {
+            progress.is_stuck.store(true, Relaxed);
+            // This fails only if the thread has ended, which wakes the supervisor too.
+            let _ = kill(Pid::from_raw(thread), Signal::SIGSTOP);
+        }
+        if seconds == NOTICE_SECONDS {
+            let (seed, output) = (simulation.seed, Scratch::path(simulation).join("output"));
+            let (time, output) = (now / SECOND, output.display());
+            let notice = format!(
+                "seed {seed} still runs, at {time} s of virtual time; its output is in {output}\n"
+            );
+            // The test harness would hold back what `eprintln!` prints.
+            let _ = io::stderr().write_all(notice.as_bytes());
+        }
+    }
 }
 
 fn supervise(simulation: &Simulation, progress: &Arc<Progress>) -> Result<Report> {
@@ -158,7 +187,7 @@ struct Scratch {
 }
 
 impl Scratch {
-    fn lock(simulation: &Simulation) -> Result<Self> {
+    fn path(simulation: &Simulation) -> PathBuf {
         let (user, mut name) = (getuid().as_raw(), DefaultHasher::new());
         let (program, arguments) = (&simulation.program, &simulation.arguments);
         (user, program, arguments, simulation.seed).hash(&mut name);
@@ -167,8 +196,12 @@ impl Scratch {
             true => PathBuf::from("/dev/shm"),
             false => std::env::temp_dir(),
         };
-        let path = parent.join(format!("{SCRATCH_PREFIX}{:016x}", name.finish()));
-        remove_abandoned(&parent);
+        parent.join(format!("{SCRATCH_PREFIX}{:016x}", name.finish()))
+    }
+
+    fn lock(simulation: &Simulation) -> Result<Self> {
+        let path = Scratch::path(simulation);
+        path.parent().into_iter().for_each(remove_abandoned);
         loop {
             DirBuilder::new()
                 .recursive(true)
@@ -184,7 +217,7 @@ impl Scratch {
                 continue;
             }
             let entry = fs::symlink_metadata(&path)?;
-            if !entry.is_dir() || entry.uid() != user {
+            if !entry.is_dir() || entry.uid() != getuid().as_raw() {
                 return Err(format!("{} belongs to another user", path.display()).into());
             }
             return Ok(Scratch { path, _lock: lock });

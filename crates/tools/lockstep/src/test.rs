@@ -81,8 +81,13 @@ fn run_seeds(name: &str, call: u64, seeds: u64) {
         eprintln!("seed {seed}: {report}");
         if let Some(failure) = failure {
             let (output, replay) = (report.output.trim(), replay_command(name));
+            let repeat = if simulation.repeats {
+                " QUORATE_REPEAT=1"
+            } else {
+                ""
+            };
             panic!(
-                "\n{output}\n\nseed {seed} has failed: {failure}\nreplay it with: {SEED}={seed} {replay}"
+                "\n{output}\n\nseed {seed} has failed: {failure}\nreplay it with: {SEED}={seed}{repeat} {replay}"
             );
         }
     }

@@ -15,7 +15,7 @@ fn rows_survive_power_failures() {
         let mut cluster = Cluster::start(3, |node, dir| {
             // With a short log, the store soon has the only copy of a row.
             let mut options = StoreOptions::default();
-            options.log_bytes = 1024;
+            options.log_bytes = 128;
             let store = Database::open(dir)?;
             Ok(StoredReplica::start(node, GroupId(1), options, store)?)
         })
@@ -26,9 +26,11 @@ fn rows_survive_power_failures() {
         let mut rows = 0;
         for _ in 0..2 {
             let db = &cluster[cluster.leader().await?];
-            for _ in 0..rand::random_range(20..60) {
+            for _ in 0..rand::random_range(15..30) {
                 db.apply(sql("INSERT INTO guests VALUES ('Ada')")).await?;
                 rows += 1;
+                // The replica cuts its log at most ten times a second.
+                tokio::time::sleep(Duration::from_millis(20)).await;
             }
             for id in cluster.ids() {
                 cluster.lose_power(id).await?;

@@ -1,5 +1,6 @@
 //! The directories of a test cluster, and copies of them as a killed process would leave them.
 
+use super::host::is_simulated;
 use crate::NodeId;
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,6 +41,10 @@ impl TempDir {
         self.created += 1;
         let dir = self.path.join(format!("{}.{}", member.0, self.created));
         fs::create_dir_all(dir.join(SERVICE))?;
+        if is_simulated() {
+            // A power failure must not remove the service's directory.
+            fs::File::open(&dir)?.sync_all()?;
+        }
         Ok(dir)
     }
 }

@@ -22,6 +22,8 @@ impl Host {
 
     pub(super) fn cut(self, _: Host, _: bool) {}
 
+    pub(super) fn slow_disk(self, _: std::time::Duration) {}
+
     pub(super) fn reset_connections(self, _: Host) {}
 
     pub(super) fn copy_files(self, _: &std::path::Path, _: &std::path::Path, _: bool) {}

@@ -5,6 +5,7 @@ use super::{ClusterError, Cuts, Running, StartFn, files};
 use crate::{Network, Node, NodeId, NodeOptions};
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
@@ -37,6 +38,7 @@ struct Exit {
 /// A member's thread. Dropping this kills the member and waits for the thread.
 pub(super) struct Process {
     id: NodeId,
+    host: Host,
     exit: Option<oneshot::Sender<Exit>>,
     exited: oneshot::Receiver<Result<(), ClusterError>>,
     thread: Option<JoinHandle<()>>,
@@ -45,7 +47,7 @@ pub(super) struct Process {
 impl<T: Send + 'static> Launch<T> {
     /// Starts the member, and returns once its node is connected.
     pub(super) async fn run(self) -> Result<Running<T>, ClusterError> {
-        let id = self.options.id;
+        let (id, host) = (self.options.id, self.host);
         let (report_start, started) = oneshot::channel();
         let (exit, exit_requested) = oneshot::channel();
         let (report_exit, exited) = oneshot::channel();
@@ -56,6 +58,7 @@ impl<T: Send + 'static> Launch<T> {
         let thread = thread::Builder::new().name(format!("member-{}", id.0));
         let process = Process {
             id,
+            host,
             exit: Some(exit),
             exited,
             thread: Some(thread.spawn(main)?),
@@ -76,13 +79,9 @@ impl<T: Send + 'static> Launch<T> {
         exit_requested: oneshot::Receiver<Exit>,
     ) -> Result<(), ClusterError> {
         self.host.enter();
-        if is_simulated() {
-            // The cluster has created the service's directory, so a power failure must not remove it.
-            std::fs::File::open(&self.dir)?.sync_all()?;
-        }
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let node = runtime.block_on(self.open())?;
-        let _closer = Closer(node.clone());
+        let _closer = Closer(node.clone(), self.host);
         let runtime = Detached(Some(runtime));
         let exit = runtime.block_on(async {
             let (member, cuts) = (node.id(), self.cuts.clone());
@@ -140,11 +139,19 @@ impl Drop for Detached {
     }
 }
 
+/// Lets the syncs of a member end, for which its thread waits before it ends.
+fn release_disk(host: Host) {
+    if is_simulated() {
+        host.slow_disk(Duration::ZERO);
+    }
+}
+
 /// Stops a node's writes on drop. A node that wrote to a deleted directory would end the whole test program.
-struct Closer(Node);
+struct Closer(Node, Host);
 
 impl Drop for Closer {
     fn drop(&mut self) {
+        release_disk(self.1);
         self.0.transport().shutdown();
         self.0.transport().release_identity();
         // These files are never read again.
@@ -202,6 +209,7 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.exit = None;
         if let Some(thread) = self.thread.take() {
+            release_disk(self.host);
             // A panic was reported where it happened.
             let _ = thread.join();
         }

@@ -33,6 +33,10 @@ use std::time::Duration;
 #[allow(clippy::test_attr_in_doctest, reason = "the example shows a test")]
 #[track_caller]
 pub fn simulate<R: Termination>(seeds: u64, test: impl AsyncFnOnce() -> R) {
+    assert!(
+        tokio::runtime::Handle::try_current().is_err(),
+        "`simulate` starts its own runtime, so call it from a `#[test]` and not from a `#[tokio::test]`"
+    );
     quorate_lockstep::simulate(seeds, || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build();
@@ -44,20 +48,23 @@ pub fn simulate<R: Termination>(seeds: u64, test: impl AsyncFnOnce() -> R) {
 impl<T: Send + 'static> Cluster<T> {
     /// Like [`Cluster::crash`], but writes that the member has not synced are lost, kept or torn at a sector. Files that were
     /// created, renamed or removed may return to their old state, unless their directory was synced. The other members'
-    /// connections to it stay silent. In real time, this is a crash.
+    /// connections to it stay silent. A member that is down loses what it had left unsynced. In real time, this is a crash.
     ///
     /// # Errors
     ///
     /// See [`Cluster::crash`].
     pub async fn lose_power(&mut self, id: NodeId) -> Result<(), ClusterError> {
-        if !self.is_running(id) || self.simulated_host(id, "lose_power").is_none() {
+        let Some(host) = self.simulated_host(id, "lose_power") else {
             return self.crash(id).await;
-        }
+        };
         let copy = self.root.create_dir(id)?;
+        if !self.is_running(id) {
+            host.copy_files(&self.member(id).dir, &copy, true);
+        }
         self.end(id, copy, Process::lose_power).await
     }
 
-    /// Makes each sync of a member take `delay` longer, also after a restart. [`Duration::ZERO`] ends that.
+    /// Makes each sync of a member take `delay` longer, until the member next goes down. [`Duration::ZERO`] ends that.
     pub fn slow_disk(&self, id: NodeId, delay: Duration) {
         if let Some(host) = self.simulated_host(id, "slow_disk") {
             host.slow_disk(delay);

@@ -6,6 +6,12 @@ use std::fmt;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufWriter, Write};
+use std::path::Path;
+
+fn create(path: &Path) -> Result<BufWriter<File>> {
+    let explain = |error| format!("cannot create the trace file {}: {error}", path.display());
+    Ok(BufWriter::new(File::create(path).map_err(explain)?))
+}
 
 #[derive(Default)]
 pub(super) struct Trace {
@@ -19,10 +25,10 @@ pub(super) struct Trace {
 
 impl Trace {
     pub(super) fn new(simulation: &Simulation) -> Result<Self> {
-        let file = simulation.trace_file.as_ref().map(File::create);
+        let file = simulation.trace_file.as_deref().map(create);
         Ok(Trace {
             hashes: simulation.repeats.then(Vec::new),
-            file: file.transpose()?.map(BufWriter::new),
+            file: file.transpose()?,
             ..Trace::default()
         })
     }
@@ -30,11 +36,11 @@ impl Trace {
     /// A trace that compares its steps with those of this one. Its file has the further extension `.second`.
     pub(super) fn for_repetition(self, simulation: &Simulation) -> Result<Self> {
         let path = simulation.trace_file.as_ref();
-        let file = path.map(|path| File::create(path.with_added_extension("second")));
+        let file = path.map(|path| create(&path.with_added_extension("second")));
         Ok(Trace {
             hashes: self.hashes,
             is_repetition: true,
-            file: file.transpose()?.map(BufWriter::new),
+            file: file.transpose()?,
             ..Trace::default()
         })
     }

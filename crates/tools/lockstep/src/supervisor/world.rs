@@ -311,7 +311,7 @@ impl<'a> World<'a> {
         let Thread { id, process, .. } = self.threads[self.current];
         let (now, host) = (self.now, self.host_number());
         let line = format_args!("{now} ns host {host} process {process} thread {id} call {call}");
-        self.progress.steps.fetch_add(1, Relaxed);
+        self.progress.now.store(now, Relaxed);
         if self.trace.step((now, id, call), line)? {
             return Ok(());
         }

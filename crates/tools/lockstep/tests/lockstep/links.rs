@@ -11,8 +11,9 @@ fn echo_server() -> (Host, SocketAddr) {
     let server = Host::named("server");
     let listener = server.run(|| TcpListener::bind("10.0.0.1:80").unwrap());
     let address = listener.local_addr().unwrap();
-    let serve = |stream: TcpStream| thread::spawn(move || io::copy(&mut &stream, &mut &stream));
-    server.run(|| thread::spawn(move || listener.incoming().flatten().map(serve).count()));
+    let serve =
+        |stream: TcpStream| drop(thread::spawn(move || io::copy(&mut &stream, &mut &stream)));
+    server.run(|| thread::spawn(move || listener.incoming().flatten().for_each(serve)));
     (server, address)
 }
 

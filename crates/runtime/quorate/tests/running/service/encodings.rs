@@ -54,6 +54,10 @@ async fn a_command_is_encoded_for_each_log_and_once_for_all_followers() {
         });
         let cluster = cluster.await.unwrap();
         let leader = cluster.leader().await.unwrap();
+        // A follower that is still joining its leader would get the first command separately.
+        for (_, member) in cluster.running() {
+            member.query(()).await.unwrap();
+        }
         for number in 0..COMMANDS {
             let command = Counted((protocol * COMMANDS + number) as u8);
             cluster[leader].apply(command).await.unwrap();

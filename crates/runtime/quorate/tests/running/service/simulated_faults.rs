@@ -26,7 +26,7 @@ async fn write_time(shop: &Replica<Inventory>) -> u128 {
 }
 
 /// A service writes a file at its first start, and syncs the `synced` paths. The file must survive a power failure.
-fn write_and_lose_power(synced: &'static [&str]) {
+fn write_and_lose_power(synced: &'static [&str], stops_first: bool) {
     simulate(10, async || {
         let cluster = Cluster::start(1, move |_, dir| {
             let old = fs::read_to_string(dir.join("file")).ok();
@@ -37,6 +37,9 @@ fn write_and_lose_power(synced: &'static [&str]) {
             Ok(old)
         });
         let mut cluster = cluster.await.unwrap();
+        if stops_first {
+            cluster.stop(ONE).await.unwrap();
+        }
         cluster.lose_power(ONE).await.unwrap();
         cluster.restart(ONE).await.unwrap();
         assert_eq!(cluster[ONE].as_deref(), Some("text"));
@@ -45,19 +48,20 @@ fn write_and_lose_power(synced: &'static [&str]) {
 
 #[test]
 fn a_synced_file_of_a_service_survives() {
-    write_and_lose_power(&["file", "."]);
+    write_and_lose_power(&["file", "."], false);
+    write_and_lose_power(&["file", "."], true);
 }
 
 #[test]
 #[should_panic(expected = "left: Some(")]
 fn a_missing_sync_of_a_file_is_found() {
-    write_and_lose_power(&["."]);
+    write_and_lose_power(&["."], false);
 }
 
 #[test]
 #[should_panic(expected = "left: None")]
 fn a_missing_sync_of_a_directory_is_found() {
-    write_and_lose_power(&["file"]);
+    write_and_lose_power(&["file"], false);
 }
 
 #[test]
@@ -110,4 +114,35 @@ fn a_cut_holds_up_the_connections_of_a_service() {
         cluster.heal_all();
         connecting.await.unwrap().unwrap();
     });
+}
+
+#[test]
+#[should_panic(expected = "left: Some(")]
+fn a_stop_does_not_hide_a_missing_sync() {
+    write_and_lose_power(&["."], true);
+}
+
+#[test]
+fn members_with_stuck_disks_can_lose_power_and_be_dropped() {
+    simulate(2, async || {
+        let mut cluster = shops().await;
+        for is_last in [false, true] {
+            let leader = cluster.leader().await.unwrap();
+            for id in cluster.ids() {
+                cluster.slow_disk(id, Duration::MAX);
+            }
+            let write = tokio::time::timeout(Duration::from_secs(1), write_time(&cluster[leader]));
+            assert!(write.await.is_err());
+            for id in cluster.ids().into_iter().filter(|_| !is_last) {
+                cluster.lose_power(id).await.unwrap();
+                cluster.restart(id).await.unwrap();
+            }
+        }
+    });
+}
+
+#[tokio::test]
+#[should_panic(expected = "call it from a `#[test]`")]
+async fn a_simulation_is_refused_inside_a_runtime() {
+    simulate(1, async || {});
 }
