@@ -27,11 +27,13 @@ use quorate_kv::{Client, ClientOptions};
 use std::time::Duration;
 
 /// Declares the module `$name` with all tests of [`consensus`](crate::consensus). `$consensus` is the value of the
-/// members' key `consensus`, or `None` to leave it out. The calling crate needs `quorate-lockstep`, and `tokio` with its macros.
+/// members' key `consensus`, or `None` to leave it out. The calling crate needs `tokio` with its macros.
 #[macro_export]
 macro_rules! consensus_suite {
     ($name:ident, $consensus:expr) => {
         mod $name {
+            use $crate::quorate_lockstep;
+
             fn setup() -> $crate::cluster::Setup {
                 $crate::cluster::Setup {
                     consensus: $consensus,

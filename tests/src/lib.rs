@@ -49,5 +49,7 @@ pub mod s3;
 pub mod spans;
 pub mod wait;
 
+#[doc(hidden)]
+pub use quorate_lockstep;
 pub use quorate_lockstep::Host;
 pub use quorate_test_macros::simulated;

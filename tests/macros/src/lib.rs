@@ -23,7 +23,7 @@ pub fn simulated(runtime: TokenStream, function: TokenStream) -> TokenStream {
         None => TokenStream::new(),
     };
     body.extend(function.iter().cloned());
-    body.extend(parse(&format!("::quorate_lockstep::simulate(1, {name});")));
+    body.extend(parse(&format!("quorate_lockstep::simulate(1, {name});")));
 
     let mut test = parse("#[test]");
     test.extend(attributes.iter().cloned());
