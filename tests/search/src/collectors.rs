@@ -277,8 +277,8 @@ impl Deployment for Collectors {
             let batch = self.traces.lock().for_all_owners(&mut Rng::new());
             self.send(nodes[0], &batch)?;
         }
-        // In AP mode, every answer warns of the stopped node's outbox.
-        if copies > 1 && !is_ap {
+        // In AP mode, every answer warns of the stopped node's outbox. Without enough nodes, it warns that slots have no owner.
+        if copies > 1 && !is_ap && nodes.len() >= copies {
             self.search_confirmed(nodes[0])?;
         }
         Ok(())

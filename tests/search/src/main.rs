@@ -54,5 +54,10 @@ fn main() -> ExitCode {
     let (_, create) = found.expect("the options name only known deployments");
     let own = env::current_exe().expect("a running program has a path");
     let programs = options.programs.clone().unwrap_or(own.with_file_name(""));
-    run::run(*create, programs, &options.kinds(name), options.keep.as_deref())
+    run::run(
+        *create,
+        programs,
+        &options.kinds(name),
+        options.keep.as_deref(),
+    )
 }
