@@ -24,9 +24,9 @@ jobs:
     # The scripts install Debian packages with apt-get, so they run as root in a Debian container.
     container:
       image: rust:1.95-bookworm
-      # Tests kill processes, whose children an init process must reap. Chromium needs more than 64 MB of shared memory.
-      # Partitions, full disks and slow disks need network namespaces, mounts and ptrace. One test listens on ::1.
-      options: --init --shm-size 1g --privileged --sysctl net.ipv6.conf.all.disable_ipv6=0
+      # Tests kill processes, whose children an init process must reap. Chromium and the simulation need much shared memory.
+      # The simulation needs ptrace, and faults in real time need network namespaces and mounts. One test listens on ::1.
+      options: --init --shm-size 4g --privileged --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v4
         with:
