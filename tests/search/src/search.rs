@@ -119,7 +119,9 @@ fn simulation(options: &Options, deployment: &str, seed: u64, keep: Option<&[u32
     simulation.time_limit = TIME_LIMIT;
     // A backtrace would push the cause of a panic out of the end of the log.
     let backtrace = ("RUST_BACKTRACE".to_owned(), "0".to_owned());
-    simulation.variables.push(backtrace);
+    // Cargo sets this variable. The loader would search its directories, so a replay through Cargo would have other steps.
+    let libraries = ("LD_LIBRARY_PATH".to_owned(), String::new());
+    simulation.variables.extend([backtrace, libraries]);
     simulation
 }
 
