@@ -44,7 +44,7 @@ impl Process {
         }
     }
 
-    /// Kills the process. In a simulation, its host [may lose power](maybe_lose_power).
+    /// Kills the process. In a simulation, its host may lose power.
     pub fn crash(self) {
         if self.runs() && maybe_lose_power(host_of(&self.log)) {
             eprintln!("power failure: {}", self.log.display());

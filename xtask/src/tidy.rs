@@ -204,6 +204,10 @@ fn skipped_tests(root: &Path, sources: &[PathBuf], complaints: &mut Vec<String>)
         let manifest = fs::read_to_string(src.with_file_name("Cargo.toml")).unwrap_or_default();
         let library = manifest.lines().skip_while(|line| *line != "[lib]").skip(1);
         let library: Vec<&str> = library.take_while(|line| !line.starts_with('[')).collect();
+        // A macro's source mentions the attributes that it generates.
+        if library.contains(&"proc-macro = true") {
+            continue;
+        }
         let text = fs::read_to_string(file).unwrap_or_default();
         for (setting, has_tests) in [
             (

@@ -82,6 +82,9 @@ impl Linked {
         until("the transfer begins", || link.bytes() > before + (32 << 10)).await;
         let began = Instant::now();
         self.cluster.kill(other);
+        // The transfer cannot end sooner, and may take longer than a wait is allowed to.
+        let least_ms = (values * value_bytes) as u64 * 7 / kbit_per_second;
+        tokio::time::sleep(Duration::from_millis(least_ms)).await;
         self.cluster.caught_up(behind, applied).await;
         let possible = began.elapsed().as_secs_f64() * kbit_per_second as f64 * 125.0;
         // This write waits behind any repeated data, which therefore counts as well.
