@@ -14,7 +14,7 @@ pub(super) struct Call {
     pub(super) has_waited: bool,
     /// The end of the call's timeout on the host's monotonic clock, once that is known.
     pub(super) deadline: Option<Time>,
-    /// Whether another thread has woken this futex.
+    /// Whether another thread has woken this futex, or a descriptor has changed since the call was last examined.
     pub(super) is_woken: bool,
     /// For a sync: when it would end on a healthy disk, and the last change that it covers.
     pub(super) sync: Option<(Time, u64)>,

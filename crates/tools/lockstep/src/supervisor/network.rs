@@ -29,7 +29,7 @@ const EPHEMERAL_PORTS: RangeInclusive<u16> = 32_768..=60_999;
 /// The interval at which a connection is tried while its link is cut.
 const CONNECT_RETRY: Time = 200 * MILLISECOND;
 
-const EVENTS: PollFlags = PollFlags::IN.union(PollFlags::OUT);
+const EVENTS: PollFlags = PollFlags::IN.union(PollFlags::OUT).union(PollFlags::RDHUP);
 
 /// One direction between two hosts.
 #[derive(Default)]

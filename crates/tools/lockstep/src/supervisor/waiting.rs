@@ -129,7 +129,9 @@ impl World<'_> {
         let Some(epoll) = self.epoll(fd as i32)?.filter(|_| timeout != Some(0)) else {
             return Ok(Action::Pass);
         };
-        if is_ready(&epoll.fd, PollFlags::IN)? {
+        // Most waits end with their timeout, and then the kernel need not be asked again.
+        let may_be_ready = std::mem::take(&mut call.is_woken) || !call.has_waited;
+        if may_be_ready && is_ready(&epoll.fd, PollFlags::IN)? {
             return Ok(Action::Pass);
         }
         let action = self.wait(call, timeout, Wait::Descriptors(vec![epoll]));

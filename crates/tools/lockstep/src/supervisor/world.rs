@@ -247,6 +247,7 @@ impl<'a> World<'a> {
                         && watched.iter().any(|it| it.token == token)
                     {
                         thread.wake(self.now);
+                        thread.call.iter_mut().for_each(|call| call.is_woken = true);
                     }
                 }
             }

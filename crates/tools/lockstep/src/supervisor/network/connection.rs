@@ -34,6 +34,8 @@ struct Side {
     socket: Option<Watched>,
     host: usize,
     is_readable: bool,
+    /// Whether the program has closed its side for writing.
+    has_hung_up: bool,
     /// Whether the end of its stream has been read.
     has_finished: bool,
     /// Whether the other side's buffer is full.
@@ -95,6 +97,7 @@ impl Connection {
     pub(super) fn notice(&mut self, side: usize, events: PollFlags) -> bool {
         let is_readable = events.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR);
         self.sides[side].is_readable |= is_readable;
+        self.sides[side].has_hung_up |= events.contains(PollFlags::RDHUP);
         if self.is_pending() {
             self.is_abandoned |= events.contains(PollFlags::HUP);
             return self.is_abandoned;
@@ -173,6 +176,8 @@ impl Side {
             });
             self.bytes_in_flight += length;
             self.has_finished = length == 0;
+            // A short read has emptied the socket, so another one could only find the end of the stream.
+            self.is_readable = self.has_hung_up || length == conditions.buffer.len();
         }
         self.chunks.len() > before
     }
