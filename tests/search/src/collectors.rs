@@ -24,7 +24,7 @@ use traces::Traces;
 /// A request waits eight seconds for its owners, so a node has had this time to notice why it refuses one.
 const REFUSAL_TIME: Duration = Duration::from_secs(8);
 
-/// What the operator has decided, and has learned from the nodes.
+/// The operator's settings, and the progress of removals.
 struct Settings {
     copies: u8,
     is_ap: bool,

@@ -1,4 +1,4 @@
-//! What the search needs to know about one kind of cluster.
+//! The interface between the search and one kind of cluster.
 //!
 //! A run consists of rounds. In each round the clients work, the operator performs one procedure, and the faults of the
 //! [plan](crate::plan) begin and end meanwhile. The first round is the founding. After the last fault of a round, the status
@@ -80,7 +80,7 @@ pub(crate) trait Deployment: Send + Sync {
     fn check(&self);
 }
 
-/// What the framework does about an [`Exit`].
+/// The search's reaction to an [`Exit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reaction {
     /// Starts the node again after a moment, as a service manager does.

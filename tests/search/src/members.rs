@@ -58,7 +58,7 @@ struct Members {
     operator: Mutex<Operator>,
 }
 
-/// What the operator remembers between procedures.
+/// The operator's state between procedures.
 #[derive(Default)]
 struct Operator {
     /// The members whose removal has begun, and which may therefore exit.

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The number of rounds after the founding.
 const ROUNDS: usize = 3;
 
-/// What the operator does in a round.
+/// The operator's activity in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
     /// Starts the nodes for the first time.

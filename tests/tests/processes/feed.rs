@@ -162,7 +162,7 @@ async fn misfortune(cluster: &mut Cluster, dice: &mut StdRng) -> &'static str {
             "kill of all"
         }
         _ => {
-            // Clients still reach it: it goes on alone.
+            // Clients still reach the member, which continues alone.
             cluster.partition(id, true);
             sleep(a_while).await;
             cluster.partition(id, false);

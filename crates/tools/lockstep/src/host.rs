@@ -1,4 +1,4 @@
-//! What a program can do inside the simulation: place threads on hosts, and inject faults.
+//! The functions that a simulated program calls to place threads on hosts, and inject faults.
 
 use crate::request::{HostRequest, LinkRequest, Request};
 use serde::{Deserialize, Serialize};

@@ -57,7 +57,7 @@ const SECOND: Time = 1_000_000_000;
 /// The real time after which a run says that it still runs.
 const NOTICE_SECONDS: u64 = 60;
 
-/// What the watchdog shares with the supervisor.
+/// The state that the watchdog shares with the supervisor.
 #[derive(Default)]
 struct Progress {
     /// The virtual time of the latest step.

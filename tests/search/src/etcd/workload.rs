@@ -15,7 +15,7 @@ const KEYS: usize = 4;
 /// The revision of the first write to an empty store.
 const FIRST_REVISION: i64 = 2;
 
-/// What the clients have been told. Each revision is one put of a number that is used only once.
+/// The answers that the clients have received. Each revision is one put of a number that is used only once.
 pub(super) struct Record {
     operations: Vec<Recorded>,
     /// The key and the number that each revision has written, as far as known.

@@ -18,7 +18,7 @@ pub(super) fn recover(cluster: &CollectorCluster, nodes: &[usize]) -> Result<Str
         command.arg(if at == 0 { "--data" } else { "--add" });
         command.arg(cluster.nodes[*node].data());
     }
-    // What the command reports must survive a power failure.
+    // The command's result must survive a power failure.
     let host = quorate_lockstep::Host::named("operator");
     let output = host.run(|| command.output().unwrap());
     host.lose_power();

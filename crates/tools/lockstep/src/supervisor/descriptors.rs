@@ -14,7 +14,7 @@ use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
-/// What the supervisor knows of a descriptor, until the program closes it or changes its flags.
+/// The kind of a descriptor, which is cached until the program closes it or changes its flags.
 #[derive(Clone)]
 pub(super) enum Descriptor {
     /// A file or directory on the simulated disk.

@@ -44,7 +44,7 @@ pub(super) struct Link {
     free_at: Time,
 }
 
-/// What a connection needs to know of the network.
+/// The state of the network that a connection uses.
 struct Conditions {
     links: BTreeMap<(usize, usize), Link>,
     without_power: BTreeSet<usize>,

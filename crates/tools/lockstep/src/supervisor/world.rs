@@ -31,7 +31,7 @@ const PREEMPT_ONE_IN: u32 = 24;
 /// How often a thread can read the clock in one turn before it counts as a loop that waits for the clock.
 const CLOCK_READINGS: u64 = 2_000;
 
-/// What can wake a thread before its deadline. A thread that is woken checks its call again, so a needless wake-up is harmless.
+/// The event that can wake a thread before its deadline. A thread that is woken checks its call again, so a needless wake-up is harmless.
 #[derive(Default)]
 pub(super) enum Wait {
     #[default]

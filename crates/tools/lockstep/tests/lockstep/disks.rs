@@ -1,4 +1,4 @@
-//! What a power failure leaves, and the other faults of a disk.
+//! The states after a power failure, and the other faults of a disk.
 
 use crate::{SECOND, timed};
 use nix::libc;

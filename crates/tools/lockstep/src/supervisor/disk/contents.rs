@@ -23,7 +23,7 @@ struct Change {
     stamp: Stamp,
     /// The bytes that were written. For a change of the size, the range is empty and begins at the new size.
     range: Range<u64>,
-    /// What the file had from the start of the range on. Zeros at the end may be omitted.
+    /// The file's previous bytes from the start of the range on. Zeros at the end may be omitted.
     old_bytes: Vec<u8>,
     old_size: u64,
 }
@@ -33,11 +33,11 @@ pub(super) struct Contents {
     /// Open only for reading, because a program that is open for writing cannot be run.
     file: File,
     changes: Vec<Change>,
-    /// What the disk really has in the pages that a failed sync has marked as clean, by their offset.
+    /// The disk's real contents of the pages that a failed sync has marked as clean, by their offset.
     stale_pages: BTreeMap<u64, Vec<u8>>,
 }
 
-/// What a power failure leaves of a file's unsynced changes.
+/// The unsynced changes of a file that survive a power failure.
 #[derive(Clone, Copy)]
 enum Survivors {
     /// The changes before this index, and some leading sectors of the one at it.
@@ -79,7 +79,7 @@ impl Contents {
         }
     }
 
-    /// The same unsynced changes, for a copy of the file.
+    /// Returns a record with these unsynced changes for a copy of the file.
     pub(super) fn for_copy(&self, file: File) -> Self {
         Contents {
             first: self.first,
