@@ -72,6 +72,7 @@ mod scan;
 mod search;
 mod space;
 mod unused;
+mod waits;
 mod writer;
 
 pub use anew::write_journal_anew;

@@ -8,6 +8,7 @@ use crate::pace::Pace;
 use crate::retention::{Progress, Retention};
 use crate::scan::{self, Scan};
 use crate::space::{Shortage, Space};
+use crate::waits::Waits;
 use crate::writer::{Job, Queue, Writer};
 use crate::{
     AppendError, Disk, GroupId, MAX_BATCH_BYTES, OpenError, Options, ReadError, Refusal,
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     pub(crate) directory: Directory,
     /// Written since the log was opened.
     pub(crate) rounds: AtomicU64,
+    pub(crate) waits: Waits,
     /// Held while the batches of an [unused](crate::unused) group are moved.
     pub(crate) moving: Mutex<()>,
 }
@@ -125,6 +127,7 @@ impl RecordLog {
             id,
             directory,
             rounds: AtomicU64::new(0),
+            waits: Waits::default(),
             moving: Mutex::new(()),
         });
         let mut writer = Writer::new(Arc::clone(&shared), next_round);

@@ -232,6 +232,13 @@ impl Writer {
         let mut looked = Instant::now();
         let mut timeout = LOOK_EVERY;
         while self.shared.queue.take(&mut jobs, earliest, timeout) {
+            self.shared.waits.begin();
+            let is_probe = self.shared.waits.take_probe() && self.shared.options.sync;
+            let has_synced = is_probe || !jobs.is_empty();
+            if is_probe && jobs.is_empty() {
+                self.end.record(self.next_round - 1);
+                self.end.sync();
+            }
             if looked.elapsed() >= LOOK_EVERY {
                 self.shared.space.look();
                 looked = Instant::now();
@@ -246,6 +253,7 @@ impl Writer {
             if self.shared.queue.retention(|retention| retention.is_due()) {
                 self.delete_files()?;
             }
+            self.shared.waits.end(has_synced);
         }
         if !self.shared.options.sync {
             self.shared.engine.sync().map_err(io::Error::other)?;
