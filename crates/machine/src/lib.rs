@@ -114,6 +114,7 @@ mod inert;
 mod manual;
 mod node;
 mod quorum;
+mod repair;
 mod retransmissions;
 mod timers;
 
@@ -127,6 +128,7 @@ pub use host::{EffectQueue, Environment, Host};
 pub use manual::{ManualEnvironment, ManualLog};
 pub use node::{GroupId, NodeId};
 pub use quorum::{committed_by_majority, majority};
+pub use repair::{Outline, Piece, Remains, Repair, repair_by_restoring};
 pub use retransmissions::Retransmissions;
 pub use timers::{Timers, Turn};
 
@@ -266,5 +268,27 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         _peer: &Self::Durable,
     ) -> Option<Vec<Self::Record>> {
         None
+    }
+
+    /// The [`Outline`] of the state that all records persisted so far describe; `None` by default. The driver calls this
+    /// for every batch of records, so it must take constant time.
+    fn outline(&self) -> Option<Outline> {
+        None
+    }
+
+    /// Rebuilds the records of a node whose `own` log has gaps, from that log and those of all other nodes, which may
+    /// have gaps too. The node takes no part until the result is [complete](Repair::Complete).
+    ///
+    /// If all peers have answered, the conditions of [`Machine::restore`] hold: each had stopped receiving from the
+    /// node's earlier process, and had persisted what it had received, before any of them answered. A node that has
+    /// lost its disk has a log of one gap.
+    ///
+    /// By default the node is [restored](repair_by_restoring), which needs all other nodes to be intact.
+    fn repair(
+        config: &Self::Config,
+        own: Remains<'_, Self::Record>,
+        peers: Vec<Remains<'_, Self::Record>>,
+    ) -> Repair<Self::Record> {
+        repair_by_restoring::<Self>(config, own, peers)
     }
 }
