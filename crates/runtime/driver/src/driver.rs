@@ -12,8 +12,8 @@ use crate::suspension::Suspension;
 use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
 use quorate_machine::{
-    Allowance, Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Retransmissions,
-    Ticks, Timers, Turn,
+    Allowance, Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Outline,
+    Retransmissions, Ticks, Timers, Turn,
 };
 use quorate_transport::Wire;
 use rand::rngs::StdRng;
@@ -228,6 +228,10 @@ where
             block: BytesMut::new(),
         };
         let host = Host::start(network.me(), &machine_config, durable, &mut turn);
+        // The records of a repair, a restore or an earlier release have no outline yet.
+        if let Some(outline) = host.machine.outline().filter(|_| turn.records.is_empty()) {
+            log.set_outline(config.group, outline);
+        }
         // A large state takes a while to start with: nobody can have been heard meanwhile.
         let taken = turn.now.elapsed();
         turn.timers.shift(|due| due + taken);
@@ -520,7 +524,10 @@ where
             encoded.len()
         });
         if first.is_empty() || bytes.sum::<usize>() > FIRST_BYTES_MAX {
-            self.compaction.put_off();
+            // The maximum means that a record is unreadable, so the group tries again at every look.
+            if held_back < u64::MAX {
+                self.compaction.put_off();
+            }
             return None;
         }
         // The log is released by batches, so the first of these records begins one.
@@ -600,19 +607,27 @@ where
         let mut records = std::mem::replace(&mut self.turn.records, next);
         let begins = self.turn.begins.take();
         let completes = std::mem::take(&mut self.turn.completes);
+        let outline = self.host.machine.outline();
         // The log is released by batches, so a checkpoint begins with one.
         let Some(first) = begins else {
-            return self.append_batch(records, bytes, false, completes[0]);
+            return self.append_batch(records, bytes, outline, false, completes[0]);
         };
         let rest = records.split_off(first);
         if !records.is_empty() {
-            self.append_batch(records, 0, false, completes[0]);
+            self.append_batch(records, 0, None, false, completes[0]);
         }
-        self.append_batch(rest, bytes, true, completes[1]);
+        self.append_batch(rest, bytes, outline, true, completes[1]);
     }
 
     /// One batch, which may begin a checkpoint or complete one.
-    fn append_batch(&mut self, records: Vec<Bytes>, bytes: u64, begins: bool, completes: bool) {
+    fn append_batch(
+        &mut self,
+        records: Vec<Bytes>,
+        bytes: u64,
+        outline: Option<Outline>,
+        begins: bool,
+        completes: bool,
+    ) {
         let count = records.len() as u64;
         let Some(in_flight) = self.syncs.append(count, bytes) else {
             return; // The log has failed, and the driver is about to end.
@@ -620,7 +635,7 @@ where
         self.appended += count;
         let done = Box::new(move || in_flight.durable());
         let group = self.config.group;
-        match self.log.append_numbered(group, records, done) {
+        match self.log.append_outlined(group, records, outline, done) {
             Ok(batch) => {
                 self.batch = batch;
                 if begins {

@@ -4,7 +4,7 @@ use crate::driver::Counters;
 use crate::rest::Rest;
 use bytes::Bytes;
 use quorate_handoff::Budget;
-use quorate_machine::{Event, GroupId, Machine, NodeId};
+use quorate_machine::{Event, GroupId, Machine, NodeId, Outline};
 use quorate_storage::RecordLog;
 use quorate_transport::{Inbound, Malformed, Transport, Wire};
 use std::error::Error;
@@ -46,6 +46,20 @@ pub trait Log: Send + 'static {
         self.append(group, records, done)?;
         Ok(None)
     }
+
+    /// As [`Log::append_numbered`], with the [outline](Machine::outline) of the state after `records`. By default it is ignored.
+    fn append_outlined(
+        &self,
+        group: GroupId,
+        records: Vec<Bytes>,
+        _outline: Option<Outline>,
+        done: Box<dyn FnOnce() + Send>,
+    ) -> Result<Option<u64>, LogError> {
+        self.append_numbered(group, records, done)
+    }
+
+    /// Sets the outline of the records that were replayed, before the group's first append. By default it is ignored.
+    fn set_outline(&self, _group: GroupId, _outline: Outline) {}
 
     /// Releases the batches of `group` up to this number: they are no longer needed. Must not block.
     fn release(&self, _group: GroupId, _up_to: u64) {}
@@ -92,6 +106,22 @@ impl Log for RecordLog {
         done: Box<dyn FnOnce() + Send>,
     ) -> Result<Option<u64>, LogError> {
         Ok(Some(RecordLog::append(self, group, records, done)?))
+    }
+
+    fn append_outlined(
+        &self,
+        group: GroupId,
+        records: Vec<Bytes>,
+        outline: Option<Outline>,
+        done: Box<dyn FnOnce() + Send>,
+    ) -> Result<Option<u64>, LogError> {
+        Ok(Some(RecordLog::append_outlined(
+            self, group, records, outline, done,
+        )?))
+    }
+
+    fn set_outline(&self, group: GroupId, outline: Outline) {
+        RecordLog::set_outline(self, group, outline);
     }
 
     fn release(&self, group: GroupId, up_to: u64) {

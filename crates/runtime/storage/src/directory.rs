@@ -6,6 +6,7 @@
 //! DIR/log-end     the last round that is known to be durable
 //! DIR/reserve     space for a full disk
 //! DIR/segments/   the engine's files
+//! DIR/damaged/    what is left of damaged groups, see `salvage.rs`
 //! ```
 
 use crate::OpenError;
@@ -28,7 +29,14 @@ const PID_BYTES: usize = 10;
 pub(crate) struct Directory {
     path: PathBuf,
     /// The lock goes with the file.
-    _owner: File,
+    owner: File,
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        // A child process shares the lock between its fork and its exec, so closing the file may not be enough.
+        let _ = self.owner.unlock();
+    }
 }
 
 impl Directory {
@@ -42,10 +50,12 @@ impl Directory {
         let segments = path.join("segments");
         disk::create_private_dir(path).map_err(OpenError::io("creating", path))?;
         let owner = lock_owner(path)?;
+        crate::salvage::complete(path)
+            .map_err(OpenError::io("replacing the damaged log in", path))?;
         disk::create_private_dir(&segments).map_err(OpenError::io("creating", &segments))?;
         Ok(Directory {
             path: path.to_owned(),
-            _owner: owner,
+            owner,
         })
     }
 

@@ -10,6 +10,7 @@ pub use faults::{DiskError, Faults};
 
 use crate::pace::Pace;
 use crate::space::Space;
+use crate::tail;
 use parking_lot::Mutex;
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 use std::collections::HashMap;
@@ -247,6 +248,14 @@ impl LogFile {
         Ok(())
     }
 
+    /// Whether the round at `offset` is damaged, and not torn.
+    fn was_written_from(&self, offset: u64) -> io::Result<bool> {
+        let mut rest = vec![0; self.file.metadata()?.len().saturating_sub(offset) as usize];
+        self.file.read_exact_at(&mut rest, offset)?;
+        let number = tail::file_number(&self.path).unwrap_or_default();
+        Ok(tail::was_written(number, offset as usize, &rest))
+    }
+
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<usize> {
         let write = || self.state.space.with_space(|| self.write_once(at, bytes));
         self.state.attempt("writing", write)
@@ -271,7 +280,7 @@ impl Handle for LogFile {
     fn truncate(&self, offset: usize) -> io::Result<()> {
         let offset = offset as u64;
         let acknowledged = self.state.acknowledged.get(&self.path);
-        if acknowledged.is_some_and(|bytes| offset < *bytes) {
+        if acknowledged.is_some_and(|bytes| offset < *bytes) || self.was_written_from(offset)? {
             self.state.refused.lock().get_or_insert(RefusedCut {
                 file: self.path.clone(),
                 offset,

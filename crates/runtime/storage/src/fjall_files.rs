@@ -18,7 +18,7 @@ const FIRST_JOURNAL: &str = "0.jnl";
 const KEYSPACES: &str = "keyspaces";
 
 /// The tags of a journal's entries, and the bytes with which a batch ends.
-const START: u8 = 1;
+pub(crate) const START: u8 = 1;
 const ITEM: u8 = 2;
 const END: u8 = 3;
 const CLEAR: u8 = 4;
@@ -146,7 +146,7 @@ fn discard_interrupted_creation(dir: &Path) -> io::Result<()> {
 }
 
 /// Returns the bytes after the first batch of a journal, if that batch is intact.
-fn skip_batch(bytes: &[u8]) -> Option<&[u8]> {
+pub(crate) fn skip_batch(bytes: &[u8]) -> Option<&[u8]> {
     // A batch begins with the number of its items and a sequence number.
     let (start, items) = bytes.strip_prefix(&[START])?.split_first_chunk::<12>()?;
     let mut rest = items;

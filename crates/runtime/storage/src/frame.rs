@@ -23,6 +23,7 @@ use bytes::Bytes;
 /// Where the log's id is, from a frame's start.
 const ID_OFFSET: usize = 8;
 const CRC_OFFSET: usize = 16;
+const GROUP_OFFSET: usize = 40;
 const RECORDS_OFFSET: usize = 48;
 pub(crate) const HEADER_BYTES: usize = 52;
 pub(crate) const RECORD_HEADER_BYTES: usize = 4;
@@ -83,14 +84,41 @@ pub(crate) fn decode(bytes: &[u8], id: LogId) -> Option<(Header, usize)> {
     if u32_at(frame, CRC_OFFSET)? != checksum(frame) {
         return None;
     }
-    let header = Header {
+    Some((header(frame)?, length))
+}
+
+/// The header of a frame with a wrong checksum, which claims to have `length` bytes. If one flipped bit in the group or the batch
+/// explains the checksum, that bit is corrected. All other fields may be wrong.
+pub(crate) fn claimed_header(bytes: &[u8], length: usize) -> Option<Header> {
+    let Some(frame) = bytes.get(..length) else {
+        return header(bytes);
+    };
+    let sum = u32_at(frame, CRC_OFFSET)?;
+    let mut rest = crc32fast::Hasher::new();
+    rest.update(&frame[HEADER_BYTES..]);
+    let intact: [u8; HEADER_BYTES] = *frame.first_chunk()?;
+    let bits = (0..64).chain(GROUP_OFFSET * 8..RECORDS_OFFSET * 8);
+    let mut candidates = bits.map(|bit| {
+        let mut candidate = intact;
+        candidate[bit / 8] ^= 1 << (bit % 8);
+        candidate
+    });
+    let corrected = candidates.find(|candidate| {
+        let mut hasher = crc32fast::Hasher::new_with_initial(checksum(candidate));
+        hasher.combine(&rest);
+        hasher.finalize() == sum
+    });
+    header(&corrected.unwrap_or(intact))
+}
+
+fn header(frame: &[u8]) -> Option<Header> {
+    Some(Header {
         batch: u64_at(frame, 0)?,
         round: u64_at(frame, 24)?,
         position: u32_at(frame, 32)?,
         frames: u32_at(frame, 36)?,
-        group: u64_at(frame, 40)?,
-    };
-    Some((header, length))
+        group: u64_at(frame, GROUP_OFFSET)?,
+    })
 }
 
 /// The records of an intact frame, as slices of it; `None` if their lengths do not add up.

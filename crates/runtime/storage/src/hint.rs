@@ -62,6 +62,12 @@ impl<const N: usize> HintFile<N> {
         self.0.write_all_at(&bytes, 0)
     }
 
+    /// Writes `bytes` after the numbers and their checksum.
+    pub(crate) fn write_after(&self, bytes: &[u8]) -> io::Result<()> {
+        let offset = N * size_of::<u64>() + CHECKSUM_BYTES;
+        self.0.write_all_at(bytes, offset as u64)
+    }
+
     /// Makes the numbers durable.
     ///
     /// # Errors

@@ -18,6 +18,8 @@
 //! - A disk that has lost or changed what was acknowledged is noticed at the start, before anything is modified, or
 //!   when the batch is replayed; a log is never shortened silently. The argument, and the cases in which it cannot
 //!   be detected, are at the top of `scan.rs`.
+//! - [`RecordLog::open_or_salvage`] opens such a log nevertheless, and names the groups that have lost batches.
+//!   [`RecordLog::scrub`] finds damage while the log is open.
 //! - One process per data directory.
 //!
 //! ```
@@ -54,30 +56,40 @@
 //! `scan.rs` what a crash may have taken, `directory.rs` lock and identity,
 //! `end.rs` the known end of the log, in a file of `hint.rs`,
 //! `space.rs` what is left on the disk, `pace.rs` how slow it is, `disk/` the files and their fsync, real or failing on
-//! purpose. `anew.rs` repairs journals of other engines after a failed sync.
+//! purpose. `tail.rs`, `survey.rs`, `salvage.rs`, `pieces.rs` and `damage.rs` deal with damage. `anew.rs` repairs journals of other engines after a failed sync.
 
 mod anew;
+mod damage;
 mod directory;
 mod disk;
 mod end;
 mod error;
+mod fjall_check;
 mod fjall_files;
 mod frame;
 mod hint;
 mod log;
 mod options;
 mod pace;
+#[doc(hidden)]
+pub mod pieces;
 mod retention;
+mod salvage;
 mod scan;
 mod search;
 mod space;
+mod survey;
+mod tail;
 mod unused;
 mod waits;
 mod writer;
 
 pub use anew::write_journal_anew;
+pub use damage::{Scrub, Scrubbed};
 pub use disk::{Disk, DiskError, Faults};
 pub use error::{AppendError, OpenError, ReadError, Refusal, StorageError};
+#[doc(hidden)]
+pub use fjall_check::{first_damaged_batch, table_checksum};
 pub use fjall_files::{open_fjall, sync_keyspaces};
 pub use hint::HintFile;
 pub use log::RecordLog;

@@ -1,8 +1,9 @@
 //! The handle: opening, replaying, appending, closing.
 
+use crate::damage::Waiting;
 use crate::directory::{self, Directory};
 use crate::disk::LogFiles;
-use crate::end;
+use crate::end::{self, Table};
 use crate::frame;
 use crate::pace::Pace;
 use crate::retention::{Progress, Retention};
@@ -17,13 +18,14 @@ use crate::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protobuf2::well_known_types::BytesValue;
+use quorate_machine::Outline;
 use raft_engine::internals::FilePipeLog;
 use raft_engine::{Config, MessageExt, ReadableSize, RecoveryMode};
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 /// The random identity of a log, in every frame of it.
@@ -68,6 +70,16 @@ pub(crate) struct Shared {
     pub(crate) waits: Waits,
     /// Held while the batches of an [unused](crate::unused) group are moved.
     pub(crate) moving: Mutex<()>,
+    pub(crate) waiting: Mutex<Waiting>,
+    /// Whether an outline has changed without a round.
+    pub(crate) has_new_outline: AtomicBool,
+}
+
+/// The beginning of a log that replaces a damaged one.
+pub(crate) struct Seed {
+    pub(crate) id: LogId,
+    pub(crate) groups: HashMap<u64, Progress>,
+    pub(crate) outlines: Vec<(u64, (u64, Outline))>,
 }
 
 /// The record log of a node. Clones are handles of the same log.
@@ -89,6 +101,16 @@ impl RecordLog {
     /// If `dir` is not a directory, is in use, cannot be read or written, or if what it holds cannot be
     /// what was acknowledged ([`OpenError::Damaged`]).
     pub fn open(dir: &Path, options: Options, disk: Disk) -> Result<RecordLog, OpenError> {
+        RecordLog::open_seeded(dir, options, disk, None)
+    }
+
+    /// With a `seed`, the directory must be new, and writes fail on a full disk instead of waiting.
+    pub(crate) fn open_seeded(
+        dir: &Path,
+        options: Options,
+        disk: Disk,
+        seed: Option<Seed>,
+    ) -> Result<RecordLog, OpenError> {
         let directory = Directory::lock(dir)?;
         let known = directory.id()?;
         let mut scan = match known {
@@ -108,15 +130,28 @@ impl RecordLog {
                 .map_err(OpenError::io("rewriting", path))?;
         }
         let next_round = scan.last_round + u64::from(recovered);
-        let retention = retention(scan, recovered, options.segment_bytes);
-        let id = match known {
-            Some(id) => id,
-            None => {
-                let id = directory::random_id();
-                directory.set_id(id)?;
-                id
+        let mut retention = retention(scan, recovered, options.segment_bytes);
+        let waits_for_space = seed.is_none();
+        let (id, outlines) = match (known, seed) {
+            (Some(id), _) => {
+                let groups = Table::read(&directory, id).groups.into_iter();
+                let outlines = groups.filter_map(|(group, entry)| Some((group, entry.outline?)));
+                (id, outlines.collect())
             }
+            (None, Some(seed)) => {
+                retention = Retention::new(seed.groups, Vec::new(), 0, options.segment_bytes / 2);
+                retention.mark_all();
+                (seed.id, seed.outlines)
+            }
+            (None, None) => (directory::random_id(), Vec::new()),
         };
+        for (group, (batch, outline)) in outlines {
+            retention.set_outline(GroupId(group), batch, outline);
+        }
+        if known.is_none() {
+            directory.set_id(id)?;
+        }
+        let waiting = Waiting::read(dir).map_err(OpenError::io("reading", dir))?;
         directory.sync()?;
         let shared = Arc::new(Shared {
             engine,
@@ -129,13 +164,15 @@ impl RecordLog {
             rounds: AtomicU64::new(0),
             waits: Waits::default(),
             moving: Mutex::new(()),
+            waiting: Mutex::new(waiting),
+            has_new_outline: AtomicBool::new(false),
         });
         let mut writer = Writer::new(Arc::clone(&shared), next_round);
         // What was recovered is not in the last round any more, so no later damage can pass for a tear.
         writer
             .write_first_round()
             .map_err(|error| io_error(dir, "writing", &error))?;
-        shared.space.set_waits_for_space(true);
+        shared.space.set_waits_for_space(waits_for_space);
         let writer = std::thread::Builder::new()
             .name("record-log".to_owned())
             .spawn(move || writer.run())
@@ -178,6 +215,13 @@ impl RecordLog {
         each: &mut dyn FnMut(u64, Bytes) -> Result<(), Refusal>,
     ) -> Result<u64, ReadError> {
         self.claim(group);
+        if self.is_damaged(group) {
+            return Err(ReadError::Damaged {
+                group,
+                batch: self.first_needed(group)?,
+                problem: "the group has lost batches, and has not been repaired".to_owned(),
+            });
+        }
         // In this order: what is released between the two is missed with an error, and not in silence.
         let mut batch = self.first_needed(group)?;
         let last = self.0.shared.engine.last_index(group.0);
@@ -211,35 +255,41 @@ impl RecordLog {
         self.records(group, batch, entry)
     }
 
-    /// Some of the batches from `from` to before `to`, at least one.
+    /// The frames of some of the batches from `from` to before `to`, at least one.
+    pub(crate) fn read(&self, group: GroupId, from: u64, to: u64) -> Result<Vec<Bytes>, ReadError> {
+        let found = self.read_around(group, from, to)?.0.into_iter().zip(from..);
+        let frames =
+            found.map_while(|((batch, frame), expected)| (batch == expected).then_some(frame));
+        Some(Vec::from_iter(frames))
+            .filter(|frames| !frames.is_empty())
+            .ok_or_else(|| ReadError::Damaged {
+                group,
+                batch: from,
+                problem: "it is not on the disk as it was written".to_owned(),
+            })
+    }
+
+    /// Like [`RecordLog::read`], through the engine alone, which fails for damage anywhere in a round.
     ///
     /// On a thread of its own, because the engine keeps the block that it read last by thread, and takes
     /// the same place in another log for the same block.
-    pub(crate) fn read(
-        &self,
-        group: GroupId,
-        from: u64,
-        to: u64,
-    ) -> Result<Vec<BytesValue>, ReadError> {
-        let damaged = |problem: String| ReadError::Damaged {
-            group,
-            batch: from,
-            problem,
-        };
+    pub(crate) fn fetch(&self, group: GroupId, from: u64, to: u64) -> Result<Vec<Bytes>, String> {
         let engine = &self.0.shared.engine;
         let fetch = || {
             let mut entries = Vec::new();
-            let limit = Some(REPLAY_BYTES);
+            let (to, limit) = (to.min(from + REPLAY_BATCHES), Some(REPLAY_BYTES));
             engine.fetch_entries_to::<Frames>(group.0, from, to, limit, &mut entries)?;
             Ok::<_, raft_engine::Error>(entries)
         };
         let entries = std::thread::scope(|scope| scope.spawn(fetch).join())
-            .map_err(|_| damaged("the engine panicked".to_owned()))?
-            .map_err(|error| damaged(error.to_string()))?;
+            .map_err(|_| "the engine panicked".to_owned())?
+            .map_err(|error| error.to_string())?;
         if entries.is_empty() {
-            return Err(damaged("it cannot be read".to_owned()));
+            return Err("it cannot be read".to_owned());
         }
-        Ok(entries)
+        Ok(Vec::from_iter(
+            entries.into_iter().map(|entry| Bytes::from(entry.value)),
+        ))
     }
 
     /// The first batch that the group has not released.
@@ -260,9 +310,8 @@ impl RecordLog {
         &self,
         group: GroupId,
         batch: u64,
-        entry: BytesValue,
+        frame: Bytes,
     ) -> Result<Vec<Bytes>, ReadError> {
-        let frame = Bytes::from(entry.value);
         let ours = frame::decode(&frame, self.0.shared.id)
             .is_some_and(|(header, _)| header.batch == batch && header.group == group.0);
         let records = if ours { frame::records(&frame) } else { None };
@@ -291,6 +340,32 @@ impl RecordLog {
     ) -> Result<u64, AppendError> {
         let job = self.job(group, records, done)?;
         self.0.shared.queue.push(job, true)
+    }
+
+    /// As [`append`](RecordLog::append), with the `outline` of the group's state after these records. A recent outline is kept
+    /// apart from the batches, and is among the group's [pieces](RecordLog::pieces).
+    ///
+    /// # Errors
+    ///
+    /// As [`append`](RecordLog::append).
+    pub fn append_outlined(
+        &self,
+        group: GroupId,
+        records: Vec<Bytes>,
+        outline: Option<Outline>,
+        done: Box<dyn FnOnce() + Send>,
+    ) -> Result<u64, AppendError> {
+        let job = self.job(group, records, done)?;
+        self.0.shared.queue.push(Job { outline, ..job }, true)
+    }
+
+    /// Sets the outline of the group's durable records. No batch of the group may be queued.
+    pub fn set_outline(&self, group: GroupId, outline: Outline) {
+        let shared = &self.0.shared;
+        shared
+            .queue
+            .retention(|all| all.set_outline(group, all.progress(group).written, outline));
+        shared.has_new_outline.store(true, Ordering::Relaxed);
     }
 
     /// As [`append`](RecordLog::append), without a round of its own: the batch becomes durable with the next one that
@@ -350,6 +425,7 @@ impl RecordLog {
             records,
             bytes,
             replaces: None,
+            outline: None,
             done,
         })
     }
@@ -367,7 +443,7 @@ impl RecordLog {
 
     /// About how many bytes of the log stay on the disk because `group` needs a batch before them; bytes in the same file as
     /// that batch do not count. A group that holds back much more than it needs should append what it needs once more, and
-    /// release what is before.
+    /// release what is before. The result is `u64::MAX` while the group needs a batch that is [unreadable](RecordLog::unreadable).
     pub fn held_back_bytes(&self, group: GroupId) -> u64 {
         let queue = &self.0.shared.queue;
         queue.retention(|retention| retention.held_back(group))
@@ -497,7 +573,7 @@ fn open_engine(
     };
     let opened = Engine::open_with_file_system(config, Arc::new(files.clone()));
     if let Some(cut) = files.refused_cut() {
-        let problem = "a write that was acknowledged cannot be read".to_owned();
+        let problem = "a write that may have been acknowledged cannot be read".to_owned();
         return Err(scan::damaged(&cut.file, cut.offset, problem));
     }
     if let Some(failure) = files.failure() {

@@ -24,7 +24,9 @@
 //! ```
 
 use crate::GroupId;
+use crate::end::{Entry, Table};
 use bytes::Bytes;
+use quorate_machine::Outline;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
 const FLOOR_BYTES: usize = 8;
@@ -42,6 +44,15 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
+    /// Of a group that has written and released the batches up to `batch`.
+    pub(crate) fn released(batch: u64) -> Progress {
+        Progress {
+            queued: batch,
+            written: batch,
+            released: batch,
+        }
+    }
+
     /// Of a group whose last batch in the files is `batch`, and of which the marks say `marked`.
     pub(crate) fn found(batch: u64, marked: Progress) -> Progress {
         let written = batch.max(marked.written);
@@ -121,6 +132,10 @@ pub(crate) struct Retention {
     changed: BTreeSet<u64>,
     /// The groups that have an owner, see [`unused`](crate::unused).
     used: HashSet<u64>,
+    /// The latest outline of each group, with the batch that it follows.
+    outlines: HashMap<u64, (u64, Outline)>,
+    /// The last batch of each group that could not be read, until it is released.
+    unreadable: BTreeMap<u64, u64>,
 }
 
 impl Retention {
@@ -193,6 +208,13 @@ impl Retention {
         }
         progress.released = up_to;
         self.changed.insert(group.0);
+        if self
+            .unreadable
+            .get(&group.0)
+            .is_some_and(|batch| *batch <= up_to)
+        {
+            self.unreadable.remove(&group.0);
+        }
         let Some(oldest) = self.segments.front_mut() else {
             return;
         };
@@ -258,8 +280,55 @@ impl Retention {
         self.dead_bytes = 0;
     }
 
-    /// Bytes in the files after the one with the first batch that the group needs.
+    /// Makes the next marks name every group.
+    pub(crate) fn mark_all(&mut self) {
+        self.changed.extend(self.groups.keys());
+    }
+
+    pub(crate) fn set_outline(&mut self, group: GroupId, batch: u64, outline: Outline) {
+        self.outlines.insert(group.0, (batch, outline));
+    }
+
+    /// The group's latest outline, with the batch that it follows, unless that batch is released.
+    pub(crate) fn outline(&self, group: GroupId) -> Option<(u64, Outline)> {
+        let Progress {
+            released, written, ..
+        } = self.progress(group);
+        let outline = self.outlines.get(&group.0).copied();
+        outline.filter(|(batch, _)| released < *batch && *batch <= written)
+    }
+
+    /// The state of all groups after `round`, which is the latest one.
+    pub(crate) fn table(&self, round: u64) -> Table {
+        let groups = self.groups.iter().map(|(group, progress)| {
+            let entry = Entry {
+                released: progress.released,
+                written: progress.written,
+                outline: self.outline(GroupId(*group)),
+            };
+            (*group, entry)
+        });
+        let groups = groups.collect();
+        Table { round, groups }
+    }
+
+    pub(crate) fn set_unreadable(&mut self, group: GroupId, batch: u64) {
+        if batch > self.progress(group).released {
+            let last = self.unreadable.entry(group.0).or_default();
+            *last = batch.max(*last);
+        }
+    }
+
+    pub(crate) fn unreadable(&self) -> Vec<(GroupId, u64)> {
+        let groups = self.unreadable.iter();
+        Vec::from_iter(groups.map(|(group, batch)| (GroupId(*group), *batch)))
+    }
+
+    /// Bytes in the files after the one with the first batch that the group needs; the maximum if it needs an unreadable one.
     pub(crate) fn held_back(&self, group: GroupId) -> u64 {
+        if self.unreadable.contains_key(&group.0) {
+            return u64::MAX;
+        }
         let released = self.progress(group).released;
         let needs = |file: &&Segment| {
             let last = file.needed.get(&group.0);
@@ -273,7 +342,8 @@ impl Retention {
     /// The groups that hold back at least `bytes`, each with its amount.
     pub(crate) fn holding_back(&self, bytes: u64) -> Vec<(GroupId, u64)> {
         let mut after: u64 = self.segments.iter().map(|file| file.bytes).sum();
-        let mut found = BTreeMap::new();
+        let unreadable = self.unreadable.keys();
+        let mut found = BTreeMap::from_iter(unreadable.map(|group| (GroupId(*group), u64::MAX)));
         for file in &self.segments {
             after -= file.bytes;
             if after < bytes {

@@ -4,7 +4,7 @@
 //! the next round. So when a batch of round *r + 1* is on the disk, round *r* was synced and
 //! acknowledged. It follows that
 //!
-//! - damage in the last round may be a torn write, which was not acknowledged and is cut off;
+//! - the last round is cut off if it [looks like a torn write](crate::tail), which was not acknowledged;
 //! - damage in any earlier round, or a round that is missing, is a disk that lost what it had
 //!   promised: the log is refused.
 //!
@@ -27,7 +27,8 @@
 //!
 //! A log whose end was cut off or damaged looks like one with a torn write. The last durable round is therefore also
 //! recorded outside the log ([`end`](crate::end)), and a log without that round is refused. Two cases remain undecidable:
-//! damage at the end that this record does not cover, because a crash came first, and an older copy of the whole directory.
+//! a lost end or a sector of zeros in rounds that this record does not cover, because a crash came first, and an older copy of the
+//! whole directory.
 
 use crate::OpenError;
 use crate::frame::{self, Header};
@@ -246,13 +247,11 @@ impl Scanner {
 }
 
 /// The engine's files by number.
-fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, OpenError> {
+pub(crate) fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, OpenError> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).map_err(OpenError::io("reading", dir))? {
         let path = entry.map_err(OpenError::io("reading", dir))?.path();
-        let name = path.file_name().and_then(|name| name.to_str());
-        let number = name.and_then(|name| name.strip_suffix(".raftlog")?.parse().ok());
-        if let Some(number) = number {
+        if let Some(number) = crate::tail::file_number(&path) {
             found.push((number, path));
         }
     }

@@ -223,7 +223,11 @@ impl Reserve {
             Some(_) => Err(io::ErrorKind::StorageFull.into()),
             None => {
                 let no_flags = rustix::fs::FallocateFlags::empty();
-                rustix::fs::fallocate(file, no_flags, 0, bytes).map_err(io::Error::from)
+                let allocated = rustix::fs::fallocate(file, no_flags, 0, bytes);
+                // A power failure would otherwise give the space to whichever program writes first after it.
+                allocated
+                    .map_err(io::Error::from)
+                    .and_then(|()| file.sync_all())
             }
         };
         match allocated {

@@ -22,6 +22,12 @@ pub enum Move {
 }
 
 impl RecordLog {
+    /// The last batch that `group` has [released](RecordLog::release); 0 if a replay returns all that it has appended.
+    pub fn released(&self, group: GroupId) -> u64 {
+        let queue = &self.shared().queue;
+        queue.retention(|all| all.progress(group).released)
+    }
+
     /// The groups that have durable batches which are not released, in ascending order.
     #[doc(hidden)]
     pub fn groups(&self) -> Vec<GroupId> {
@@ -101,6 +107,7 @@ fn copy(group: GroupId, records: Vec<Bytes>, replaces: u64) -> Job {
         bytes: frame::frame_bytes(&records),
         records,
         replaces: Some(replaces),
+        outline: None,
         done: Box::new(|| ()),
     }
 }

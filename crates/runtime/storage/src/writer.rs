@@ -15,6 +15,7 @@ use crate::{AppendError, GroupId};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use protobuf2::well_known_types::BytesValue;
+use quorate_machine::Outline;
 use raft_engine::internals::LogQueue;
 use raft_engine::{Command, LogBatch};
 use std::collections::VecDeque;
@@ -39,6 +40,8 @@ pub(crate) struct Job {
     /// For a copy of an [unused](crate::unused) group's batch: the last of the originals. All copies share one round,
     /// which releases the originals.
     pub(crate) replaces: Option<u64>,
+    /// The outline of the group's state after this batch.
+    pub(crate) outline: Option<Outline>,
     pub(crate) done: Box<dyn FnOnce() + Send>,
 }
 
@@ -249,7 +252,17 @@ impl Writer {
             while !jobs.is_empty() {
                 self.write_some(&mut jobs)?;
             }
-            timeout = self.end.record_if_due().unwrap_or(LOOK_EVERY);
+            let wait = self.end.record_if_due();
+            if self.shared.has_new_outline.swap(false, Ordering::Relaxed) {
+                self.end.outdate_table();
+            }
+            if wait.is_none()
+                && self.shared.options.sync
+                && self.end.is_table_due(self.next_round - 1)
+            {
+                self.record_table();
+            }
+            timeout = wait.unwrap_or(LOOK_EVERY);
             if self.shared.queue.retention(|retention| retention.is_due()) {
                 self.delete_files()?;
             }
@@ -261,8 +274,18 @@ impl Writer {
         }
         self.end.record(self.next_round - 1);
         self.write_empty_round()?;
+        if self.shared.options.sync {
+            self.record_table();
+        }
         self.end.sync();
         Ok(())
+    }
+
+    /// Records how far each group has come. All rounds must be durable.
+    fn record_table(&mut self) {
+        let round = self.next_round - 1;
+        let table = self.shared.queue.retention(|all| all.table(round));
+        self.end.record_table(&table);
     }
 
     /// Records the end of the recovered log, which has been synced, and writes an empty round after it.
@@ -296,7 +319,7 @@ impl Writer {
         if marks.is_some() {
             self.add_own(marks.as_ref(), count as u32, frames)?;
         }
-        let batches = jobs.range(..count).map(|job| (job.group, job.batch));
+        let batches = jobs.range(..count);
         self.commit(bytes as u64, batches)?;
         if self.shared.options.sync {
             self.end.record_soon(self.next_round - 1);
@@ -372,10 +395,10 @@ impl Writer {
     }
 
     /// One write and one sync of what was added.
-    fn commit(
+    fn commit<'a>(
         &mut self,
         bytes: u64,
-        batches: impl Iterator<Item = (GroupId, u64)>,
+        jobs: impl Iterator<Item = &'a Job> + Clone,
     ) -> io::Result<()> {
         let shared = &self.shared;
         let written = shared.engine.write(&mut self.round, shared.options.sync);
@@ -384,9 +407,15 @@ impl Writer {
         // The engine begins a new file before it writes, so the round is in the last one.
         let (_, file) = shared.engine.file_span(LogQueue::Append);
         let round = self.next_round;
-        shared
-            .queue
-            .retention(|retention| retention.written(file, round, bytes, batches));
+        shared.queue.retention(|retention| {
+            let batches = jobs.clone().map(|job| (job.group, job.batch));
+            retention.written(file, round, bytes, batches);
+            for job in jobs {
+                if let Some(outline) = job.outline {
+                    retention.set_outline(job.group, job.batch, outline);
+                }
+            }
+        });
         self.next_round += 1;
         shared.rounds.fetch_add(1, Ordering::Relaxed);
         // A long record must not keep its buffer for ever.

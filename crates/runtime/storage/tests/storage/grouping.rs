@@ -52,8 +52,8 @@ fn a_lone_batch_takes_one_write_and_one_sync() {
     let began = std::time::Instant::now();
     let (before, syncs) = (append(), probe.faults.syncs());
     let writes = (0..BATCHES).map(|_| append()).max().unwrap() - before;
-    // The file `log-end` is written by the clock.
-    let ends = 1 + began.elapsed().as_millis() as u64 / 100;
+    // The file `log-end` is written by the clock, in two parts.
+    let ends = 2 * (1 + began.elapsed().as_millis() as u64 / 100);
     assert!((BATCHES..=BATCHES + ends).contains(&writes), "{writes}");
     assert_eq!(probe.faults.syncs() - syncs, BATCHES);
 }

@@ -10,5 +10,6 @@ mod opening;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod power;
 mod releasing;
+mod salvaging;
 mod space;
 mod support;

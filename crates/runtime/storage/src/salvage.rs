@@ -1,0 +1,254 @@
+//! Opening a damaged log: its intact batches are copied into a new one.
+//!
+//! The engine cannot read past damage, so the files are replaced. A group that has lost nothing keeps its batches and their
+//! numbers. A group with a gap gets a [file of pieces](crate::pieces) instead, and cannot be replayed until it is
+//! [repaired](crate::damage).
+//!
+//! ```text
+//! DIR/salvage.new/        the new log and the files of pieces, while they are written
+//! DIR/segments.new/       the new log's files, once they are complete
+//! DIR/salvage/            the rest, once everything is durable; every start then completes the replacement
+//! DIR/segments.damaged/   the damaged files, until the caller deletes them
+//! DIR/damaged/GROUP       the pieces of a group that waits for its repair
+//! DIR/damaged/unknown     marks that groups without any batch may have lost some
+//! ```
+
+use crate::directory::Directory;
+use crate::end::{self, Table};
+use crate::log::{LogId, OWN_GROUP, Seed};
+use crate::retention::Progress;
+use crate::survey::{self, Survey, Turn};
+use crate::{Disk, GroupId, OpenError, Options, RecordLog, frame, pieces, scan};
+use bytes::Bytes;
+use quorate_machine::Piece;
+use quorate_process::disk;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+
+pub(crate) const DAMAGED: &str = "damaged";
+pub(crate) const UNKNOWN: &str = "unknown";
+const SALVAGE: &str = "salvage";
+const SEGMENTS: &str = "segments";
+const NEW_SEGMENTS: &str = "segments.new";
+pub(crate) const OLD_SEGMENTS: &str = "segments.damaged";
+
+impl RecordLog {
+    /// Like [`RecordLog::open`], but a damaged log is salvaged, and the damage is returned beside it. The groups that have
+    /// lost batches are then [damaged](RecordLog::damaged_groups). Salvaging needs free space for a copy of the needed batches.
+    ///
+    /// # Errors
+    ///
+    /// As [`RecordLog::open`]. The log is still refused if its id or all its files are missing.
+    pub fn open_or_salvage(
+        dir: &Path,
+        options: Options,
+        disk: Disk,
+    ) -> Result<(RecordLog, Option<OpenError>), OpenError> {
+        let damage = match RecordLog::open(dir, options.clone(), disk.clone()) {
+            Ok(log) => return Ok((log, None)),
+            Err(error @ OpenError::Damaged { .. }) => error,
+            Err(error) if is_bad_sector(&error) => error,
+            Err(error) => return Err(error),
+        };
+        let directory = Directory::lock(dir)?;
+        let files = scan::segments(&directory.segments())?;
+        let Some(id) = directory.id()?.filter(|_| !files.is_empty()) else {
+            return Err(damage);
+        };
+        let (durable, table) = (end::read(&directory, id)?, Table::read(&directory, id));
+        let new = dir.join(SALVAGE).with_extension("new");
+        let salvaged = survey::survey(&files, id, durable, &table)
+            .and_then(|survey| copy(dir, &new, &files, id, survey, table, &options))
+            .and_then(|()| disk::rename(&new, &dir.join(SALVAGE)));
+        if let Err(error) = salvaged {
+            // The next attempt deletes what is left.
+            let _ = pieces::remove_dir(&new);
+            return Err(OpenError::io("salvaging the damaged log in", dir)(error));
+        }
+        drop(directory);
+        Ok((RecordLog::open(dir, options, disk)?, Some(damage)))
+    }
+}
+
+fn is_bad_sector(error: &OpenError) -> bool {
+    matches!(error, OpenError::Io { action: "reading", source, .. } if survey::is_unreadable(source))
+}
+
+/// Writes a log and the files of pieces into the directory `new`, durably.
+fn copy(
+    dir: &Path,
+    new: &Path,
+    files: &[(u64, PathBuf)],
+    id: LogId,
+    survey: Survey,
+    table: Table,
+    options: &Options,
+) -> io::Result<()> {
+    pieces::remove_dir(new)?;
+    // The batches of these groups are from a repair that was interrupted.
+    let waiting = pieces::groups(&dir.join(DAMAGED))?;
+    let mut seed = Seed {
+        id,
+        groups: Default::default(),
+        outlines: Default::default(),
+    };
+    let (mut intact, mut damaged) = (BTreeMap::new(), BTreeMap::new());
+    for (&number, group) in &survey.groups {
+        let outline = table.groups.get(&number).and_then(|entry| entry.outline);
+        let outline = outline.filter(|(batch, _)| *batch > group.released);
+        let is_waiting = waiting.contains(&GroupId(number));
+        let mut released = group.written;
+        if !is_waiting && group.has_gaps() {
+            let last = group.released;
+            damaged.insert(number, Remainder { last, outline });
+        } else if !is_waiting {
+            released = group.released;
+            intact.insert(number, released);
+            seed.outlines.extend(outline.map(|it| (number, it)));
+        }
+        seed.groups.insert(number, Progress::released(released));
+    }
+    let options = Options {
+        spare_bytes: 0,
+        on_failure: Arc::new(drop),
+        ..options.clone()
+    };
+    let log = RecordLog::open_seeded(new, options, Disk::real(), Some(seed));
+    let log = log.map_err(io::Error::other)?;
+    let mut out = pieces::Writer::create(&new.join(DAMAGED))?;
+    let mut next: Turn = (0, 0);
+    for (_, path) in files {
+        let file = survey::read_leniently(path)?;
+        for found in survey::frames(&file, id).filter(|found| found.is_intact) {
+            let header = found.header;
+            let is_torn = survey.torn_round.is_some_and(|torn| header.round >= torn);
+            if is_torn || (header.round, header.position) < next || header.group == OWN_GROUP.0 {
+                continue;
+            }
+            next = (header.round, header.position.saturating_add(1));
+            let (group, batch) = (GroupId(header.group), header.batch);
+            let records = frame::records(&file.slice(found.place)).ok_or_else(changed)?;
+            if let Some(last) = intact.get_mut(&group.0).filter(|last| batch > **last) {
+                *last = append(&log, group, records)?;
+                if *last != batch {
+                    return Err(changed());
+                }
+            } else if let Some(rest) = damaged.get_mut(&group.0).filter(|it| batch > it.last) {
+                rest.add(batch, records, &mut |piece| out.push(group, &piece))?;
+            }
+        }
+    }
+    if (intact.iter()).any(|(group, last)| *last != survey.groups[group].written) {
+        return Err(changed());
+    }
+    for (number, mut rest) in damaged {
+        let (group, mut push) = (&survey.groups[&number], |piece| {
+            out.push(GroupId(number), &piece)
+        });
+        rest.skip_to(group.written, &mut push)?;
+        if group.is_open {
+            push(Piece::Gap)?;
+        }
+    }
+    if survey.has_unknown_groups {
+        fs::write(new.join(DAMAGED).join(UNKNOWN), [])?;
+    }
+    out.finish(true)?;
+    log.close().map_err(io::Error::other)?;
+    pieces::remove_dir(&dir.join(NEW_SEGMENTS))?;
+    disk::rename(&new.join(SEGMENTS), &dir.join(NEW_SEGMENTS))?;
+    disk::sync_dir(new)
+}
+
+fn changed() -> io::Error {
+    io::Error::other("the disk returns other data at each reading")
+}
+
+/// Appends a batch and returns its number. Waits for the disk if much is queued.
+fn append(log: &RecordLog, group: GroupId, records: Vec<Bytes>) -> io::Result<u64> {
+    if !log.is_congested() {
+        let queued = log.append_lazily(group, records, Box::new(|| ()));
+        return queued.map_err(io::Error::other);
+    }
+    let (done, durable) = mpsc::channel::<()>();
+    let batch = log.append(group, records, Box::new(move || drop(done)));
+    // A failure of the disk is reported when the log is closed.
+    let _ = durable.recv();
+    batch.map_err(io::Error::other)
+}
+
+/// Turns the intact batches of a group into pieces, with gaps between them and the outline in its place.
+pub(crate) struct Remainder {
+    /// The last batch that has been passed.
+    pub(crate) last: u64,
+    pub(crate) outline: Option<(u64, quorate_machine::Outline)>,
+}
+
+impl Remainder {
+    pub(crate) fn add<E>(
+        &mut self,
+        batch: u64,
+        records: Vec<Bytes>,
+        push: &mut dyn FnMut(Piece<Bytes>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.skip_to(batch - 1, push)?;
+        records
+            .into_iter()
+            .map(Piece::Record)
+            .try_for_each(&mut *push)?;
+        self.last = batch;
+        self.skip_to(batch, push)
+    }
+
+    /// Passes all batches up to `batch`; those that were not added are lost.
+    pub(crate) fn skip_to<E>(
+        &mut self,
+        batch: u64,
+        push: &mut dyn FnMut(Piece<Bytes>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if let Some((at, outline)) = self.outline.take_if(|(at, _)| *at <= batch) {
+            self.skip_to(at, push)?;
+            push(Piece::Outline(outline))?;
+        }
+        if self.last < batch {
+            self.last = batch;
+            push(Piece::Gap)?;
+        }
+        Ok(())
+    }
+}
+
+/// Replaces the log in `dir` by the salvaged one, if there is one. A crash at any point leaves the rest to the next call. Nothing
+/// is renamed between directories here, because not every file system makes that atomic.
+pub(crate) fn complete(dir: &Path) -> io::Result<()> {
+    let (new, damaged) = (dir.join(SALVAGE), dir.join(DAMAGED));
+    if !new.exists() {
+        return Ok(());
+    }
+    // The process that has renamed the directory may have been killed before its sync.
+    disk::sync_dir(dir)?;
+    if dir.join(NEW_SEGMENTS).exists() {
+        fs::create_dir_all(&damaged)?;
+        for entry in fs::read_dir(new.join(DAMAGED))? {
+            let (entry, partial) = (entry?, damaged.join("partial"));
+            io::copy(
+                &mut fs::File::open(entry.path())?,
+                &mut fs::File::create(&partial)?,
+            )?;
+            fs::File::open(&partial)?.sync_all()?;
+            disk::rename(&partial, &damaged.join(entry.file_name()))?;
+        }
+        let end = fs::read(new.join(end::FILE)).unwrap_or_default();
+        disk::replace(&dir.join(end::FILE), &end)?;
+        if dir.join(SEGMENTS).exists() {
+            pieces::remove_dir(&dir.join(OLD_SEGMENTS))?;
+            disk::rename(&dir.join(SEGMENTS), &dir.join(OLD_SEGMENTS))?;
+        }
+        disk::rename(&dir.join(NEW_SEGMENTS), &dir.join(SEGMENTS))?;
+    }
+    pieces::remove_dir(&new)?;
+    disk::sync_dir(dir)
+}
