@@ -281,7 +281,8 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     ///
     /// If all peers have answered, the conditions of [`Machine::restore`] hold: each had stopped receiving from the
     /// node's earlier process, and had persisted what it had received, before any of them answered. A node that has
-    /// lost its disk has a log of one gap.
+    /// lost its disk has a log of one gap. A peer that is running must answer with a log that has all of its state: if it
+    /// finds a gap in its own, it [compacts](Machine::compact) or stops before it answers.
     ///
     /// By default the node is [restored](repair_by_restoring), which needs all other nodes to be intact.
     fn repair(

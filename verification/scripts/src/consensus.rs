@@ -22,6 +22,7 @@
 mod history;
 mod register;
 mod render;
+pub mod repairs;
 
 pub use register::{Op, Register};
 

@@ -11,8 +11,8 @@ pub struct Node<M: Machine> {
     id: NodeId,
     pub(crate) config: M::Config,
     durable: M::Durable,
-    /// All records on the disk, including those that a checkpoint has released.
-    records: Vec<M::Record>,
+    /// All records on the disk, including those that a checkpoint has released, by the step that wrote them.
+    pub(crate) steps: Vec<Vec<M::Record>>,
     /// `None` while the node is down.
     host: Option<Host<M>>,
     env: NodeEnvironment<M>,
@@ -27,7 +27,7 @@ impl<M: Machine> Node<M> {
             id,
             config,
             durable: M::Durable::default(),
-            records: Vec::new(),
+            steps: Vec::new(),
             host: None,
             env: NodeEnvironment {
                 unsynced: VecDeque::new(),
@@ -112,13 +112,14 @@ impl<M: Machine> Node<M> {
     pub(crate) fn replace_disk(&mut self, durable: M::Durable) {
         self.crash(0);
         self.durable = durable;
-        self.records.clear();
+        self.steps.clear();
     }
 
     /// Any prefix of the records that a checkpoint has released may be gone at a start, which must make no difference.
     fn check_checkpoints(&self) -> Result {
         let (mut begun, mut released) = (0, 0);
-        for (position, record) in self.records.iter().enumerate() {
+        let records = self.steps.concat();
+        for (position, record) in records.iter().enumerate() {
             match M::checkpoint(record) {
                 Some(Checkpoint::Begins) => begun = position,
                 Some(Checkpoint::Completes) => released = begun,
@@ -127,7 +128,7 @@ impl<M: Machine> Node<M> {
         }
         for first in 1..=released {
             let mut durable = M::Durable::default();
-            for record in &self.records[first..] {
+            for record in &records[first..] {
                 M::apply(&mut durable, record);
             }
             if durable != self.durable {
@@ -165,7 +166,7 @@ impl<M: Machine> Node<M> {
         for record in &records {
             M::apply(&mut self.durable, record);
         }
-        self.records.extend(records.iter().cloned());
+        self.steps.push(records.clone());
         Some(records)
     }
 

@@ -20,7 +20,8 @@
 //! slots that phase 1 has found.
 //!
 //! **Snapshots** (`snapshot.rs`) replace a prefix of the chosen slots. An acceptor then cannot report its votes there,
-//! so it ignores a candidate that asks for them. **A lost disk** is restored from all other members (`restore.rs`).
+//! so it ignores a candidate that asks for them. **A lost disk** is restored from all other members (`restore.rs`),
+//! and **damaged records** are rebuilt from their intact copies (`repair.rs`).
 //!
 //! Caveats: the members are fixed, and there are no leases and no hand-over; these commands are refused. The slots after
 //! the last snapshot are kept in memory.
@@ -34,6 +35,7 @@ mod leader;
 mod learner;
 mod message;
 mod proposer;
+mod repair;
 mod restore;
 mod slots;
 mod snapshot;
@@ -47,7 +49,7 @@ pub use message::{Accept, Accepted, Durable, Message, Promise, Record, Timer};
 pub use quorate_replicated::Consensus;
 pub use slots::{Run, Slots, Vote};
 
-use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId};
+use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId, Outline, Remains, Repair};
 use quorate_replicated::transfer::Incoming;
 use quorate_replicated::{Command, Config, Index, Output, Replicated, Snapshot, StateMachine};
 use std::hash::{Hash, Hasher};
@@ -271,5 +273,17 @@ impl<S: StateMachine> Machine for MultiPaxos<S> {
         peer: &Self::Durable,
     ) -> Option<Vec<Self::Record>> {
         Some(restore::records(config, durable, peer))
+    }
+
+    fn outline(&self) -> Option<Outline> {
+        Some(self.outlined())
+    }
+
+    fn repair(
+        config: &Config<S>,
+        own: Remains<'_, Self::Record>,
+        peers: Vec<Remains<'_, Self::Record>>,
+    ) -> Repair<Self::Record> {
+        repair::repair(config, own, peers)
     }
 }

@@ -7,9 +7,9 @@
 //!   by number, because the members' snapshots end at different slots.
 
 use crate::slots::all_runs;
-use crate::snapshot::{checkpoint, restated};
-use crate::{Durable, Record};
-use quorate_replicated::{Config, StateMachine};
+use crate::snapshot::checkpoint;
+use crate::{Ballot, Durable, Record, Slots};
+use quorate_replicated::{Config, Index, StateMachine};
 
 /// See [`Machine::restore`](quorate_machine::Machine::restore).
 pub(crate) fn records<S: StateMachine>(
@@ -25,10 +25,31 @@ pub(crate) fn records<S: StateMachine>(
         slots.merge(run);
     }
     let is_known = (ballot, chosen) == (durable.promised, durable.chosen) && slots == durable.slots;
-    let restated = restated(config, ballot, chosen, &slots, base);
+    let records = rewritten(config, ballot, chosen, &slots, base);
     match &peer.saved.snapshot {
-        Some(snapshot) if base > durable.slots.base() => checkpoint(snapshot, restated),
+        Some(snapshot) if base > durable.slots.base() => checkpoint(snapshot, records.into_iter()),
         _ if is_known => Vec::new(),
-        _ => restated.collect(),
+        _ => records,
     }
+}
+
+/// The records of a promise and of the votes after `after`, for a member that is not running.
+///
+/// They may be written in several steps, so a later gap can hide some of them. The [repair](crate::repair) takes the
+/// ballot that follows a gap as a bound on the gap, and the chosen prefix before a gap as complete. So the ballots
+/// ascend, and the promise with the chosen prefix comes last.
+pub(crate) fn rewritten<S: StateMachine>(
+    config: &Config<S>,
+    ballot: Ballot,
+    chosen: Index,
+    slots: &Slots<S::Command>,
+    after: Index,
+) -> Vec<Record<S::Command>> {
+    let mut runs = all_runs(config, slots, after);
+    runs.sort_by_key(|run| run.ballot);
+    let votes = runs.into_iter().map(|run| Record::Accepted {
+        run,
+        chosen: Index(0),
+    });
+    votes.chain([Record::Promised { ballot, chosen }]).collect()
 }

@@ -43,6 +43,8 @@
 //! **Lost data** (`data_loss.rs`). A disk that lacks acknowledged entries breaks the protocol's assumptions. Leaders and
 //! followers can find evidence of that.
 //!
+//! **Damaged records** (`repair.rs`) are rebuilt from the intact copies of all members.
+//!
 //! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests
 //! share them.
 //!
@@ -61,6 +63,7 @@ mod lease;
 mod members;
 mod message;
 mod read;
+mod repair;
 mod replication;
 mod restore;
 mod salvage;
@@ -81,7 +84,7 @@ pub use quorate_replicated::{
 
 use bytes::Bytes;
 use members::Configurations;
-use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId};
+use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId, Outline, Remains, Repair};
 use quorate_replicated::transfer::Incoming;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -429,5 +432,17 @@ impl<S: StateMachine> Machine for Raft<S> {
         peer: &Self::Durable,
     ) -> Option<Vec<Self::Record>> {
         Some(restore::records(config, durable, peer))
+    }
+
+    fn outline(&self) -> Option<Outline> {
+        Some(self.outlined())
+    }
+
+    fn repair(
+        config: &Config<S>,
+        own: Remains<'_, Self::Record>,
+        peers: Vec<Remains<'_, Self::Record>>,
+    ) -> Repair<Self::Record> {
+        repair::repair(config, own, peers)
     }
 }

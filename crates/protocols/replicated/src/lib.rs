@@ -10,6 +10,7 @@
 //! |---|---|
 //! | [`batch`] | the queue of proposals, and the limits of messages, records and steps |
 //! | [`reads`] | linearizable reads without a log entry |
+//! | [`repair`] | rebuilding a log from the damaged logs of all members |
 //! | [`transfer`] | sending and receiving a snapshot in parts |
 //! | [`slow_disks`] | telling slow members from failed ones |
 //! | `wire` | the encodings of entries and snapshot parts (feature `wire`) |
@@ -22,6 +23,7 @@ mod log;
 mod members;
 mod parts;
 pub mod reads;
+pub mod repair;
 mod session;
 pub mod slow_disks;
 mod snapshot;

@@ -16,8 +16,8 @@
 //!    commits those that a majority has on disk. Reads need a round of messages, but no transaction.
 //!
 //! Sessions, snapshots, commands and outputs are those of [`quorate_replicated`], so [`Zab`] runs wherever another
-//! [`Consensus`] protocol does. `snapshot.rs` compacts the log, `restore.rs` recovers a lost disk, and [`invariants`]
-//! has the properties of the paper.
+//! [`Consensus`] protocol does. `snapshot.rs` compacts the log, `restore.rs` recovers a lost disk, `repair.rs` a
+//! damaged one, and [`invariants`] has the properties of the paper.
 //!
 //! # Differences from ZooKeeper
 //!
@@ -37,6 +37,7 @@ pub mod invariants;
 mod leader;
 mod message;
 pub mod notation;
+mod repair;
 mod restore;
 mod snapshot;
 mod storage;
@@ -50,7 +51,7 @@ pub use message::{Message, Report, Timer};
 pub use quorate_replicated::{Command, Config, Consensus, Output, StateMachine};
 pub use storage::{Durable, Epochs, Record};
 
-use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId};
+use quorate_machine::{Checkpoint, Effects, Event, Machine, NodeId, Outline, Remains, Repair};
 use quorate_replicated::transfer::Incoming;
 use quorate_replicated::{
     Contents, Entry, Index, Log, Payload, Replicated, Request, RoleName, Snapshot,
@@ -309,6 +310,18 @@ impl<S: StateMachine> Machine for Zab<S> {
         peer: &Self::Durable,
     ) -> Option<Vec<Self::Record>> {
         Some(restore::records(config, durable, peer))
+    }
+
+    fn outline(&self) -> Option<Outline> {
+        Some(self.outlined())
+    }
+
+    fn repair(
+        config: &Config<S>,
+        own: Remains<'_, Self::Record>,
+        peers: Vec<Remains<'_, Self::Record>>,
+    ) -> Repair<Self::Record> {
+        repair::repair(config, own, peers)
     }
 }
 

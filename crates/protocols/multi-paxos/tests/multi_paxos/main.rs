@@ -3,4 +3,5 @@
 mod golden;
 #[cfg(feature = "wire")]
 mod messages;
+mod repairs;
 mod steps;

@@ -10,4 +10,5 @@ mod long_logs;
 mod nothing;
 mod random;
 mod released;
+mod repairs;
 mod slow_disks;

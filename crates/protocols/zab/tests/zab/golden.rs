@@ -6,7 +6,7 @@ use quorate_scripts::{Cluster, Handled, Node, Result, parse};
 use quorate_zab::invariants::{History, Mark};
 use quorate_zab::{Timer, Zab};
 
-struct Ensemble(History<Op>);
+pub(crate) struct Ensemble(History<Op>);
 
 impl ScriptedConsensus for Ensemble {
     type Machine = Zab<Register>;

@@ -1,4 +1,5 @@
 //! Golden scripts of ZAB, and its wire format.
 
 mod golden;
+mod repairs;
 mod wire;

@@ -1,0 +1,216 @@
+//! Repair of a member whose records have gaps, from the logs of all members, which may have gaps too.
+//!
+//! A gap makes the member's term, vote and last position unknown. Later records or the outline can make them known again.
+//!
+//! - **Exact repair.** If all three are known and the log can be rebuilt, the member returns as it was. That needs no
+//!   answer from the other members.
+//! - **Log.** Otherwise the member takes the most up-to-date log that can be rebuilt. That log has every committed entry
+//!   if each majority includes a member whose last position is known and is not more up to date (section 5.4.1).
+//! - **Term and vote.** As in a [restore](crate::restore), the member takes the highest term and votes for itself. No
+//!   leader was elected in a higher term if each majority includes a member whose term is known. The same holds if every
+//!   member's last position is known: the latest leader appends only entries of its own term, so its log shows either
+//!   its vote or such an entry.
+
+use crate::replication::batch;
+use crate::{Config, Index, Payload, Position, Raft, Record, Replicated, StateMachine, Term};
+use quorate_machine::{NodeId, Outline, Piece, Remains, Repair};
+use quorate_replicated::repair::{
+    History, Pool, Trail, decode_node, encode_node, meets_every_majority,
+};
+
+impl<S: StateMachine> Raft<S> {
+    pub(crate) fn outlined(&self) -> Outline {
+        let last = self.log.last();
+        [
+            self.term.0,
+            encode_node(self.vote),
+            last.term.0,
+            last.index.0,
+            0,
+        ]
+    }
+}
+
+/// The durable state of one member, as far as its damaged log shows it.
+struct Witness {
+    node: NodeId,
+    /// The last term and vote that are intact.
+    term: Term,
+    vote: Option<NodeId>,
+    /// Whether no gap follows them.
+    is_vote_known: bool,
+    end: Option<Position>,
+}
+
+impl Witness {
+    fn read<S: StateMachine>(log: Remains<'_, Record<S::Command>>, pool: &mut Pool<S>) -> Self {
+        let mut trail = Trail::default();
+        let (mut voted, mut is_vote_known) = ((Term(0), None), true);
+        for piece in log.pieces {
+            match piece {
+                Piece::Record(Record::Vote { term, vote }) => {
+                    (voted, is_vote_known) = ((term, vote), true);
+                }
+                Piece::Record(Record::Append { after, entries }) => {
+                    trail.append(pool, after, entries)
+                }
+                Piece::Record(Record::SnapshotBegun {
+                    at,
+                    own,
+                    term,
+                    vote,
+                }) => {
+                    (voted, is_vote_known) = ((term, vote), true);
+                    trail.begin_snapshot(pool, at, own);
+                }
+                Piece::Record(Record::SnapshotPart(part)) => trail.part(pool, *part),
+                Piece::Record(Record::SnapshotComplete) => trail.complete_snapshot(),
+                Piece::Outline([term, vote, last_term, last_index, _]) => {
+                    (voted, is_vote_known) = ((Term(term), decode_node(vote)), true);
+                    let (term, index) = (Term(last_term), Index(last_index));
+                    trail.outline(pool, Position { term, index });
+                }
+                _ => {
+                    is_vote_known = false;
+                    trail.gap(pool);
+                }
+            }
+        }
+        Witness {
+            node: log.node,
+            term: voted.0,
+            vote: voted.1,
+            is_vote_known,
+            end: trail.finish(pool),
+        }
+    }
+}
+
+/// See [`Machine::repair`](quorate_machine::Machine::repair).
+pub(crate) fn repair<S: StateMachine>(
+    config: &Config<S>,
+    own: Remains<'_, Record<S::Command>>,
+    peers: Vec<Remains<'_, Record<S::Command>>>,
+) -> Repair<Record<S::Command>> {
+    let have_all_answered = peers.iter().all(|peer| peer.has_answered);
+    let mut pool = Pool::default();
+    let mut all = vec![Witness::read(own, &mut pool)];
+    let answers = peers.into_iter().filter(|peer| peer.has_answered);
+    all.extend(answers.map(|peer| Witness::read(peer, &mut pool)));
+    let own = &all[0];
+    let term = all
+        .iter()
+        .map(|of| of.term)
+        .fold(pool.highest_term(), Term::max);
+    let vote = match own.is_vote_known {
+        true => own.vote.filter(|_| own.term == term),
+        false => Some(config.id),
+    };
+    if own.is_vote_known
+        && let Some(history) = own.end.and_then(|end| pool.rebuild(end))
+    {
+        return Repair::Complete(records(config, term, vote, &history));
+    }
+    if !have_all_answered {
+        return Repair::NeedsAll;
+    }
+    let mut ends = Vec::from_iter(all.iter().filter_map(|of| of.end));
+    ends.sort_unstable();
+    ends.dedup();
+    let rebuilt = ends
+        .iter()
+        .rev()
+        .find_map(|end| Some((*end, pool.rebuild(*end)?)));
+    let mut is_log_safe = false;
+    if let Some((end, history)) = rebuilt {
+        let voters = voters(config, &history, &all);
+        let holds = |is_witness: &dyn Fn(&Witness) -> bool| {
+            let is_witness = |node| all.iter().any(|of| of.node == node && is_witness(of));
+            let mut sets = voters.iter().flatten();
+            voters.is_some() && sets.all(|set| meets_every_majority(set, is_witness))
+        };
+        let end = end.max(history.log.last());
+        is_log_safe = holds(&|of| of.end.is_some_and(|theirs| theirs <= end));
+        let is_term_safe = all.iter().all(|of| of.end.is_some()) || holds(&|of| of.is_vote_known);
+        if is_log_safe && is_term_safe {
+            return Repair::Complete(records(config, term, vote, &history));
+        }
+    }
+    let (history, mut missing) = pool.salvage(config, ends.into_iter());
+    if !is_log_safe && all.iter().filter(|of| of.end.is_none()).count() * 2 > all.len() {
+        missing.add_tail(history.log.last().index);
+    }
+    let what = match is_log_safe || missing.is_empty() {
+        true => "the latest term and vote".to_owned(),
+        false => missing.to_string(),
+    };
+    let rest = records(config, term, vote, &history);
+    Repair::Lost { what, rest }
+}
+
+/// The sets of voters whose majorities may have committed an entry that `history` lacks; `None` if the snapshot cannot be
+/// read, or if the log of a voter has not been read.
+///
+/// A configuration is appended only once the previous one is committed, and its quorums include a majority of the
+/// previous one's voters. So the last two configurations cover all that can follow them or replace the last one.
+fn voters<S: StateMachine>(
+    config: &Config<S>,
+    history: &History<S::Command>,
+    all: &[Witness],
+) -> Option<Vec<Vec<NodeId>>> {
+    let changes = history
+        .log
+        .entries()
+        .filter_map(|entry| match &entry.payload {
+            Payload::Members(members) => Some(members.voters.clone()),
+            _ => None,
+        });
+    let mut sets = Vec::from_iter(changes);
+    if sets.len() < 2 {
+        let state = match &history.snapshot {
+            Some(snapshot) => Some(Replicated::<S>::load(&snapshot.parts)?),
+            None => None,
+        };
+        let committed = state.as_ref().and_then(Replicated::members);
+        let first = match committed {
+            Some((_, members)) => members.voters.clone(),
+            // A node that has joined does not know the first members.
+            None if config.joins => Vec::from_iter(all.iter().map(|of| of.node)),
+            None => config.members.clone(),
+        };
+        sets.insert(0, first);
+    }
+    let sets = sets.split_off(sets.len().saturating_sub(2));
+    let is_read = |voter: &NodeId| all.iter().any(|of| of.node == *voter);
+    sets.iter().flatten().all(is_read).then_some(sets)
+}
+
+/// The records of a member with this state. The vote comes last, so that a later gap cannot hide it before older entries.
+fn records<S: StateMachine>(
+    config: &Config<S>,
+    term: Term,
+    vote: Option<NodeId>,
+    History { snapshot, log, .. }: &History<S::Command>,
+) -> Vec<Record<S::Command>> {
+    let mut records = Vec::new();
+    if let Some(snapshot) = snapshot {
+        let (at, own) = (snapshot.at, false);
+        records.push(Record::SnapshotBegun {
+            at,
+            own,
+            term,
+            vote,
+        });
+        records.extend(snapshot.all_parts().map(Box::new).map(Record::SnapshotPart));
+        records.push(Record::SnapshotComplete);
+    }
+    let mut after = log.base().index;
+    while after < log.last().index {
+        let entries = batch(config, log.after(after), usize::MAX);
+        let next = after.plus(entries.len());
+        records.push(Record::Append { after, entries });
+        after = next;
+    }
+    records.push(Record::Vote { term, vote });
+    records
+}
