@@ -13,6 +13,8 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<ExitCode, String>
         .args(["build", "--bins", "--manifest-path"])
         .arg(root.join("Cargo.toml"));
     cargo.args(PACKAGES.iter().flat_map(|package| ["--package", package]));
+    // Some seeds configure an archive.
+    cargo.args(["--features", "quorate-cli/parquet"]);
     let built = cargo.status().map_err(|error| format!("cargo: {error}"))?;
     if !built.success() {
         return Err("the programs cannot be built".to_owned());

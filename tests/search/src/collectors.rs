@@ -2,14 +2,19 @@
 //!
 //! A seed draws the number of nodes and copies, the mode, and how long traces stay open. Clients send spans and read them back.
 
+mod backend;
+mod exports;
 mod http;
 mod procedures;
+mod recovery;
 mod traces;
 mod workload;
 
 use crate::deployment::{Check, Deployment, Reaction};
 use crate::faults::Kind;
+use crate::features::Feature;
 use crate::world::{Exit, Node, World};
+use backend::Backend;
 use fastrand::Rng;
 use http::Api;
 use parking_lot::Mutex;
@@ -37,6 +42,8 @@ struct Settings {
 struct Collectors {
     world: &'static World,
     api: Api,
+    /// The destination of the forwarded traces, if this run has one.
+    backend: Option<Backend>,
     /// The value of `assembly.deadline`. With a long one, a trace without a root stays open through all faults.
     deadline: &'static str,
     /// Whether the cluster was founded with one copy. No disk may then be lost.
@@ -60,6 +67,7 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
     let collectors = Collectors {
         world,
         api: Api::new(),
+        backend: world.has(Feature::Forward).then(Backend::start),
         deadline,
         has_one_copy: copies == 1,
         history_seed: rng.u64(..),
@@ -130,7 +138,7 @@ impl Collectors {
              [assembly]\nquiet = \"300ms\"\ndeadline = {deadline:?}\n\
              [store]\nmax_size = \"{max_bytes} B\"\n\
              [cluster]\nname = \"search\"\npeer = {peer:?}\njoin = {join:?}\ncopies = {copies}\nmode = {mode:?}\n"
-        );
+        ) + &self.export_sections(node);
         let name = format!("{}-{mode}.toml", self.world.name(node));
         let path = self.world.directory().join(name);
         fs::write(&path, config).expect("the test's host has no faults");
@@ -243,6 +251,11 @@ impl Deployment for Collectors {
         allowed.collect()
     }
 
+    fn required_procedures(&self) -> Vec<&'static str> {
+        let is_required = self.world.has(Feature::LostMajority);
+        Vec::from_iter(is_required.then_some(procedures::RECOVER))
+    }
+
     fn perform(&self, procedure: &str, rng: &mut Rng) {
         self.follow_manual(procedure, rng);
     }
@@ -311,5 +324,6 @@ impl Deployment for Collectors {
 
     fn check(&self) {
         self.confirm_all();
+        self.check_exports();
     }
 }

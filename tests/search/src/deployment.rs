@@ -48,6 +48,11 @@ pub(crate) trait Deployment: Send + Sync {
     /// The names of the procedures that these settings allow. A name may be repeated to be drawn more often.
     fn procedures(&self) -> Vec<&'static str>;
 
+    /// The procedures of the run's [features](crate::features), three at most. The plan has each of them once.
+    fn required_procedures(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Performs a procedure as the manual describes it. The status was green when the round began, but faults come at any
     /// step, so each step that may fail is repeated with [`World::wait_for`].
     fn perform(&self, procedure: &str, rng: &mut Rng);

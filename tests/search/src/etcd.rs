@@ -2,10 +2,13 @@
 //!
 //! Two clients get, put and swap a few keys. A third one watches them, and keeps changing to another member.
 
+mod bulk;
 mod client;
+mod rescue;
 mod workload;
 
 use crate::deployment::{Deployment, Reaction};
+use crate::features::Feature;
 use crate::world::{Exit, Node, World};
 use client::{CLIENT_PORT, Client, METRICS_PORT, PEER_PORT, url};
 use fastrand::Rng;
@@ -28,6 +31,8 @@ const MOVE_LEADER: &str = "move the leader";
 const COMPACT: &str = "compact and defragment";
 const REPLACE_MEMBER: &str = "replace a member";
 const REPLACE_DISK: &str = "replace a disk";
+const BULK_LOAD: &str = "bulk load";
+const RESCUE: &str = "save and restore";
 
 struct Etcd {
     world: &'static World,
@@ -247,6 +252,12 @@ impl Deployment for Etcd {
         vec![RESTART, MOVE_LEADER, COMPACT, REPLACE_MEMBER, REPLACE_DISK]
     }
 
+    fn required_procedures(&self) -> Vec<&'static str> {
+        let load = self.world.has(Feature::BulkLoad).then_some(BULK_LOAD);
+        let rescue = self.world.has(Feature::LostMajority).then_some(RESCUE);
+        load.into_iter().chain(rescue).collect()
+    }
+
     fn perform(&self, procedure: &str, rng: &mut Rng) {
         match procedure {
             RESTART => {
@@ -265,6 +276,8 @@ impl Deployment for Etcd {
                 self.replace_disk(node, rng);
                 self.world.start(node);
             }
+            BULK_LOAD => self.load(rng),
+            RESCUE => self.rescue(rng),
             _ => unreachable!("{procedure} is not a procedure of etcd"),
         }
     }

@@ -17,6 +17,8 @@ pub(crate) enum Kind {
     PowerAll,
     /// One host or all lose power at the n-th disk call of a node, which may be starting.
     PowerAtCall,
+    /// Hosts lose power as soon as a command or a bulk load on them has succeeded.
+    PowerAfterStep,
     /// The syncs of one host or all take up to a second.
     SlowDisk,
     /// The syncs of a host do not return.
@@ -25,6 +27,8 @@ pub(crate) enum Kind {
     FailedWrite,
     /// A sync fails with EIO, and its writes never reach the disk.
     FailedSync,
+    /// The sync of a store's journal fails, and the host loses power soon after the node's restart.
+    FailedJournalSync,
     /// A disk has little or no free space.
     FullDisk,
     /// A disk has no free space while the status is audited.

@@ -10,6 +10,7 @@ mod collectors;
 mod deployment;
 mod etcd;
 mod faults;
+mod features;
 mod groups;
 mod members;
 mod options;
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
         *create,
         programs,
         &options.kinds(name),
+        options.features(),
         options.keep.as_deref(),
     )
 }

@@ -1,9 +1,11 @@
 //! The deployment `members`: processes of `quorate node`, on each consensus protocol.
 
 mod procedures;
+mod session;
 mod workload;
 
 use crate::deployment::{Deployment, Reaction};
+use crate::features::Feature;
 use crate::world::{Exit, Node, World};
 use fastrand::Rng;
 use procedures::Backup;
@@ -20,6 +22,8 @@ const LOCAL_FAILURE: i32 = 4;
 
 /// The exit status of a member after a failed write.
 const DISK_FAILURE: i32 = 74;
+
+const BULK_LOAD: &str = "bulk load";
 
 #[derive(Clone, Copy, Debug)]
 struct Settings {
@@ -68,7 +72,8 @@ struct Operator {
 }
 
 pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment> {
-    let settings = Settings::draw(rng);
+    let mut settings = Settings::draw(rng);
+    settings.transactions |= world.has(Feature::BulkLoad);
     world.note(&format!("{settings:?}"));
     world.count("protocols", settings.consensus);
     let members = Members {
@@ -180,15 +185,26 @@ impl Deployment for Members {
     }
 
     fn operate(&self, client: usize, rng: &mut Rng) {
-        self.workload.operate(client, rng);
+        let has_session = client == 0 && self.world.has(Feature::SessionFile);
+        match has_session && rng.u32(0..4) == 0 {
+            true => self.put_in_session(rng),
+            false => self.workload.operate(client, rng),
+        }
     }
 
     fn procedures(&self) -> Vec<&'static str> {
         procedures::allowed(self.settings)
     }
 
+    fn required_procedures(&self) -> Vec<&'static str> {
+        Vec::from_iter(self.world.has(Feature::BulkLoad).then_some(BULK_LOAD))
+    }
+
     fn perform(&self, procedure: &str, rng: &mut Rng) {
-        procedures::perform(self, procedure, rng);
+        match procedure {
+            BULK_LOAD => self.workload.load_stores(rng),
+            _ => procedures::perform(self, procedure, rng),
+        }
     }
 
     fn status(&self) -> Result<(), String> {

@@ -2,6 +2,7 @@
 
 use crate::DEPLOYMENTS;
 use crate::faults::Kind;
+use crate::features::Feature;
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
@@ -46,6 +47,12 @@ pub(crate) struct Options {
         hide_possible_values = true
     )]
     only: Vec<Kind>,
+    /// Gives every seed these features and no others; by default, each seed draws a few or none.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    features: Vec<Feature>,
+    /// Gives no seed any feature.
+    #[arg(long, conflicts_with = "features")]
+    no_features: bool,
     /// Injects only the faults with these numbers in the seed's plan; 0 for none.
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',', requires = "seed")]
     pub(crate) keep: Option<Vec<u32>>,
@@ -90,6 +97,11 @@ impl Options {
         kinds.filter(|kind| !self.without.contains(kind)).collect()
     }
 
+    /// The features of every seed, unless the seeds draw them.
+    pub(crate) fn features(&self) -> Option<&[Feature]> {
+        (self.no_features || !self.features.is_empty()).then_some(&self.features)
+    }
+
     /// The arguments that select one run, with the faults in `keep`.
     pub(crate) fn of_run(&self, deployment: &str, seed: u64, keep: Option<&[u32]>) -> Vec<String> {
         let mut arguments = vec![deployment.to_owned(), "--seed".to_owned(), seed.to_string()];
@@ -100,6 +112,11 @@ impl Options {
         ];
         for (option, kinds) in lists.into_iter().filter(|(_, kinds)| !kinds.is_empty()) {
             arguments.extend([option.to_owned(), list(kinds)]);
+        }
+        match self.features() {
+            None => {}
+            Some([]) => arguments.push("--no-features".to_owned()),
+            Some(features) => arguments.extend(["--features".to_owned(), list(features)]),
         }
         if let Some(keep) = keep {
             arguments.extend([
@@ -150,5 +167,18 @@ mod tests {
         assert_eq!(replay.deployments(), ["members"]);
         assert_eq!((replay.seed, replay.seeds()), (Some(7), Some(1)));
         assert_eq!(replay.keep, Some(vec![2, 5]));
+    }
+
+    #[test]
+    fn replay_has_the_same_features() {
+        let both = [Feature::BulkLoad, Feature::Archive];
+        for (line, expected) in [
+            ("", None),
+            ("--no-features", Some(&[][..])),
+            ("--features bulk-load,archive", Some(&both[..])),
+        ] {
+            let replay = parse(&parse(line).of_run("members", 7, None).join(" "));
+            assert_eq!(replay.features(), expected);
+        }
     }
 }

@@ -56,23 +56,29 @@ pub(crate) enum Target {
     Position(usize),
 }
 
-/// Draws a plan whose faults are of some of the `kinds`. A few of them last longer than `long`.
+/// Draws a plan whose faults are of some of the `kinds`. A few of them last longer than `long`. Each of the `required`
+/// procedures gets one round.
 pub(crate) fn draw(
     rng: &mut Rng,
     kinds: &[Kind],
     procedures: &[&'static str],
+    required: &[&'static str],
     long: Duration,
 ) -> Vec<Round> {
     let bag = draw_rates(rng, kinds);
     let most_faults = rng.usize(2..=6);
+    let first_required = rng.usize(1..=ROUNDS + 1 - required.len().max(1));
     let mut rounds = Vec::new();
     let mut numbers = 1..;
     for index in 0..=ROUNDS {
         let has_audits = bag.iter().any(|kind| kind.suits_audits());
-        let activity = match (index, rng.u32(0..8)) {
-            (0, _) => Activity::Founding,
-            (_, 0) if has_audits => Activity::Audit,
-            (_, 0..3) => Activity::Nothing,
+        let position = index.checked_sub(first_required);
+        let required = position.and_then(|it| required.get(it));
+        let activity = match (index, required, rng.u32(0..8)) {
+            (0, ..) => Activity::Founding,
+            (_, Some(name), _) => Activity::Procedure(name),
+            (.., 0) if has_audits => Activity::Audit,
+            (.., 0..3) => Activity::Nothing,
             _ => (rng.choice(procedures)).map_or(Activity::Nothing, |it| Activity::Procedure(it)),
         };
         let pause_ms = [200, 600, 1500][rng.usize(0..3)];
@@ -133,6 +139,7 @@ fn draw_fault(
     previous: Option<&Fault>,
 ) -> Fault {
     let start = match (previous, rng.u32(0..8)) {
+        _ if kind == Kind::PowerAfterStep => Duration::ZERO,
         (Some(previous), 0) => previous.start,
         (Some(previous), 1) => previous.start + previous.length.mul_f64(rng.f64()),
         (Some(previous), 2..4) => previous.start + previous.length,
@@ -193,6 +200,7 @@ mod tests {
             &mut Rng::with_seed(seed),
             kinds,
             &["restart"],
+            &["load", "rescue"],
             Duration::from_secs(10),
         )
     }
@@ -223,6 +231,15 @@ mod tests {
         let faults = faults(3, Kind::value_variants());
         assert!(faults.len() >= ROUNDS);
         assert!((1..).zip(faults).all(|(number, it)| it.number == number));
+    }
+
+    #[test]
+    fn each_required_procedure_has_one_round() {
+        for (seed, name) in (0..100).flat_map(|seed| [(seed, "load"), (seed, "rescue")]) {
+            let mut rounds = plan(seed, Kind::value_variants());
+            rounds.retain(|round| round.activity == Activity::Procedure(name));
+            assert_eq!(rounds.len(), 1, "seed {seed}, {name}");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::deployment::{Check, Create};
 use crate::faults::{self, Kind};
+use crate::features::{self, Feature};
 use crate::plan::{self, Activity, Round};
 use crate::world::World;
 use fastrand::Rng;
@@ -17,8 +18,15 @@ const FAST_REQUESTS: usize = 40;
 /// The longest pause of a client after those requests.
 const SLOW_PAUSE: Duration = Duration::from_secs(4);
 
-/// Plays the plan of the simulation's seed. With `kept`, only the faults with those numbers are injected.
-pub(crate) fn run(create: Create, programs: PathBuf, kinds: &[Kind], kept: Option<&[u32]>) -> ! {
+/// Plays the plan of the simulation's seed. With `kept`, only the faults with those numbers are injected. Without
+/// `features`, the seed draws them.
+pub(crate) fn run(
+    create: Create,
+    programs: PathBuf,
+    kinds: &[Kind],
+    features: Option<&[Feature]>,
+    kept: Option<&[u32]>,
+) -> ! {
     // A panic of any thread is a fault of the search itself, and must not leave the others waiting.
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -26,7 +34,8 @@ pub(crate) fn run(create: Create, programs: PathBuf, kinds: &[Kind], kept: Optio
         process::exit(101);
     }));
     let mut rng = Rng::with_seed(quorate_lockstep::seed().expect("a run is simulated"));
-    let world = World::create(programs);
+    let drawn = features::draw(&mut rng);
+    let world = World::create(programs, features.unwrap_or(&drawn));
     world.supervise(create(world, &mut rng.fork()));
     let deployment = world.deployment();
     let kinds = Vec::from_iter(kinds.iter().copied().filter(|it| deployment.tolerates(*it)));
@@ -34,6 +43,7 @@ pub(crate) fn run(create: Create, programs: PathBuf, kinds: &[Kind], kept: Optio
         &mut rng,
         &kinds,
         &deployment.procedures(),
+        &deployment.required_procedures(),
         deployment.notice_time(),
     ) {
         let is_kept = |number| kept.is_none_or(|kept| kept.contains(&number));
@@ -77,6 +87,7 @@ fn play(world: &World, round: &Round) {
         for fault in faults {
             fault.join().expect("a panic ends the run");
         }
+        world.state().step_faults.clear();
         recover(world);
         is_over.store(true, Ordering::Relaxed);
     });
@@ -98,6 +109,7 @@ fn work(world: &World, client: usize, pause: Duration, mut rng: Rng, is_over: &A
         if is_over.load(Ordering::Relaxed) {
             return;
         }
+        let _permit = world.clients.read();
         world.deployment().operate(client, &mut rng);
     }
 }

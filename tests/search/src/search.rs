@@ -197,6 +197,9 @@ fn print_coverage(deployment: &str, reports: &[&Report]) {
         let (group, name) = name.split_once(": ").unwrap_or(("other", name));
         *groups.entry(group).or_default().entry(name).or_default() += count;
     }
+    for (name, count) in reports.iter().flat_map(|it| &it.syncs) {
+        *groups.entry("syncs").or_default().entry(name).or_default() += count;
+    }
     for (group, counts) in groups {
         let counts = counts
             .iter()

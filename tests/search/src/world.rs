@@ -2,10 +2,14 @@
 //!
 //! A node's process runs whenever the operator wants it to and no fault keeps it down. [`World::supervise`] brings that about.
 
+mod steps;
 mod supervision;
 
 use crate::deployment::{Check, Deployment};
+use crate::features::Feature;
 use crate::transcript;
+use fastrand::Rng;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use quorate_lockstep::Host;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
@@ -97,12 +101,17 @@ pub(crate) struct State {
     pub(crate) calm_since: Duration,
     /// The number of processes that have ended.
     pub(crate) exits: u64,
+    /// The number and the random generator of each fault that waits for the steps of this round.
+    pub(crate) step_faults: Vec<(u32, Rng)>,
 }
 
 /// Everything in one run, apart from the deployment's own records.
 pub(crate) struct World {
     directory: PathBuf,
     programs: PathBuf,
+    features: Vec<Feature>,
+    /// A client holds the read lock during each request.
+    pub(crate) clients: RwLock<()>,
     begun: Instant,
     deployment: OnceLock<Box<dyn Deployment>>,
     state: Mutex<State>,
@@ -116,6 +125,16 @@ impl World {
     pub(crate) fn program(&self, name: &str) -> PathBuf {
         let replacement = std::env::var_os("QUORATE_BIN").filter(|_| name == "quorate");
         replacement.map_or_else(|| self.programs.join(name), PathBuf::from)
+    }
+
+    /// Whether this run uses a feature.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// Waits for the clients' present requests, and delays further ones until the result is dropped.
+    pub(crate) fn pause_clients(&self) -> RwLockWriteGuard<'_, ()> {
+        self.clients.write()
     }
 
     /// A directory for configurations and backups. Files that the deployment writes itself are never lost.
@@ -271,6 +290,10 @@ impl World {
         if errors.contains("panicked at") {
             self.fail(Check::Exits, &format!("{command:?} has panicked: {errors}"));
         }
+        if let (Some(node), true) = (node, output.status.success()) {
+            let what = format!("a command on {}", self.name(node));
+            self.finish_step(&what, &[self.host(node)]);
+        }
         match output.status.success() {
             true => Ok(out.into_owned()),
             false => Err(format!("{}\n{out}{errors}", output.status)),
@@ -349,12 +372,14 @@ impl World {
 /// For the framework.
 impl World {
     /// Creates the world of this process. `programs` is the directory of the programs under test.
-    pub(crate) fn create(programs: PathBuf) -> &'static World {
+    pub(crate) fn create(programs: PathBuf, features: &[Feature]) -> &'static World {
         let directory = std::env::temp_dir().join("search");
         fs::create_dir(&directory).expect("each run has its own temporary directory");
         Box::leak(Box::new(World {
             directory,
             programs,
+            features: features.to_vec(),
+            clients: RwLock::default(),
             begun: Instant::now(),
             deployment: OnceLock::new(),
             state: Mutex::default(),

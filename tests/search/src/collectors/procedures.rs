@@ -12,6 +12,7 @@ const CHANGE_MODE: &str = "change the mode";
 const CHANGE_COPIES: &str = "change the copies";
 const RESIZE: &str = "add or remove a node";
 pub(super) const REPLACE_DISK: &str = "replace a disk";
+pub(super) const RECOVER: &str = "recover from a lost majority";
 
 pub(super) const ALL: [&str; 7] = [
     RESTART,
@@ -38,6 +39,7 @@ impl Collectors {
             RESIZE if nodes.len() == 3 => self.add_node(),
             RESIZE => self.remove_node(nodes[0], nodes[1]),
             REPLACE_DISK => self.replace_disk(nodes[0]),
+            RECOVER => self.recover_survivors(&nodes, rng),
             _ => unreachable!("{procedure} is not a procedure of collectors"),
         }
     }

@@ -28,6 +28,8 @@ pub(super) struct Trace {
     pub(super) sealed: usize,
     /// The nodes whose outboxes may have acknowledged spans.
     pub(super) outboxes: BTreeSet<Node>,
+    /// Whether a disk was lost that may have had the trace in an export queue, or among its refused traces.
+    may_miss_exports: bool,
 }
 
 /// An OTLP request, and the trace and number of each of its spans.
@@ -145,11 +147,33 @@ impl Traces {
 
     /// The manual admits that a lost disk loses what waited in its outbox.
     pub(super) fn lose_outbox(&mut self, node: Node) {
+        self.lose_exports();
         *self.lost_outboxes.entry(node).or_default() += 1;
         let traces = self.all.values_mut();
         for trace in traces.filter(|trace| trace.outboxes.contains(&node)) {
             trace.acknowledged = trace.confirmed.clone();
         }
+    }
+
+    /// The manual admits that a lost disk loses what waited in its export queues.
+    pub(super) fn lose_exports(&mut self) {
+        for trace in self.all.values_mut() {
+            trace.may_miss_exports = true;
+        }
+    }
+
+    /// The traces that every export must deliver.
+    pub(super) fn to_export(&self) -> BTreeSet<TraceNumber> {
+        let traces = self.all.iter();
+        let promised = traces.filter(|(_, it)| it.sealed > 0 && !it.may_miss_exports);
+        promised.map(|(number, _)| *number).collect()
+    }
+
+    /// Records that one directory has the only copy of all that is left. The export queues of the others are not taken over.
+    pub(super) fn merge_directories(&mut self) {
+        self.lose_exports();
+        self.casualties.clear();
+        self.fewest_copies = 1;
     }
 
     /// Withdraws all promises, after a loss of as many stores as there are copies.

@@ -101,7 +101,7 @@ impl Collectors {
     }
 
     /// Gives all traces up if their copies may all be gone: by lost disks, damage, or deletions on a full disk.
-    fn admit_loss(&self) -> bool {
+    pub(super) fn admit_loss(&self) -> bool {
         let copies = self.settings.lock().copies;
         let mut traces = self.traces.lock();
         let nodes = self.world.state().machines.len();
@@ -111,6 +111,9 @@ impl Collectors {
             if has_deleted || self.world.with(node, |it| it.is_damaged) {
                 traces.casualties.insert(node);
             }
+        }
+        if !traces.casualties.is_empty() {
+            traces.lose_exports();
         }
         let is_admitted = traces.casualties.len() >= usize::from(copies.min(traces.fewest_copies));
         if is_admitted {

@@ -1,7 +1,7 @@
 //! The clients, and the record of their operations and of the store's revisions.
 
-use super::Etcd;
 use super::client::Error;
+use super::{Etcd, OPERATOR};
 use crate::deployment::Check;
 use crate::world::Node;
 use fastrand::Rng;
@@ -300,6 +300,46 @@ impl Etcd {
                 .then_some(())
                 .ok_or(format!("{name} has not sent revision {next} of {last}"))
         });
+    }
+
+    /// Requires that a restored cluster has all writes up to the revision `saved`, and starts a history with its present values.
+    /// The manual allows later writes to be lost. The restored cluster begins at the revision `bumped`.
+    pub(super) fn begin_new_history(&self, node: Node, saved: i64, bumped: i64) {
+        let mut changes = std::mem::take(&mut self.record.lock().changes);
+        changes.retain(|revision, _| *revision <= saved);
+        let next_number = self.new_number();
+        *self.record.lock() = Record {
+            changes,
+            revision: bumped,
+            next_number,
+            watched: bumped + 1,
+            compacted: bumped + 1,
+            ..Record::new()
+        };
+        for key in 0..KEYS {
+            let get = || self.execute(OPERATOR, node, key, Operation::Get);
+            self.world.wait_for("a restored member serves", get);
+        }
+        let mut record = self.record.lock();
+        // The reads have added their revisions, so each of them must have found the last change of its key.
+        let expected = BTreeMap::from_iter(record.changes.values().copied());
+        let found = record.latest.iter().enumerate();
+        let found = BTreeMap::from_iter(found.filter_map(|(key, number)| Some((key, (*number)?))));
+        if found != expected {
+            let finding = format!(
+                "revision {saved} had the keys and numbers {expected:?}, but {found:?} were restored"
+            );
+            self.world.fail(Check::Durability, &finding);
+        }
+        let now = self.world.now();
+        let put = |(key, number)| Recorded {
+            client: OPERATOR,
+            key,
+            operation: Operation::Put(number),
+            called: Duration::ZERO,
+            returned: Some((now, Answer::Written)),
+        };
+        record.operations = found.into_iter().map(put).collect();
     }
 
     pub(super) fn check_history(&self) {

@@ -2,6 +2,8 @@
 //!
 //! Faults overlap freely. If two of one kind hit the same host or link, the first end ends both.
 
+mod aimed;
+
 use super::Kind;
 use super::damage::Files;
 use crate::plan::{Fault, Target, magnitude, time};
@@ -76,6 +78,8 @@ impl Injection<'_> {
             Kind::Power => self.outage(Crash::Power, vec![self.node]),
             Kind::PowerAll => self.outage(Crash::Power, self.nodes.clone()),
             Kind::PowerAtCall => self.power_at_call(),
+            Kind::PowerAfterStep => self.power_after_steps(),
+            Kind::FailedJournalSync => self.fail_journal_sync(),
             Kind::Kill => {
                 let nodes = self.one_or_all(0.25);
                 self.outage(Crash::Kill, nodes);

@@ -7,6 +7,8 @@
 //! | keys of an AP space | put | Every member gets every acknowledged key. |
 //! | stores for transactions | a put at two members | Both have the key if it was committed, and never only one. |
 
+mod bulk;
+
 use super::{Settings, client_address, id};
 use crate::deployment::Check;
 use crate::world::{Node, World};

@@ -1,0 +1,61 @@
+//! The procedure "A lost majority" of `docs/collector/cluster-repair.md`.
+
+use super::Collectors;
+use crate::world::Node;
+use fastrand::Rng;
+use quorate_lockstep::Host;
+use rustix::process::Signal;
+use std::process::Command;
+
+impl Collectors {
+    /// Stops all nodes, and makes a new cluster from the directories of some. In most cases, these have a copy of every trace.
+    pub(super) fn recover_survivors(&self, nodes: &[Node], rng: &mut Rng) {
+        for &node in nodes {
+            self.world.stop(node, Signal::KILL);
+        }
+        let _pause = self.world.pause_clients();
+        let mut nodes = nodes.to_vec();
+        // The command refuses a damaged directory as its target.
+        nodes.sort_by_key(|node| self.world.is_damaged(*node));
+        let copies = usize::from(self.settings.lock().copies);
+        let lost = match rng.u32(0..4) {
+            0 => nodes.len() - 1,
+            _ => copies - 1,
+        };
+        let (survivors, lost) = nodes.split_at(nodes.len() - lost);
+        for &node in lost {
+            let mut traces = self.traces.lock();
+            traces.lose_outbox(node);
+            traces.casualties.insert(node);
+        }
+        self.admit_loss();
+        self.traces.lock().merge_directories();
+
+        self.merge_into(nodes[0], &survivors[1..]);
+        for &node in &nodes[1..] {
+            self.world.erase_data(node);
+        }
+        for &node in &nodes {
+            self.configure(node);
+            self.world.start(node);
+        }
+        self.world.wait_until_green();
+    }
+
+    /// Copies the directories of `others` to the host of `first`, and runs `quorate collector recover` there.
+    fn merge_into(&self, first: Node, others: &[Node]) {
+        let data = self.world.data(first);
+        let mut command = Command::new(self.world.program("quorate"));
+        command.args(["collector", "recover", "--data"]).arg(&data);
+        for &other in others {
+            let copy = data.with_file_name(format!("copy-{}", self.world.name(other)));
+            Host::TEST.copy_files(&self.world.data(other), &copy, false);
+            command.arg("--add").arg(copy);
+        }
+        let output = self.world.wait_for("the survivors are recovered", || {
+            self.world.note(&format!("{command:?}"));
+            self.world.run(Some(first), &mut command)
+        });
+        self.world.note(&output.trim().replace('\n', "; "));
+    }
+}

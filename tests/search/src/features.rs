@@ -1,0 +1,44 @@
+//! The parts of the product that only some seeds use, because they cost much CPU time.
+
+use clap::ValueEnum;
+use fastrand::Rng;
+use std::fmt;
+
+/// A setting, a workload or a procedure that is rare. The documentation of a variant is its help on the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Feature {
+    /// One round writes enough for a checkpoint of the stores (members, etcd).
+    BulkLoad,
+    /// A client keeps its sessions in files (members).
+    SessionFile,
+    /// Traces are forwarded to a backend that refuses some of them (collectors).
+    Forward,
+    /// Traces are archived in a local directory, which needs a build with `parquet` (collectors).
+    Archive,
+    /// One round makes a new cluster from the data directories of the old one (collectors, etcd).
+    LostMajority,
+}
+
+impl fmt::Display for Feature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let value = self.to_possible_value().expect("no feature is skipped");
+        f.write_str(value.get_name())
+    }
+}
+
+impl Feature {
+    /// One seed in this many has the feature.
+    fn rarity(self) -> u32 {
+        match self {
+            // The load doubles the CPU time of a run.
+            Feature::BulkLoad => 16,
+            _ => 8,
+        }
+    }
+}
+
+/// Draws the features of a seed.
+pub(crate) fn draw(rng: &mut Rng) -> Vec<Feature> {
+    let all = Feature::value_variants().iter().copied();
+    all.filter(|it| rng.u32(0..it.rarity()) == 0).collect()
+}
