@@ -27,7 +27,7 @@ pub(crate) enum Kind {
     FailedWrite,
     /// A sync fails with EIO, and its writes never reach the disk.
     FailedSync,
-    /// The sync of a store's journal fails, and the host loses power soon after the node's restart.
+    /// The next syncs of the stores' journals fail, and the hosts lose power soon after the nodes' restart.
     FailedJournalSync,
     /// A disk has little or no free space.
     FullDisk,

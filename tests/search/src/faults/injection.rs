@@ -79,7 +79,7 @@ impl Injection<'_> {
             Kind::PowerAll => self.outage(Crash::Power, self.nodes.clone()),
             Kind::PowerAtCall => self.power_at_call(),
             Kind::PowerAfterStep => self.power_after_steps(),
-            Kind::FailedJournalSync => self.fail_journal_sync(),
+            Kind::FailedJournalSync => self.fail_journal_syncs(),
             Kind::Kill => {
                 let nodes = self.one_or_all(0.25);
                 self.outage(Crash::Kill, nodes);

@@ -13,7 +13,10 @@ use std::time::Duration;
 const WATCH_INTERVAL: Duration = Duration::from_millis(15);
 
 /// The shortest time for which the journals are watched.
-const WATCH_TIME_MIN: Duration = Duration::from_secs(3);
+const WATCH_TIME_MIN: Duration = Duration::from_secs(5);
+
+/// The time within which other nodes store the same data as the first one.
+const SAME_WRITE_TIME: Duration = Duration::from_millis(200);
 
 impl Injection<'_> {
     /// Arms the fault for the rest of the round. [`World::finish_step`](crate::world::World::finish_step) carries it out.
@@ -24,50 +27,57 @@ impl Injection<'_> {
         self.last();
     }
 
-    /// The restarted node reads from the cache what the failed sync has not written. The power failure shows whether it relies on that.
-    pub(super) fn fail_journal_sync(&mut self) {
+    /// A restarted node reads from the cache what the failed sync has not written. The power failure shows whether it relies on that.
+    pub(super) fn fail_journal_syncs(&mut self) {
         self.announce("the sync after the next write to a store's journal will fail");
         let hosts = Vec::from_iter(self.nodes.iter().map(|node| self.world.host(*node)));
         hosts.iter().for_each(|it| it.slow_disk(2 * WATCH_INTERVAL));
-        let written = self.wait_for_journal_write();
-        if let Some(node) = written {
+        let mut hit = Vec::new();
+        self.watch_journals(|node| {
+            self.announce(&format!("{}: the sync fails", self.world.name(node)));
             self.world.with(node, |machine| {
                 machine.disk_faults += 1;
                 machine.had_disk_error = true;
                 machine.host.fail_next_sync(true);
             });
-        }
+            hit.push(node);
+        });
         hosts.iter().for_each(|it| it.slow_disk(Duration::ZERO));
-        let Some(node) = written else { return };
+        if hit.is_empty() {
+            return;
+        }
         self.world
             .count("faults", "failed-journal-sync that was reached");
-        self.announce(&format!("{}: the sync fails", self.world.name(node)));
         // A node that exits is down for half a second.
-        sleep(time(&mut self.rng, 600..=3000));
-        self.world.with(node, |machine| {
-            machine.disk_faults -= 1;
-            machine.host.fail_next_sync(false);
-        });
-        self.outage(Crash::Power, vec![node]);
+        sleep(time(&mut self.rng, 400..=3000));
+        for &node in &hit {
+            self.world.with(node, |machine| {
+                machine.disk_faults -= 1;
+                machine.host.fail_next_sync(false);
+            });
+        }
+        self.outage(Crash::Power, hit);
     }
 
-    /// Returns the first node at which a journal grows, unless the fault ends before that.
-    fn wait_for_journal_write(&self) -> Option<Node> {
+    /// Calls `on_write` for the first node at which a journal grows, and for each that follows within [`SAME_WRITE_TIME`].
+    fn watch_journals(&self, mut on_write: impl FnMut(Node)) {
         let end = |file: &File| seek(file, SeekFrom::Hole(0)).ok();
         let mut watched = Vec::new();
         for &node in &self.nodes {
             let files = journals(&self.world.data(node)).flat_map(File::open);
             watched.extend(files.map(|file| (node, end(&file), file)));
         }
-        let deadline = self.world.now() + self.fault.length.max(WATCH_TIME_MIN);
+        let mut deadline = self.world.now() + self.fault.length.max(WATCH_TIME_MIN);
         while !watched.is_empty() && self.world.now() < deadline {
-            sleep(WATCH_INTERVAL);
-            let grown = watched.iter().find(|(_, old, file)| end(file) > *old);
-            if let Some((node, ..)) = grown {
-                return Some(*node);
+            match watched.iter().find(|(_, old, file)| end(file) > *old) {
+                Some(&(node, ..)) => {
+                    on_write(node);
+                    watched.retain(|(other, ..)| *other != node);
+                    deadline = deadline.min(self.world.now() + SAME_WRITE_TIME);
+                }
+                None => sleep(WATCH_INTERVAL),
             }
         }
-        None
     }
 }
 
