@@ -72,11 +72,19 @@ spec:
               2 = { peer = "quorate-1.quorate:7101", client = "quorate-1.quorate:7201" }
               3 = { peer = "quorate-2.quorate:7101", client = "quorate-2.quorate:7201" }
               END
+              # A restore refuses a data directory that has taken part, so a request that is left behind does no harm.
+              if [ "$RESTORE_POD" = "$POD_NAME" ]; then
+                quorate member restore --config /var/lib/quorate/node.toml || true
+              fi
               exec quorate node --config /var/lib/quorate/node.toml
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            # The pod that has lost its volume, as the operator confirms in an optional ConfigMap.
+            - name: RESTORE_POD
+              valueFrom:
+                configMapKeyRef: {name: quorate-restore, key: pod, optional: true}
           ports:
             - {name: peer, containerPort: 7101}
             - {name: client, containerPort: 7201}

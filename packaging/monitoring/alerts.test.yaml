@@ -15,6 +15,78 @@ tests:
               runbook: docs/operations/runbook.md#quoratenoleader
   - interval: 1m
     input_series:
+      - {series: 'quorate_member_ready{instance="bad"}', values: 0+0x90}
+      - {series: 'quorate_member_ready{instance="good"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateMemberNotReady
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The member does not count towards the majority
+              runbook: docs/operations/runbook.md#quoratemembernotready
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_member_findings{level="degraded", instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_member_findings{level="degraded", instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateMemberDegraded
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, level: degraded, instance: bad}
+            exp_annotations:
+              summary: The cluster might not survive the stop of another member
+              runbook: docs/operations/runbook.md#quoratememberdegraded
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_log_pending_sync_seconds{instance="bad"}', values: 60+0x90}
+      - {series: 'quorate_log_pending_sync_seconds{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateDiskStalled
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: The member's writes wait for its disk
+              runbook: docs/operations/runbook.md#quoratediskstalled
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_replica_lag_seconds{instance="bad"}', values: 60+0x90}
+      - {series: 'quorate_replica_lag_seconds{instance="good"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateMemberLagging
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The member is behind its leader's log
+              runbook: docs/operations/runbook.md#quoratememberlagging
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_member_findings{kind="damage", instance="bad"}', values: 1+0x90}
+      - {series: 'quorate_member_findings{kind="damage_repaired", instance="good"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateDataDamaged
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, kind: damage, instance: bad}
+            exp_annotations:
+              summary: The member has damage that is not repaired
+              runbook: docs/operations/runbook.md#quoratedatadamaged
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_repairs_total{instance="bad"}', values: 0+0x20 1+0x70}
+      - {series: 'quorate_repairs_total{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateDamageRepaired
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The member has repaired damage on its disk
+              runbook: docs/operations/runbook.md#quoratedamagerepaired
+  - interval: 1m
+    input_series:
       - {series: 'quorate_data_differs{instance="bad"}', values: 1+0x90}
       - {series: 'quorate_data_differs{instance="good"}', values: 0+0x90}
     alert_rule_test:

@@ -23,6 +23,48 @@ groups:
         annotations:
           summary: The member is not connected to a peer
           runbook: docs/operations/runbook.md#quoratepeerdisconnected
+      - alert: QuorateMemberNotReady
+        expr: quorate_member_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member does not count towards the majority
+          runbook: docs/operations/runbook.md#quoratemembernotready
+      - alert: QuorateMemberDegraded
+        expr: quorate_member_findings{level="degraded"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster might not survive the stop of another member
+          runbook: docs/operations/runbook.md#quoratememberdegraded
+      - alert: QuorateDiskStalled
+        expr: quorate_log_pending_sync_seconds >= 5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The member's writes wait for its disk
+          runbook: docs/operations/runbook.md#quoratediskstalled
+      - alert: QuorateMemberLagging
+        expr: quorate_replica_lag_seconds >= 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member is behind its leader's log
+          runbook: docs/operations/runbook.md#quoratememberlagging
+      - alert: QuorateDataDamaged
+        expr: quorate_member_findings{kind=~"damage|damage_lost|store_damaged"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The member has damage that is not repaired
+          runbook: docs/operations/runbook.md#quoratedatadamaged
+      - alert: QuorateDamageRepaired
+        expr: increase(quorate_repairs_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The member has repaired damage on its disk
+          runbook: docs/operations/runbook.md#quoratedamagerepaired
       - alert: QuorateCopiesDiffer
         expr: quorate_data_differs == 1
         for: 1m

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use axum::Router;
 use axum::routing::any;
 use quorate::driver::{Divergence, ReplayReport, replay};
-use quorate::{GroupId, Replica, RoleName, Unsupported};
+use quorate::{Finding, GroupId, Replica, RoleName, Severity, Unsupported};
 use quorate_client::Backup;
 use quorate_feed::{Feed, FeedService};
 use quorate_kv::Map;
@@ -160,7 +160,14 @@ fn registers(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Result<S
     let registers = Registers::start(kv.node(), REGISTERS).map_err(Error::service(name))?;
     let watched = starting.registers.get_or_init(|| registers.clone()).clone();
     Ok(Service::new(name)
-        .data(name, InViews(registers.clone(), Backup::BuiltIn))
+        .data(
+            name,
+            InViews(
+                registers.clone(),
+                Backup::BuiltIn,
+                Some(registers.compare(REGISTERS, kv)),
+            ),
+        )
         .grpc(RegisterService::new(registers.clone()).into_server())
         .descriptors(quorate_register::proto::FILE_DESCRIPTOR_SET)
         .policy(access::registers())
@@ -178,7 +185,10 @@ fn feed(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
     let options = quorate_feed::Options::default();
     let feed = Feed::start(kv.node(), FEED, &options).map_err(Error::service(name))?;
     Ok(Service::new(name)
-        .data(name, InViews(feed.clone(), Backup::BuiltIn))
+        .data(
+            name,
+            InViews(feed.clone(), Backup::BuiltIn, Some(feed.compare(FEED, kv))),
+        )
         .grpc(FeedService::new(feed.clone()).into_server())
         .descriptors(quorate_feed::proto::FILE_DESCRIPTOR_SET)
         .policy(access::feed())
@@ -187,6 +197,11 @@ fn feed(name: &str, kv: &Replica<Map>) -> Result<Service, Error> {
 
 fn transactions(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Result<Service, Error> {
     let node = kv.node();
+    // No other member has the store's records.
+    if node.log().is_damaged(TRANSACTION_STORE) {
+        let given_up = node.give_up(&[TRANSACTIONS, TRANSACTION_STORE]);
+        given_up.map_err(Error::service(name))?;
+    }
     let started = Store::open(node, TRANSACTION_STORE)
         .map_err(Error::service(name))
         .and_then(|(store, participant)| {
@@ -202,11 +217,16 @@ fn transactions(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Resul
         Err(_) if node.has_lost(TRANSACTIONS) => return Ok(lost_transactions(name, kv)),
         started => started?,
     };
-    let watched = transactions.clone();
+    let (watched, scrubbed) = (transactions.clone(), store.clone());
     let registers = starting.registers.get().expect("the registers start first");
     let views = TransactionViews::start(transactions.clone(), registers, kv);
     Ok(Service::new(name)
-        .data(name, InViews(views, Backup::LeftOut))
+        // Each member's store has other keys, so there are no copies to compare.
+        .data(name, InViews(views, Backup::LeftOut, None))
+        .findings(move || {
+            let damaged = |why| Finding::new("store_damaged", Severity::Critical, why);
+            Vec::from_iter(scrubbed.damage().map(damaged))
+        })
         .grpc(TransactionsService::new(transactions.clone(), store.clone()).into_server())
         .descriptors(quorate_transactions::proto::FILE_DESCRIPTOR_SET)
         .policy(access::transactions())
@@ -216,6 +236,8 @@ fn transactions(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Resul
             metrics.gauge("quorate_transactions_open", help, transactions.open());
             let help = "Transactions that keep keys locked until their outcome is known";
             metrics.gauge("quorate_transactions_in_doubt", help, store.in_doubt(0).1);
+            let help = "Passes in which the scrub has read the files of the store for transactions";
+            metrics.counter("quorate_transactions_scrubs", help, store.scrubs());
         }))
 }
 

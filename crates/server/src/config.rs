@@ -50,6 +50,8 @@ pub struct Config {
     pub(crate) metrics: Option<String>,
     /// Memory that the member may use; what there is if not set.
     pub(crate) memory_bytes: Option<u64>,
+    /// The rate of scrubbing; the node's default if not set.
+    pub(crate) scrub_bytes_per_second: Option<u64>,
     pub(crate) sagas: Option<Sagas>,
     access: Option<FileAccess>,
 }
@@ -67,6 +69,7 @@ struct File {
     event_log: Option<PathBuf>,
     metrics: Option<String>,
     memory_bytes: Option<ByteSize>,
+    scrub_bytes_per_second: Option<ByteSize>,
     listen_peer: Option<String>,
     listen_client: Option<String>,
     #[serde(default)]
@@ -346,6 +349,7 @@ impl File {
             security,
             metrics: self.metrics,
             memory_bytes,
+            scrub_bytes_per_second: self.scrub_bytes_per_second.map(|size| size.as_u64()),
             sagas: self.sagas,
             access: self.access,
         })

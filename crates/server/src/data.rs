@@ -8,11 +8,12 @@ mod records;
 pub(crate) use machines::{AddedMachine, KeyValueStore};
 pub(crate) use records::service;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use quorate::{Comparison, MembersListener, Node, NodeId, Replica};
+use quorate::checksums::Checksums;
+use quorate::{Comparison, Finding, MembersListener, Node, NodeId, Replica, Severity};
 use quorate_access::Access;
 use quorate_client::{Backup, DataStatus, StatusDetails};
 use quorate_kv::Map;
@@ -20,6 +21,7 @@ use quorate_kv::spaces::Spaces;
 use tonic::Status;
 
 use crate::Metrics;
+use crate::findings::Findings;
 
 /// A kind of data of which every member keeps a copy. Register it with [`Service::data`](crate::Service::data).
 /// [`Server::replicate`](crate::Server::replicate) does that for a state machine of your own.
@@ -119,8 +121,13 @@ impl Data for Spaces {
     }
 }
 
-/// The data of a protocol that runs in [`views`](quorate::views).
-pub(crate) struct InViews<L>(pub(crate) L, pub(crate) Backup);
+/// The data of a protocol that runs in [`views`](quorate::views), with its checksums if the members keep copies of the
+/// same data.
+pub(crate) struct InViews<L>(
+    pub(crate) L,
+    pub(crate) Backup,
+    pub(crate) Option<Checksums>,
+);
 
 impl<L: MembersListener + Clone + Sync> Data for InViews<L> {
     /// A member takes no part in a view before it has the data of the previous one, and a restore copies that data.
@@ -128,9 +135,8 @@ impl<L: MembersListener + Clone + Sync> Data for InViews<L> {
         Ok(())
     }
 
-    /// The members legitimately hold different parts, so there is no common position.
     fn comparison(&self) -> Option<Comparison> {
-        None
+        self.2.as_ref().map(Checksums::comparison)
     }
 
     fn copy_with_members_of(&self, store: &Replica<Map>) {
@@ -161,6 +167,7 @@ fn check((name, data): &Named, me: NodeId) -> Result<(), String> {
 pub(crate) struct DataTable {
     rows: Arc<RwLock<Vec<Named>>>,
     access: Option<Access>,
+    findings: Arc<OnceLock<Weak<Findings>>>,
 }
 
 impl DataTable {
@@ -168,6 +175,7 @@ impl DataTable {
         DataTable {
             rows: Arc::default(),
             access,
+            findings: Arc::default(),
         }
     }
 
@@ -186,9 +194,16 @@ impl DataTable {
         self.rows.write().push(row);
     }
 
-    /// Returns the first reason why the member `me` does not count as a copy of all data.
-    pub(crate) fn check(&self, me: NodeId) -> Result<(), String> {
-        self.rows.read().iter().try_for_each(|row| check(row, me))
+    /// The reasons why the member `me` does not count as a copy of some data.
+    pub(crate) fn findings(&self, me: NodeId) -> Vec<Finding> {
+        let rows = self.rows.read();
+        let reasons = rows.iter().filter_map(|row| check(row, me).err());
+        Vec::from_iter(reasons.map(|why| Finding::new("copy_unusable", Severity::Unready, why)))
+    }
+
+    /// Makes [`DataTable::describe`] include `findings`, which exist only once all services are known.
+    pub(crate) fn report_findings(&self, findings: Weak<Findings>) {
+        self.findings.get_or_init(|| findings);
     }
 
     /// Keeps `node` from restoring a member while another one is in the minority. The wrong copy could otherwise become
@@ -226,9 +241,12 @@ impl DataTable {
         self.rows.read().iter().map(status).collect()
     }
 
-    /// Adds what members should have in common to the member's status.
+    /// Adds the findings, and the facts that members should have in common, to the member's status.
     pub(crate) fn describe(&self, details: &mut StatusDetails) {
         details.data = self.statuses();
+        if let Some(findings) = self.findings.get().and_then(Weak::upgrade) {
+            details.findings = findings.statuses();
+        }
         details.rules = Some(self.access.as_ref().map_or(0, Access::checksum));
     }
 

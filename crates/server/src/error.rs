@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
+use quorate::node::RepairError;
 use quorate::storage::OpenError;
 use quorate::{
     ConsensusError, DataLoss, FoundingError, GroupId, NodeError, RestoreError, StartError,
@@ -38,6 +39,9 @@ pub enum Error {
     /// The data directory cannot be opened.
     #[error("{0}{advice}", advice = damage_advice(.0))]
     Data(OpenError),
+    /// Damaged records cannot be repaired from the other members.
+    #[error("{0}. {advice}", advice = repair_advice(.0))]
+    Repair(RepairError),
     /// The member cannot be restored from the others.
     #[error(transparent)]
     Restore(RestoreError),
@@ -99,6 +103,11 @@ impl Error {
         }
     }
 
+    /// Replaces the error of a service that does not start by that of its repair, if that is the cause; for `map_err`.
+    pub(crate) fn or_repair(node: &quorate::Node) -> impl FnOnce(Self) -> Self {
+        |error| node.repair_error().map_or(error, Error::Repair)
+    }
+
     pub(crate) fn node(error: NodeError) -> Self {
         match error {
             NodeError::NotAMember(_) | NodeError::SameAddress(..) => {
@@ -121,6 +130,19 @@ fn damage_advice(error: &OpenError) -> &'static str {
              an older copy of it: that lacks later votes and writes, and can lose data"
         }
         _ => "",
+    }
+}
+
+fn repair_advice(error: &RepairError) -> &'static str {
+    match error {
+        RepairError::Lost { .. } => {
+            "Keep the data directories of all members. To save everything else for a new cluster: quorate backup save \
+             FILE --config CONFIG"
+        }
+        _ => {
+            "Keep this data directory, which may have the only copy of other records. Start both members, or remove the \
+             other one from the cluster if it is gone for good"
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 use tonic_reflection::server::Builder;
 
-use crate::monitoring::Monitoring;
+use crate::findings::Findings;
 use crate::{Error, Service};
 
 /// The interval at which readiness is copied to the health service.
@@ -58,10 +58,10 @@ impl Health {
     }
 
     /// Keeps the status equal to the member's readiness. The status must be `NOT_SERVING` before.
-    pub(crate) async fn follow(&self, monitoring: &Monitoring) -> Infallible {
+    pub(crate) async fn follow(&self, findings: &Findings) -> Infallible {
         let mut was_ready = false;
         loop {
-            let is_ready = monitoring.check_ready().is_ok();
+            let is_ready = findings.check_ready().is_ok();
             if is_ready != was_ready {
                 was_ready = is_ready;
                 self.set(match is_ready {

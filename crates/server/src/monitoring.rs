@@ -1,7 +1,6 @@
-//! A member's readiness, and the metrics that do not belong to one service.
+//! The answers to `/readyz` and `/metrics`, and the metrics that do not belong to one service.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate::node::Tls;
@@ -11,22 +10,22 @@ use quorate_kv::Map;
 use quorate_process::exposition::{Format, Monitored};
 use tokio::time::timeout;
 
-use crate::built_in::KV_NAME;
 use crate::data::DataTable;
-use crate::service::{Collect, Probe};
+use crate::findings::Findings;
+use crate::service::{Collect, Lag};
 use crate::{Metrics, Service};
 
 /// The time that one collector of metrics may take. A replica that waits for its disk must not stall the scrape.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The state behind `/metrics`, `/readyz` and gRPC health.
+/// The state behind `/metrics` and `/readyz`.
 pub(crate) struct Monitoring {
     kv: Replica<Map>,
-    /// The name, probes and collectors of each service.
-    services: Vec<(String, Vec<Probe>, Vec<Collect>)>,
+    pub(crate) findings: Arc<Findings>,
+    /// The name, lag and collectors of each service.
+    services: Vec<(String, Option<Lag>, Vec<Collect>)>,
     data: DataTable,
     certificates: Vec<(&'static str, Tls)>,
-    is_stopping: AtomicBool,
 }
 
 impl Monitoring {
@@ -36,34 +35,20 @@ impl Monitoring {
         data: DataTable,
         certificates: Vec<(&'static str, Tls)>,
     ) -> Self {
-        let parts = |one: Service| (one.name, one.probes, one.collectors);
+        let parts = |one: Service| {
+            (
+                (one.name.clone(), one.probes),
+                (one.name, one.lag, one.collectors),
+            )
+        };
+        let (probes, services) = services.into_iter().map(parts).unzip();
         Monitoring {
+            findings: Findings::new(kv.node().clone(), probes, data.clone()),
             kv,
-            services: services.into_iter().map(parts).collect(),
+            services,
             data,
             certificates,
-            is_stopping: AtomicBool::new(false),
         }
-    }
-
-    pub(crate) fn set_stopping(&self) {
-        self.is_stopping.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns the first reason why the member is not ready.
-    pub(crate) fn check_ready(&self) -> Result<(), String> {
-        if self.is_stopping.load(Ordering::Relaxed) {
-            return Err("the member is stopping".to_owned());
-        }
-        for (name, probes, _) in &self.services {
-            let probed = probes.iter().try_for_each(|probe| probe());
-            // The store's reason is that of the whole cluster, and needs no name.
-            probed.map_err(|why| match name == KV_NAME {
-                true => why,
-                false => format!("{name}: {why}"),
-            })?;
-        }
-        self.data.check(self.kv.id())
     }
 }
 
@@ -75,8 +60,16 @@ impl Monitored for Monitoring {
         let mut metrics = Metrics::of_process();
         peers(node, &mut metrics);
         log(node, &mut metrics);
+        damage(node, &mut metrics);
         memory(node, &mut metrics);
         self.data.metrics(&mut metrics);
+        self.findings.metrics(&mut metrics);
+        let lags = self.services.iter().filter_map(|(name, lag, _)| {
+            Some(([("service", name.clone())], lag.as_ref()?().as_secs()))
+        });
+        let help =
+            "Time for which the replica has been trying to reach a position of its leader's log";
+        metrics.gauges("quorate_replica_lag_seconds", help, lags);
         let certificates = self.certificates.iter();
         metrics.certificates(certificates.flat_map(|(port, tls)| {
             let validities = tls.validities().into_iter();
@@ -97,7 +90,7 @@ impl Monitored for Monitoring {
     }
 
     fn readiness(&self) -> Result<String, String> {
-        self.check_ready()?;
+        self.findings.check_ready()?;
         Ok(match self.kv.status().leader {
             Some(NodeId(leader)) => format!("ready: member {leader} leads"),
             None => "ready".to_owned(),
@@ -152,6 +145,10 @@ fn peers(node: &Node, metrics: &mut Metrics) {
         "Connections after the first",
         by_peer(|peer| peer.reconnects),
     );
+    let silences = node.peer_silences().into_iter();
+    let silences = silences.map(|(id, time)| ([("peer", id.0.to_string())], time.as_secs()));
+    let help = "Time since the peer has last answered a probe";
+    metrics.gauges("quorate_peer_silence_seconds", help, silences);
     let dropped = stats.iter().flat_map(|(id, peer)| {
         let labels = |reason: &str| [("peer", id.0.to_string()), ("reason", reason.to_owned())];
         [
@@ -178,6 +175,28 @@ fn log(node: &Node, metrics: &mut Metrics) {
     let help = "1 if writes of clients are refused until space is freed";
     metrics.gauge("quorate_disk_short", help, log.shortage().is_some());
     metrics.counter("quorate_log_syncs", "Syncs of the disk", log.rounds());
+    let help = "Age of the oldest write that is not synced yet";
+    metrics.gauge(
+        "quorate_log_pending_sync_seconds",
+        help,
+        log.pending_sync_age().as_secs(),
+    );
+}
+
+fn damage(node: &Node, metrics: &mut Metrics) {
+    let stats = node.damage_stats();
+    let help = "Bytes of the log that were read to find damage";
+    metrics.counter("quorate_scrubbed_bytes", help, stats.scrubbed_bytes);
+    let help = "Completed passes of scrubbing over the whole log";
+    metrics.counter("quorate_scrub_passes", help, stats.scrub_passes);
+    let repairs = [
+        ("local", stats.local_repairs),
+        ("members", stats.peer_repairs),
+    ];
+    let repairs = repairs.map(|(source, count)| ([("source", source.to_owned())], count));
+    metrics.counters("quorate_repairs", "Repairs of damaged data", repairs);
+    let help = "Bytes of records that repairs have fetched from other members";
+    metrics.counter("quorate_repair_fetched_bytes", help, stats.fetched_bytes);
 }
 
 fn memory(node: &Node, metrics: &mut Metrics) {

@@ -153,11 +153,11 @@ impl Server {
                 Err(Error::ServiceStopped(name.unwrap_or_else(|panic| panic.to_string())))
             }
             ended = &mut client_port => Err(Error::ClientPort(format!("{ended:?}"))),
-            never = health.follow(&monitoring) => match never {},
+            never = health.follow(&monitoring.findings) => match never {},
         };
 
         let graceful = async {
-            monitoring.set_stopping();
+            monitoring.findings.set_stopping();
             health.set(ServingStatus::NotServing).await;
             // The worker closes its session while the member still serves. A panic has already been printed.
             drop(stop_worker);

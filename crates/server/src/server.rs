@@ -176,11 +176,14 @@ impl Server {
         if let Some(bytes) = config.memory_bytes {
             node.limit_memory(bytes);
         }
-        let kv = start_store(&node, &config);
-        let kv = kv.map_err(Error::replica(KV_NAME))?;
+        if let Some(rate) = config.scrub_bytes_per_second {
+            node.limit_scrubbing(rate);
+        }
+        let kv = start_store(&node, &config).map_err(Error::replica(KV_NAME));
+        let kv = kv.map_err(Error::or_repair(&node))?;
         let data = DataTable::new(access.clone());
         data.guard_restores(&node);
-        let mut services = built_in::start_all(&kv, &data)?;
+        let mut services = built_in::start_all(&kv, &data).map_err(Error::or_repair(&node))?;
         services.push(crate::data::service(data.clone(), node.clone()));
         match &access {
             Some(access) => services.push(access::upkeep(access.clone())),
@@ -268,7 +271,8 @@ impl Server {
         let (tuning, reads) = (self.config.raft.clone(), self.config.reads);
         let for_backups = AddedMachine::genesis_for_backups(&genesis);
         let replica = Replica::start_on::<M>(self.node(), group, tuning, reads, genesis);
-        let replica = replica.map_err(Error::replica(name))?;
+        let replica = replica.map_err(Error::replica(name));
+        let replica = replica.map_err(Error::or_repair(self.node()))?;
         let data = AddedMachine::new(replica.clone(), for_backups);
         // Earlier releases accepted one name for several machines.
         let data_name = match self.data.find(name) {

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::response::IntoResponse;
-use quorate::{Replica, RoleName, StateMachine};
+use quorate::{Finding, Replica, RoleName, Severity, StateMachine};
 use quorate_access::{Policy, Rule};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
 
 use crate::data::Named;
-use crate::progress::Progress;
 use crate::{Data, Metrics};
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-pub(crate) type Probe = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
+pub(crate) type Probe = Box<dyn Fn() -> Vec<Finding> + Send + Sync>;
+pub(crate) type Lag = Box<dyn Fn() -> Duration + Send + Sync>;
 pub(crate) type Collect = Box<dyn Fn(Metrics) -> BoxFuture<Metrics> + Send + Sync>;
 
 /// Everything that a member needs to know of one service: its routes, data, metrics, readiness and lifetime. All parts are
@@ -34,6 +34,8 @@ pub struct Service {
     pub(crate) descriptors: Vec<&'static [u8]>,
     pub(crate) data: Vec<Named>,
     pub(crate) probes: Vec<Probe>,
+    /// The lag of the service's replica, if it has one.
+    pub(crate) lag: Option<Lag>,
     pub(crate) collectors: Vec<Collect>,
     pub(crate) stopped: Option<BoxFuture<()>>,
 }
@@ -49,29 +51,29 @@ impl Service {
             descriptors: Vec::new(),
             data: Vec::new(),
             probes: Vec::new(),
+            lag: None,
             collectors: Vec::new(),
             stopped: None,
         }
     }
 
-    /// A service that is ready while `replica` knows a leader and applies its log, and that stops with it.
+    /// A service that is ready while `replica` follows the log of a leader, and that stops with it.
     pub(crate) fn of_replica<S>(name: &str, replica: &Replica<S>) -> Self
     where
         S: StateMachine<Command: quorate::Wire, Query: quorate::Wire>,
     {
         let (probed, watched) = (replica.clone(), replica.clone());
-        let progress = Arc::new(Progress::new());
-        let followed = progress.clone();
-        Service::new(name)
-            .ready_when(move || match probed.status().leader {
-                Some(_) => progress.check(Instant::now()),
-                None => Err(probed.why_no_leader().to_string()),
-            })
+        let measured = replica.clone();
+        let service = Service {
+            lag: Some(Box::new(move || measured.lag())),
+            ..Service::new(name)
+        };
+        service
+            .findings(move || probed.findings())
             .stops_with(async move {
                 tokio::select! {
                     () = watched.stopped() => {}
                     never = resign_in_minority(&watched) => match never {},
-                    never = followed.follow(&watched) => match never {},
                 }
             })
     }
@@ -167,9 +169,16 @@ impl Service {
     /// Makes the member's readiness depend on `probe`, which returns the reason why the service is not ready. It is
     /// called several times a second, and must not block.
     pub fn ready_when(
-        mut self,
+        self,
         probe: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
+        let unready = |why| Finding::new("service_unready", Severity::Unready, why);
+        self.findings(move || Vec::from_iter(probe().err().map(unready)))
+    }
+
+    /// Adds the findings that `probe` returns to those of the member, and thus to its status, readiness and metrics. It
+    /// is called several times a second, and must not block.
+    pub fn findings(mut self, probe: impl Fn() -> Vec<Finding> + Send + Sync + 'static) -> Self {
         self.probes.push(Box::new(probe));
         self
     }

@@ -47,9 +47,9 @@ async fn full_disks_refuse_writes_with_the_reason_until_there_is_space_again() {
         .await;
     }
     assert_eq!(client.get("a").await.unwrap().unwrap().value, "1");
-    // A full disk keeps nobody from starting. A simulated power failure would not return the space of the writes that it loses.
+    // A member starts on a full disk, because its reserve survives a power failure.
     for id in cluster.ids() {
-        cluster.kill_process(id);
+        cluster.lose_power(id);
         cluster.start_member(id);
     }
     assert_eq!(client.get("a").await.unwrap().unwrap().value, "1");

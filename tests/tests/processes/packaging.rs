@@ -40,6 +40,8 @@ struct StatefulSet {
     pods: [Option<Process>; PODS],
     addresses: [String; PODS],
     starts: u32,
+    /// The value of the optional ConfigMap that requests a restore.
+    restore_pod: String,
     dir: TempDir,
 }
 
@@ -59,6 +61,7 @@ impl StatefulSet {
             pods: Default::default(),
             addresses: Default::default(),
             starts: 0,
+            restore_pod: String::new(),
             dir,
         };
         if !set
@@ -140,6 +143,7 @@ impl StatefulSet {
             .replace("/var/lib/quorate", volume.to_str().unwrap());
         let mut command = self.in_pod(&script);
         let log = self.dir.path().join(format!("{name}.log"));
+        command.env("RESTORE_POD", &self.restore_pod);
         self.pods[pod] = Some(Process::start(command.env("POD_NAME", name), &log));
     }
 
@@ -246,7 +250,7 @@ async fn the_collectors_of_the_manifest_keep_their_traces_through_new_addresses_
 }
 
 #[tokio::test]
-async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses() {
+async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses_and_a_lost_volume() {
     let Some(mut set) = StatefulSet::new("members.yaml") else {
         return;
     };
@@ -263,6 +267,14 @@ async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses() {
         kv(&set, "put colour blue").status.success()
     })
     .await;
+    set.pods[0] = None;
+    fs::remove_dir_all(set.volume(0)).unwrap();
+    set.start(0);
+    assert_ne!(set.pods[0].take().unwrap().ended().await.code, Some(0));
+    // The request stays in place for the later restarts.
+    set.restore_pod = set.name(0);
+    set.start(0);
+    set.all_ready().await;
     set.restart().await;
     until("the key is read", || {
         kv(&set, "get colour").stdout.starts_with(b"blue")

@@ -195,9 +195,10 @@ pub(super) async fn save(
         )
     });
     let bar = progress("saved");
-    let saved = backup::save(&source, scope, file, &|done, all| show(&bar, done, all)).await;
+    let saved =
+        backup::save_what_is_left(&source, scope, file, &|done, all| show(&bar, done, all)).await;
     bar.finish_and_clear();
-    let contents = saved.map_err(failure)?;
+    let (contents, losses) = saved.map_err(failure)?;
     let mut left_out = contents.left_out();
     if let Source::Cluster { cluster, .. } = source
         && let Ok(survey) = Survey::take(cluster, STATUS_TIMEOUT).await
@@ -212,6 +213,10 @@ pub(super) async fn save(
     name_left_out(scope, &left_out);
     if member.is_some() {
         eprintln!("quorate: writes that reached only other members are not in the file either");
+    }
+    for lost in losses {
+        eprintln!("quorate: the data directory is damaged, so the file lacks {lost}");
+        left_out.push(lost);
     }
     Ok((contents, left_out))
 }

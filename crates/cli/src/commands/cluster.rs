@@ -23,7 +23,8 @@ pub(crate) struct ClusterArgs {
 const HELP: &str = "\
 The exit status of `status` is 0 only if a majority of the members answers and follows one leader that takes writes, and 3 otherwise.
 It is also 3 if they make no progress, if a member lacks some of its data, if the members' copies differ, or if one of the addresses
-belongs to another cluster. Different access rules, a clock that is far off and a lost store for transactions are warnings.
+belongs to another cluster, or if a store for transactions is damaged.
+Different access rules, a clock that is far off and a lost store for transactions are warnings.
 The word in brackets is the verdict of the other members' failure detectors: alive, suspected or dead.
 
 Examples:
@@ -39,7 +40,8 @@ enum Request {
     Local(quorate_demo::LocalArgs),
     /// Print one line for every member, and whether the cluster works.
     Status {
-        /// Fail unless every member answers and follows the leader. Wait for this before you stop the next member.
+        /// Fail unless every member keeps up with the leader, and has a working disk and working links. Wait for this before
+        /// you stop the next member.
         #[arg(long)]
         all: bool,
     },
@@ -233,6 +235,12 @@ fn json_of(seen: &MemberStatus) -> Value {
                 "minority": data.minority,
                 "disputed": data.disputed,
                 "comparisons": data.comparisons,
+            }))),
+            "findings": Vec::from_iter(seen.findings().iter().map(|finding| json!({
+                "kind": finding.kind,
+                "level": finding.severity,
+                "message": finding.message,
+                "peer": finding.peer,
             }))),
         }),
         Err(why) => json!({ "endpoint": seen.address, "id": seen.id, "error": why }),

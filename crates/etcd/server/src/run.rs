@@ -159,6 +159,7 @@ fn listen(
 /// Waits until the member is ready, and publishes its name and URLs.
 async fn catch_up(server: &Server) -> Result<(), Fatal> {
     let (config, node) = (&server.config, server.replica.node());
+    node.start_probes();
     let own = pb::Member {
         id: server.id(),
         name: config.name.clone(),

@@ -41,6 +41,27 @@ pub struct StatusDetails {
     /// The nodes that ask to join but cannot be added, each with the reason.
     #[prost(btree_map = "uint32, string", tag = "41")]
     pub refused_joiners: std::collections::BTreeMap<u32, String>,
+    /// The member's findings, the most severe first. Members of release 0.4 and earlier report none.
+    #[prost(message, repeated, tag = "50")]
+    pub findings: Vec<FindingStatus>,
+}
+
+/// A condition of a member that an operator should know of.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct FindingStatus {
+    /// A stable name, such as `disk_stalled`.
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    /// `notice`, `degraded`, `unready` or `critical`.
+    #[prost(string, tag = "2")]
+    pub severity: String,
+    /// A description for people.
+    #[prost(string, tag = "3")]
+    pub message: String,
+    /// The other member, if the finding is about the link to one.
+    #[prost(uint32, optional, tag = "4")]
+    pub peer: Option<u32>,
 }
 
 /// What one member knows about the copies of one kind of data.

@@ -15,7 +15,7 @@ mod members;
 #[allow(deprecated)]
 pub use compat::words;
 pub use credentials::{Channel, Credentials, Token, TokenError};
-pub use details::{Backup, DataStatus, StatusDetails};
+pub use details::{Backup, DataStatus, FindingStatus, StatusDetails};
 pub use error::{ClientError, Failed, Tried, is_denied};
 pub use members::{Members, address, describe, silence};
 pub use quorate_tls::{ClientConfig, KeyPair, Tls, TlsError};

@@ -227,7 +227,7 @@ where
             told: Vec::new(),
             block: BytesMut::new(),
         };
-        let host = Host::start(network.me(), &machine_config, durable, &mut turn);
+        let host = Host::<M>::start(network.me(), &machine_config, durable, &mut turn);
         // The records of a repair, a restore or an earlier release have no outline yet.
         if let Some(outline) = host.machine.outline().filter(|_| turn.records.is_empty()) {
             log.set_outline(config.group, outline);

@@ -17,7 +17,7 @@ mod findings;
 pub use findings::Comparison;
 
 use crate::replica::Idle;
-use crate::{Bytes, GroupId, Malformed, NodeId};
+use crate::{Bytes, GroupId, Malformed, NodeId, Replica, RoleName, StateMachine, Wire};
 use findings::Findings;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -55,6 +55,28 @@ const WAITING_MAX: usize = 64;
 
 /// The checksums of the parts of a copy. A part that cannot be compared in this round has none.
 pub type Sums = Vec<Option<u32>>;
+
+/// The hasher for checksums. Its results do not depend on the version of Rust.
+pub type Crc32 = crc32fast::Hasher;
+
+/// The members of `store`, for comparing data that has no log of its own. The store's leader coordinates the rounds.
+pub struct MembersOf<S: StateMachine>(pub Replica<S>);
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> MembersOf<S> {
+    /// The protocol version of the members that compare registers and the feed.
+    const VERSION: u32 = 5;
+
+    /// See [`Compared::members`].
+    pub fn members(&self) -> Vec<NodeId> {
+        self.0.voters()
+    }
+
+    /// See [`Compared::is_coordinator`].
+    pub fn is_coordinator(&self) -> bool {
+        self.0.status().role == RoleName::Leader
+            && self.0.node().members_below(Self::VERSION).is_empty()
+    }
+}
 
 /// Data of which every member has a copy.
 pub trait Compared: Send + Sync + 'static {
@@ -338,7 +360,9 @@ impl Rounds {
         position: Bytes,
     ) -> Option<()> {
         let mut pause = Duration::ZERO;
-        if self.cached.as_ref().is_none_or(|(at, _)| *at != position) {
+        // A member may since have received the parts that it could not compare.
+        let is_cached = |(at, sums): &(Bytes, Sums)| *at == position && !sums.contains(&None);
+        if !self.cached.as_ref().is_some_and(is_cached) {
             let (sums, work) = data.checksums(prepared, position.clone()).await?;
             tracing::debug!(group = %self.checksums.0.group, ?work, "checksums computed");
             // A single long measurement can come from a process that was suspended.

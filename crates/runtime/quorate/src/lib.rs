@@ -51,9 +51,9 @@ pub use compat::Described;
 pub use compat::Standing;
 pub use machine::{Effects, Event, GroupId, Machine, NodeId, majority};
 pub use node::{
-    DataLoss, DiskFull, FoundingError, GroupError, Member, MembershipStatus, MemoryFull, MemoryUse,
-    Network, NoRoom, Node, NodeError, NodeOptions, PeerState, RemoveError, RestoreError, Running,
-    serve_clients, serve_clients_by,
+    DataLoss, DiskFull, Finding, FoundingError, GroupError, Member, MembershipStatus, MemoryFull,
+    MemoryUse, Network, NoRoom, Node, NodeError, NodeOptions, PeerState, RemoveError, RestoreError,
+    Running, Severity, serve_clients, serve_clients_by,
 };
 pub use pending::{Entered, Pending, Rejected};
 // The verification engines. A production build without the feature does not compile them.

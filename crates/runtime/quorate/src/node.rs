@@ -12,39 +12,52 @@
 //! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
 //! group has the same number on all nodes.
 
+mod copies;
+mod damage;
 mod data_loss;
 mod detector;
 mod error;
 mod failure;
+mod fetched;
+mod findings;
 mod identity;
 mod members;
 mod memory;
 mod options;
+mod probes;
 mod protocols;
+mod recall;
 mod removal;
+mod repair;
 mod reserved;
 mod restore;
 mod running;
 mod space;
+mod stopped;
 mod upkeep;
 
 #[allow(deprecated)]
 pub use crate::compat::{Applicant, Standing};
+pub use damage::DamageStats;
 pub use data_loss::DataLoss;
 pub use detector::PeerState;
 pub use error::{GroupError, NodeError};
+pub use findings::{Finding, Severity};
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
-pub(crate) use protocols::{RAFT, stored as stored_protocol};
+pub(crate) use probes::OVERDUE;
+pub(crate) use protocols::RAFT;
 pub use quorate_transport::tls::{KeyPair, Tls, TlsError};
 pub use quorate_transport::{
     Address, FoundingError, Incarnation, Joiner, MembershipStatus, Missing, PeerTls, ReadmitError,
 };
 pub use removal::RemoveError;
 pub(crate) use removal::{GroupFile, HELPER_BITS};
+pub use repair::RepairError;
 pub use restore::RestoreError;
 pub use running::Running;
 pub use space::{DiskFull, NoRoom};
+pub use stopped::StoppedMember;
 
 use crate::replica::Replicas;
 use crate::{GroupId, NodeId};
@@ -53,7 +66,7 @@ use memory::Memory;
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, DriverConfig, Filter, Handle};
 use quorate_storage::{Disk, OpenError, RecordLog, StorageError};
-use quorate_transport::{Identity, Membership, PeerConfig, Transport};
+use quorate_transport::{Identity, Membership, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
@@ -117,6 +130,8 @@ struct Inner {
     options: NodeOptions,
     /// TLS for the connections of peers.
     tls: Option<Tls>,
+    /// TLS for the connections that a repair opens.
+    peer_tls: Option<PeerTls>,
     listens_on: Option<SocketAddr>,
     log: RecordLog,
     transport: Transport,
@@ -138,7 +153,15 @@ struct Inner {
     returning: Mutex<Option<restore::Returning>>,
     /// See [`Node::has_lost`].
     lost: Mutex<BTreeSet<GroupId>>,
+    /// Those of them that were given up because of damage.
+    lost_to_damage: Mutex<BTreeSet<GroupId>>,
+    damage: damage::Damage,
+    /// Held during the repair of a group.
+    repairs: Mutex<repair::Repairs>,
+    repair_error: Mutex<Option<RepairError>>,
+    answering: Mutex<Option<repair::Answering>>,
     memory: Arc<Memory>,
+    probes: Arc<probes::Probes>,
     /// `None` until [`Node::detect_failures`].
     verdicts: Mutex<Option<Arc<Mutex<detector::Verdicts>>>>,
     /// See [`Node::data_loss`].
@@ -146,9 +169,9 @@ struct Inner {
     /// See [`Node::set_stalled`].
     stalled: Mutex<BTreeMap<&'static str, String>>,
     /// See [`Node::refuse_restores_while`].
-    changes: Mutex<Vec<restore::IsChanging>>,
+    changes: Mutex<Vec<recall::IsChanging>>,
     /// See [`Node::refuse_restores_from_differing`].
-    difference: std::sync::OnceLock<restore::FindDifference>,
+    difference: std::sync::OnceLock<recall::FindDifference>,
 }
 
 /// The groups and tasks that stop with the node.
@@ -196,6 +219,9 @@ struct Peers {
 impl Node {
     /// Opens the record log and this node's address for peers. No peer is connected before [`Node::connect`].
     ///
+    /// A damaged log is salvaged, and the groups that have lost records are [repaired](crate::Machine::repair) from the other
+    /// members when they start.
+    ///
     /// # Errors
     ///
     /// See [`NodeError`].
@@ -211,7 +237,9 @@ impl Node {
     /// See [`NodeError`].
     pub async fn open_in(options: NodeOptions, network: Network) -> Result<Self, NodeError> {
         let listener = Self::listen(&options, &network).await?;
-        Self::open_with(listener, options, network)
+        let node = Self::open_with(listener, options, network)?;
+        node.prepare_repairs().await;
+        Ok(node)
     }
 
     /// Binds this node's address for peers.
@@ -254,15 +282,24 @@ impl Node {
         disk: Disk,
     ) -> Result<Self, NodeError> {
         options.check()?;
+        let dir = options.data.clone();
+        let failed = |source| OpenError::Io {
+            action: "repairing",
+            path: dir.clone(),
+            source,
+        };
+        let files = copies::repair(&dir).map_err(failed)?;
         identity::open(&options)?;
-        data_loss::check(&options.data)?;
+        data_loss::check(&dir)?;
         let failure = Arc::<Failure>::default();
-        let log = RecordLog::open(&options.data, failure.log_options(), disk)?;
+        let (log, damage) = RecordLog::open_or_salvage(&dir, failure.log_options(), disk)?;
         let address = members::own_address(&options, network.tls.as_ref());
         let identity = identity::start(&options, address)?;
-        Ok(Self::with(
-            listener, options, network, log, failure, identity,
-        )?)
+        let node = Self::with(listener, options, network, log, failure, identity)?;
+        copies::renew(&dir);
+        node.report_salvage(&files, damage);
+        node.begin_repairs().map_err(failed)?;
+        Ok(node)
     }
 
     fn with(
@@ -273,12 +310,10 @@ impl Node {
         failure: Arc<Failure>,
         identity: Identity,
     ) -> Result<Self, OpenError> {
-        restore::release_barrier(&log);
+        recall::release_barrier(&log);
         let lost = restore::lost_groups(&options.data)?;
         let removed = removal::Tombstones::open(&options.data, &log)?;
-        let peers = options.members.iter();
-        let peers = peers.map(|(id, member)| (*id, member.peer.clone()));
-        let peers = PeerConfig::new(options.cluster.clone(), options.id, peers.collect());
+        let peers = members::peer_config(&options);
         let (dir, failures) = (options.data.clone(), failure.clone());
         let keep = Box::new(move |identity: &Identity| keep(&dir, identity, &failures));
         let Network { tls, joins, .. } = network;
@@ -291,7 +326,13 @@ impl Node {
         };
         let transport = Transport::of_member(peers, membership, tls.clone());
         let node = Node(Arc::new(Inner {
+            damage: damage::Damage::new(options.id),
+            lost_to_damage: Mutex::new(repair::given_up(log.damaged_dir())),
+            repairs: Mutex::default(),
+            repair_error: Mutex::default(),
+            answering: Mutex::default(),
             options,
+            peer_tls: tls.clone(),
             tls: tls.map(|peers| peers.tls),
             listens_on: listener.local_addr().ok(),
             log,
@@ -308,13 +349,14 @@ impl Node {
             returning: Mutex::default(),
             lost: Mutex::new(lost),
             memory: Arc::default(),
+            probes: Arc::default(),
             verdicts: Mutex::default(),
             data_loss: watch::Sender::new(None),
             stalled: Mutex::default(),
             changes: Mutex::default(),
             difference: Default::default(),
         }));
-        let memory = restore::Remembering(Arc::downgrade(&node.0));
+        let memory = recall::Remembering(Arc::downgrade(&node.0));
         node.0.transport.remember(memory);
         node.compare_members();
         Ok(node)
@@ -324,7 +366,7 @@ impl Node {
     ///
     /// `outputs` is called with every output, when it is released, on the driver's task: it must not block. It is
     /// dropped when the group stops. Reads the group's records before it returns, so it may block; must be called
-    /// within a tokio runtime. Messages for a group that does not run are dropped, and a [restore](Node::restore)
+    /// within a tokio runtime. If they are damaged, it waits up to five minutes for the members that their repair needs. Messages for a group that does not run are dropped, and a [restore](Node::restore)
     /// gives up the groups that have not started before [`Node::connect`].
     ///
     /// # Errors
@@ -364,6 +406,14 @@ impl Node {
     ) -> Result<Handle<M>, GroupError> {
         let options = &self.0.options;
         let is_intact = self.handle_failures();
+        // A repair may wait for members that need this one's answer, which takes the lock.
+        if is_intact
+            && !self.has_lost(group)
+            && !self.has_removed(group)
+            && !self.0.groups.lock().stopped
+        {
+            self.repair::<M>(group, &config)?;
+        }
         let mut groups = self.0.groups.lock();
         if groups.stopped || !is_intact {
             return Err(GroupError::Stopped);
@@ -386,7 +436,7 @@ impl Node {
         let stop: Stop = Box::new(move || Box::pin(stopping.clone().shutdown()));
         groups.stops.insert(group, stop);
         groups.drivers.insert(group, Box::new(handle.clone()));
-        groups.settles.insert(group, restore::settling(&handle));
+        groups.settles.insert(group, recall::settling(&handle));
         Ok(handle)
     }
 
@@ -416,6 +466,7 @@ impl Node {
     /// calls: with TLS, any holder of a certificate of the cluster's CA can.
     pub fn connect_with(&self, services: Routes) {
         let is_intact = self.handle_failures();
+        self.stop_answering();
         let mut groups = self.0.groups.lock();
         let Some(listener) = self.0.listener.lock().take() else {
             return;
@@ -424,6 +475,7 @@ impl Node {
             return;
         }
         groups.on_connect.drain(..).for_each(|run| run());
+        probes::spawn(self);
         let (stop, stopped) = oneshot::channel::<()>();
         let router = quorate_transport::server()
             .add_routes(services)
@@ -444,6 +496,10 @@ impl Node {
         groups.peers = Some(Peers { stop, server });
         tokio::spawn(Memory::watch(Arc::downgrade(&self.0.memory)));
         tokio::spawn(upkeep::run(
+            Arc::downgrade(&self.0),
+            self.0.lifecycle.clone(),
+        ));
+        tokio::spawn(damage::scrub(
             Arc::downgrade(&self.0),
             self.0.lifecycle.clone(),
         ));
@@ -625,7 +681,8 @@ impl Node {
     }
 
     /// Has a shutdown run `finish` before the groups stop, for a limited time, unless `group` was removed.
-    pub(crate) fn finish_first(
+    #[doc(hidden)]
+    pub fn finish_first(
         &self,
         group: GroupId,
         finish: impl Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + 'static,
@@ -665,6 +722,7 @@ impl Node {
     /// If the disk has failed.
     pub async fn shutdown(self) -> Result<(), StorageError> {
         self.0.lifecycle.end().await;
+        self.stop_answering();
         let (finishes, stops, peers) = {
             let mut groups = self.0.groups.lock();
             groups.stopped = true;

@@ -128,6 +128,7 @@ mod follow;
 mod follow_replica;
 mod group_set;
 mod hand_over;
+mod health;
 mod leadership;
 mod members;
 mod observer;
@@ -177,7 +178,7 @@ use quorate_raft::Command;
 use relay::Relay;
 use roster::RosterUpdates;
 use sessions::Sessions;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -227,8 +228,8 @@ struct Inner<S: StateMachine> {
     queries: mpsc::Sender<Query<S>>,
     /// Whether [`Replica::ready`] has succeeded since the start.
     caught_up: AtomicBool,
-    /// See [`Replica::has_caught_up`].
-    has_reached_leader: Arc<AtomicBool>,
+    position: Arc<position::Distance>,
+    test_entry: Mutex<Option<health::TestEntry>>,
     checksums: Checksums,
     election_timeout: Duration,
     max_sessions: usize,
@@ -431,7 +432,7 @@ impl<S: StateMachine> Replica<S> {
     /// Whether this member has applied all that its leader had at some time since the start. Unlike [`Replica::ready`],
     /// this neither waits nor writes to the log. With a leader of release 0.3 or earlier, it is true at once.
     pub fn has_caught_up(&self) -> bool {
-        self.0.has_reached_leader.load(Ordering::Relaxed)
+        self.0.position.has_caught_up()
     }
 
     /// The results of comparing [checksums](StateMachine::write_checksum) of the members' states, which the members do

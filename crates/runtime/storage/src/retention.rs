@@ -136,6 +136,8 @@ pub(crate) struct Retention {
     outlines: HashMap<u64, (u64, Outline)>,
     /// The last batch of each group that could not be read, until it is released.
     unreadable: BTreeMap<u64, u64>,
+    /// Whether an unreadable batch was released, and no mark says so yet. After a crash it would count as lost again.
+    has_healed: bool,
 }
 
 impl Retention {
@@ -214,6 +216,7 @@ impl Retention {
             .is_some_and(|batch| *batch <= up_to)
         {
             self.unreadable.remove(&group.0);
+            self.has_healed = true;
         }
         let Some(oldest) = self.segments.front_mut() else {
             return;
@@ -241,9 +244,9 @@ impl Retention {
         }
     }
 
-    /// Whether there is enough to be deleted.
+    /// Whether all marks should be written and files deleted: enough is dead, or a group has healed.
     pub(crate) fn is_due(&self) -> bool {
-        self.dead_bytes > self.worthwhile_bytes
+        self.dead_bytes > self.worthwhile_bytes || self.has_healed
     }
 
     /// The releases that no mark on the disk tells of; they are taken to be written next.
@@ -264,6 +267,7 @@ impl Retention {
     /// All there is to know, to be written in `round` before files are deleted.
     pub(crate) fn take_all(&mut self, round: u64) -> Marks {
         self.changed.clear();
+        self.has_healed = false;
         // The file that is written to may be needed by nobody, and is deleted if the round takes a new
         // one.
         let needed = self.segments.iter().find(|file| !file.needed.is_empty());

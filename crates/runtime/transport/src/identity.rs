@@ -344,6 +344,14 @@ impl Identity {
         entry.is_some_and(|entry| entry.origin != Origin::Founder)
     }
 
+    /// Whether `roster` knows another data directory of this member, or a later copy of this one.
+    pub fn is_replaced_in(&self, roster: &Roster) -> bool {
+        let entry = roster.seats.get(&self.member).filter(|entry| !entry.left);
+        entry.is_some_and(|entry| {
+            entry.incarnation != Some(self.incarnation) || self.start().is_outdated(entry.start)
+        })
+    }
+
     /// The member's latest start.
     pub(crate) fn start(&self) -> Start {
         let entry = self

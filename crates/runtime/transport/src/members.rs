@@ -286,6 +286,7 @@ impl Members {
             joins: self.is_joining(),
             protocols: self.protocols.lock().clone().into(),
             version: *crate::PROTOCOL_VERSIONS.end(),
+            wanted: None,
         }
     }
 

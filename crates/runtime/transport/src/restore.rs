@@ -13,7 +13,7 @@ use crate::proto;
 use crate::proto::peer_client::PeerClient;
 use crate::protocols::Protocols;
 use bytes::Bytes;
-use quorate_machine::{GroupId, NodeId};
+use quorate_machine::{GroupId, NodeId, Piece};
 use quorate_tls::HandshakeError;
 use std::convert::Infallible;
 use std::future::Future;
@@ -62,6 +62,7 @@ pub struct Answer {
     group: GroupId,
     records: Vec<Bytes>,
     bytes: usize,
+    wanted: Option<proto::Wanted>,
 }
 
 /// The requesting member has disconnected.
@@ -70,13 +71,46 @@ pub struct Answer {
 pub struct Gone;
 
 impl Answer {
-    pub(crate) fn new(parts: mpsc::Sender<Part>) -> Self {
+    pub(crate) fn new(parts: mpsc::Sender<Part>, wanted: Option<proto::Wanted>) -> Self {
         Answer {
             parts,
             group: GroupId(0),
             records: Vec::new(),
             bytes: 0,
+            wanted,
         }
+    }
+
+    /// The groups that the requesting member has named; none if it wants all.
+    pub fn wanted_groups(&self) -> Vec<GroupId> {
+        let groups = self.wanted.iter().flat_map(|wanted| &wanted.groups);
+        groups.copied().map(GroupId).collect()
+    }
+
+    /// Whether the requesting member understands gaps, which releases up to 0.4 do not.
+    pub fn accepts_gaps(&self) -> bool {
+        self.wanted.is_some()
+    }
+
+    /// Sends the next piece of `group`, which may be a gap only if the requesting member [accepts](Answer::accepts_gaps) that.
+    ///
+    /// # Errors
+    ///
+    /// If the requesting member has disconnected.
+    pub fn tell_piece(&mut self, group: GroupId, piece: Piece<Bytes>) -> Result<(), Gone> {
+        let (gap, outline) = match piece {
+            Piece::Record(record) => return self.tell(group, record),
+            Piece::Outline(outline) => (false, outline.to_vec()),
+            _ => (true, Vec::new()),
+        };
+        self.flush()?;
+        let part = proto::Recollection {
+            group: group.0,
+            gap,
+            outline,
+            ..Default::default()
+        };
+        self.parts.blocking_send(Ok(part)).map_err(|_| Gone)
     }
 
     /// Sends the next record of `group`. Blocks while the receiver is slow.
@@ -100,7 +134,7 @@ impl Answer {
         let part = proto::Recollection {
             group: self.group.0,
             records: std::mem::take(&mut self.records),
-            sender: None,
+            ..Default::default()
         };
         self.parts.blocking_send(Ok(part)).map_err(|_| Gone)
     }
@@ -114,9 +148,8 @@ impl Answer {
     pub fn finish(mut self, sender: Identity) -> Result<(), Gone> {
         self.flush()?;
         let last = proto::Recollection {
-            group: 0,
-            records: Vec::new(),
             sender: Some(sender.into()),
+            ..Default::default()
         };
         self.parts.blocking_send(Ok(last)).map_err(|_| Gone)
     }
@@ -192,6 +225,7 @@ impl Witness {
                 joins: false,
                 protocols: Protocols::empty().into(),
                 version: *crate::PROTOCOL_VERSIONS.end(),
+                wanted: None,
             },
             protocols: Protocols::empty(),
         })
@@ -216,6 +250,14 @@ impl Witness {
         self.protocols.of(group)
     }
 
+    /// Makes the later requests those of a member that has kept its data directory, and repairs `groups`, or all if there are none.
+    pub fn ask_for_repair(&mut self, groups: &[GroupId]) {
+        self.introduction.wanted = Some(proto::Wanted {
+            is_repair: true,
+            groups: groups.iter().map(|group| group.0).collect(),
+        });
+    }
+
     /// Asks the peer to readmit this member, which ends its connections to the previous incarnation.
     ///
     /// # Errors
@@ -234,7 +276,35 @@ impl Witness {
     /// See [`FetchError`].
     pub async fn fetch_records(
         &mut self,
-        each: impl FnMut(GroupId, Vec<Bytes>),
+        mut each: impl FnMut(GroupId, Vec<Bytes>),
+    ) -> Result<Identity, FetchError> {
+        self.introduction.wanted = None;
+        self.fetch(|part| each(GroupId(part.group), part.records))
+            .await
+    }
+
+    /// Like [`Witness::fetch_records`], but a peer with damaged records sends the rest, and says where the gaps are.
+    ///
+    /// # Errors
+    ///
+    /// See [`FetchError`].
+    pub async fn fetch_pieces(
+        &mut self,
+        mut each: impl FnMut(GroupId, Piece<Bytes>),
+    ) -> Result<Identity, FetchError> {
+        self.introduction.wanted.get_or_insert_default();
+        self.fetch(|part| {
+            let records = part.records.into_iter().map(Piece::Record);
+            let outline = part.outline.try_into().ok().map(Piece::Outline);
+            let pieces = records.chain(part.gap.then_some(Piece::Gap)).chain(outline);
+            pieces.for_each(|piece| each(GroupId(part.group), piece));
+        })
+        .await
+    }
+
+    async fn fetch(
+        &mut self,
+        each: impl FnMut(proto::Recollection),
     ) -> Result<Identity, FetchError> {
         let signs = send_signs_of_life(self.client.clone());
         tokio::select! {
@@ -245,7 +315,7 @@ impl Witness {
 
     async fn receive_records(
         &mut self,
-        mut each: impl FnMut(GroupId, Vec<Bytes>),
+        mut each: impl FnMut(proto::Recollection),
     ) -> Result<Identity, FetchError> {
         let answer = self.client.recall(self.introduction.clone());
         let answer = timeout(PART_TIMEOUT, answer).await;
@@ -257,7 +327,7 @@ impl Witness {
             if let Some(sender) = part.sender {
                 return Identity::try_from(sender).map_err(|error| refused(error.to_string()));
             }
-            each(GroupId(part.group), part.records);
+            each(part);
         }
     }
 }

@@ -72,6 +72,12 @@ impl Peer for Acceptor {
         request: Request<Streaming<proto::Frame>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let shared = self.0.clone();
+        if shared
+            .refuses_exchanges
+            .load(std::sync::atomic::Ordering::SeqCst)
+        {
+            return Err(Status::unavailable("the member is repairing its records"));
+        }
         let address = request.remote_addr();
         let certificates = request.peer_certs();
         let pieces = Pieces::of(request.extensions());
@@ -143,10 +149,29 @@ impl Peer for Acceptor {
         request: Request<proto::Introduction>,
     ) -> Result<Response<proto::Introduction>, Status> {
         let shared = &self.0;
+        let is_repair = request
+            .get_ref()
+            .wanted
+            .as_ref()
+            .is_some_and(|it| it.is_repair);
         let theirs = self.member(request)?;
         let (Some(members), Some(memory)) = (&shared.members, shared.memory.get()) else {
             return Err(Status::unimplemented("this node has no records"));
         };
+        if is_repair {
+            // The member keeps its incarnation, so only the connection of its earlier process is ended.
+            let own = members.identity();
+            if own
+                .stage
+                .roster()
+                .is_none_or(|roster| theirs.is_replaced_in(roster))
+            {
+                return Err(Status::failed_precondition(
+                    "it knows another data directory of this member",
+                ));
+            }
+            shared.link(theirs.member).inspect(|link| link.disconnect());
+        }
         let told = memory.readmit(theirs.member, theirs.incarnation).await;
         told.map_err(Status::failed_precondition)?;
         Ok(Response::new(members.introduction(theirs.member)))
@@ -166,6 +191,7 @@ impl Peer for Acceptor {
         &self,
         request: Request<proto::Introduction>,
     ) -> Result<Response<Self::RecallStream>, Status> {
+        let wanted = request.get_ref().wanted.clone();
         let theirs = self.member(request)?;
         let memory = self.0.memory.get();
         let memory = memory.ok_or_else(|| Status::unimplemented("this node has no records"))?;
@@ -173,7 +199,7 @@ impl Peer for Acceptor {
         let told = memory.recall(
             theirs.member,
             theirs.incarnation,
-            Answer::new(parts.clone()),
+            Answer::new(parts.clone(), wanted),
         );
         tokio::spawn(async move {
             if let Err(reason) = told.await {

@@ -253,7 +253,7 @@ async fn hellos_that_do_not_fit_are_refused_with_both_values() {
                 newest_version: 9,
                 ..n1_to_n2()
             },
-            "n1 speaks protocol versions 8..=9, n2 speaks 1..=4",
+            "n1 speaks protocol versions 8..=9, n2 speaks 1..=5",
         ),
         (
             proto::Hello {

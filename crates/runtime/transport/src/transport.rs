@@ -59,6 +59,8 @@ pub(crate) struct Shared {
     /// See [`Transport::drop_messages_from`].
     is_cut: OnceLock<Box<dyn Fn(NodeId) -> bool + Send + Sync>>,
     stopped: AtomicBool,
+    /// See [`Transport::refuse_exchanges`].
+    pub(crate) refuses_exchanges: AtomicBool,
 }
 
 /// The tasks that make connections.
@@ -115,6 +117,7 @@ impl Transport {
             announced: Announced::default(),
             is_cut: OnceLock::new(),
             stopped: AtomicBool::new(false),
+            refuses_exchanges: AtomicBool::new(false),
         }))
     }
 
@@ -318,6 +321,11 @@ impl Transport {
     pub fn remember(&self, memory: impl RestoreSource) {
         // A second one is the caller's mistake and changes nothing.
         let _ = self.0.memory.set(Box::new(memory));
+    }
+
+    /// Sets whether the [service](Transport::service) refuses the streams of messages, while it answers all other requests.
+    pub fn refuse_exchanges(&self, refuses: bool) {
+        self.0.refuses_exchanges.store(refuses, Ordering::SeqCst);
     }
 
     /// Lets the data directory `incarnation` act as the peer `member` from now on, or none. Connections of another one

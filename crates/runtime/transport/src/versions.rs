@@ -19,8 +19,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// The protocol versions that this node speaks. Releases 0.1 and 0.2 speak only version 1, and release 0.3 up to 2.
-/// Version 3 adds checksums of states, and version 4 requests for a read index without a query.
-pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 1..=4;
+/// Version 3 adds checksums of states, and version 4 requests for a read index without a query. Release 0.5 adds
+/// version 5, with probes of links.
+pub const PROTOCOL_VERSIONS: RangeInclusive<u32> = 1..=5;
 
 /// The newest protocol version that each peer has announced since this node started.
 #[derive(Default)]

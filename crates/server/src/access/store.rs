@@ -231,8 +231,17 @@ impl Store {
         if is_free && self.sessions.lock().claim(session, owner) {
             return Ok(());
         }
-        let missing = format_args!("the ownership of session {session}");
         // This code makes a client open a new session, also if its own has no owner or its name has changed.
+        if session <= applied.0
+            && !map.session_has_owner(session)
+            && self.sessions.lock().get(session).is_none()
+        {
+            // The session is most likely the caller's own, so this is no denial to log and count.
+            return Err(Status::not_found(format!(
+                "session {session} has no recorded owner, as after an upgrade or a change of the access rules: open a new one"
+            )));
+        }
+        let missing = format_args!("the ownership of session {session}");
         Err(Status::not_found(
             caller.refuse("owner", missing).to_string(),
         ))

@@ -17,7 +17,7 @@ mod target;
 
 pub use file::inspect;
 pub use restore::{Restore, Restored};
-pub use save::{Groups, Source, save};
+pub use save::{Groups, Source, save, save_what_is_left};
 pub use target::is_standard_output;
 
 use std::io;

@@ -2,12 +2,13 @@
 
 mod copies;
 mod faults;
+mod findings;
 mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate::majority;
+use quorate::{Severity, majority};
 use quorate_client::{ClientError, Members, StatusDetails};
 use quorate_kv::proto::kv_client::KvClient;
 use quorate_kv::proto::{Applicant, StatusRequest, StatusResponse};
@@ -316,13 +317,19 @@ impl Survey {
     }
 
     /// Whether a majority follows one leader that takes writes, no member is misconfigured, and the members' copies
-    /// are complete and equal; if not, the reason.
+    /// are complete, intact and equal; if not, the reason.
     pub fn verdict(&self) -> Result<String, String> {
         if let Some(missing) = self.not_founded() {
             return Err(missing);
         }
         let fault = || self.leader().and_then(|leader| self.fault(leader));
-        if let Some(fault) = self.stranger().or_else(|| self.difference()).or_else(fault) {
+        let critical = || self.worst_finding(Severity::Critical);
+        if let Some(fault) = self
+            .stranger()
+            .or_else(|| self.difference())
+            .or_else(critical)
+            .or_else(fault)
+        {
             return Err(fault);
         }
         let (answering, total) = (self.answering(), self.total());

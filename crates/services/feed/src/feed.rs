@@ -1,5 +1,6 @@
 //! The feed on one member: requests become broadcasts, and delivered messages go to readers.
 
+mod compared;
 mod data_loss;
 
 use crate::follow::{From, News};
@@ -242,6 +243,11 @@ impl Feed {
         })?;
         // Called once by whatever spawns.
         let shared = shared.ok_or(GroupError::Stopped)?;
+        let finishing = shared.clone();
+        node.finish_first(group, move || {
+            let shared = finishing.clone();
+            Box::pin(async move { shared.pending.finish().await })
+        });
         data_loss::watch(node, group, &handle);
         tokio::spawn(consume_as_told(handle.clone(), consumable));
         tokio::spawn(members::ask_again(

@@ -72,7 +72,7 @@ pub use follow::{From, Message, MessageBatch, Missed, News};
 pub use post::{
     AUTHOR_BYTES_MAX, BODIES_MAX, BODY_BYTES_MAX, Invalid, Origin, Post, REQUEST_BYTES_MAX,
 };
-pub use salvage::salvage;
+pub use salvage::{salvage, saved_messages};
 pub use service::FeedService;
 
 /// The vector clock (a message count per member), and the machine's configuration.

@@ -22,9 +22,19 @@ pub fn salvage(
         Member::apply(&mut durable, &Wire::decode(bytes)?);
         Ok(())
     })?;
+    Ok(saved_messages(&durable, options))
+}
+
+/// Like [`salvage`], from the durable state.
+#[doc(hidden)]
+pub fn saved_messages(
+    durable: &<Member as Machine>::Durable,
+    options: &Options,
+) -> Vec<(String, Bytes)> {
     let kept = Kept::recovered(&durable.part, options.kept_messages, options.kept_bytes);
     let deliveries = kept.after(0, usize::MAX, usize::MAX);
     let posts = deliveries.iter().flat_map(|one| &one.batch.payloads);
-    let messages = posts.map(|post| (post.author().to_owned(), post.body()));
-    Ok(messages.collect())
+    posts
+        .map(|post| (post.author().to_owned(), post.body()))
+        .collect()
 }

@@ -114,6 +114,13 @@ impl Map {
         sessions.is_some_and(|sessions| sessions.contains(&session))
     }
 
+    /// Whether an owner is stored for `session`. A session that was opened during an upgrade has none.
+    #[doc(hidden)]
+    pub fn session_has_owner(&self, session: u64) -> bool {
+        let mut clients = self.extended.owners.sessions.values();
+        clients.any(|sessions| sessions.contains(&session))
+    }
+
     /// The client that has opened `lease`, if that was stored.
     #[doc(hidden)]
     pub fn owner_of_lease(&self, lease: LeaseId) -> Option<&Arc<str>> {

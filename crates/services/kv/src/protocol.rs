@@ -2,7 +2,10 @@
 
 use crate::Map;
 use quorate::driver::{Divergence, ReplayReport, replay};
-use quorate::{Consensus, ConsensusError, GroupId, Node, Reads, Replica, Tuning};
+use quorate::node::StoppedMember;
+use quorate::{
+    Consensus, ConsensusError, GroupId, Index, Node, Reads, Replica, SalvageError, Tuning,
+};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_raft::{Config, Raft};
 use quorate_zab::Zab;
@@ -65,6 +68,21 @@ impl Protocol {
         reads: Reads,
     ) -> Result<Replica<Map>, ConsensusError> {
         with_machine!(self, M => Replica::start_on::<M>(node, group, tuning, reads, Map::new()))
+    }
+
+    /// The store that a `stopped` member has in `group`, whatever its protocol, and the last entry that it reflects.
+    ///
+    /// # Errors
+    ///
+    /// As [`StoppedMember::state`].
+    pub fn salvage(stopped: &StoppedMember, group: GroupId) -> Result<(Map, Index), SalvageError> {
+        let name = stopped.protocol(group)?;
+        let Ok(protocol) = name.parse::<Protocol>() else {
+            // The store of a program with a protocol of its own.
+            quorate::Unsupported::check(&name, quorate::Unsupported::SALVAGE)?;
+            return Err(SalvageError::Unreadable(group));
+        };
+        with_machine!(protocol, M => stopped.state::<M, Map>(group, Map::new()))
     }
 
     /// Runs a member's event logs through this protocol's machine again.

@@ -20,7 +20,7 @@ mod keeper;
 mod members;
 mod probes;
 
-pub use available::salvage;
+pub use available::{salvage, saved_keys};
 pub use definition::{Conflicts, Kind, Mode, Quorum, SPACES_MAX, Settings, Space, SpaceError};
 pub use quorate_gossip::{Gossip, LawViolation, Merge, check_merge};
 

@@ -52,7 +52,7 @@ mod service;
 
 pub use client::{Client, ClientError, ClientOptions, Credentials, KeyPair, Tls, Token};
 pub use key_value::{Invalid, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value};
-pub use listing::salvage;
+pub use listing::{salvage, saved_registers};
 pub use quorate_paxos::Config;
 pub use registers::{
     Held, REGISTERS_MAX, RegisterError, Registers, StartError, Status, config, member_config,

@@ -92,10 +92,16 @@ pub fn salvage(log: &RecordLog, group: GroupId) -> Result<Vec<(Bytes, Bytes)>, R
         Member::apply(&mut durable, &Wire::decode(bytes)?);
         Ok(())
     })?;
+    Ok(saved_registers(durable))
+}
+
+/// Like [`salvage`], from the durable state.
+#[doc(hidden)]
+pub fn saved_registers(durable: <Member as Machine>::Durable) -> Vec<(Bytes, Bytes)> {
     let instances = durable.part.instances.into_iter();
     let registers = instances
         .filter_map(|(key, instance)| Some((key.into(), latest_value(&instance)?.clone().into())));
-    Ok(registers.collect())
+    registers.collect()
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@
 //! Thousands of registers are decided at once: what arrives together is one turn of the driver, one write and
 //! one sync, whatever registers it is for.
 
+mod compared;
+
 use bytes::Bytes;
 use quorate::driver::{Handle, TrySubmitError};
 use quorate::views;
@@ -184,6 +186,11 @@ impl Registers {
                 .store(decided.count() as u64, Ordering::Relaxed);
             move |output| outputs.take(output)
         })?;
+        let finishing = shared.clone();
+        node.finish_first(group, move || {
+            let shared = finishing.clone();
+            Box::pin(async move { shared.waiting.finish().await })
+        });
         Ok(Registers(Arc::new(Inner {
             node: node.clone(),
             polls: Polls::start(node, group, handle.clone()),

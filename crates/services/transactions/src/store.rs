@@ -24,6 +24,7 @@
 //! they wait for a locked key for the same short time.
 
 mod damage;
+mod scrub;
 mod state;
 
 use crate::participant::{Done, Participant, ParticipantError, Voter};
@@ -37,12 +38,13 @@ use quorate::storage::{
 };
 use quorate::{GroupId, Malformed, Node};
 use quorate_commit::{Decision, TxnId};
+use scrub::{Files, Scrub};
 use state::{Changes, Prepared, Record, Refused, State};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
@@ -98,6 +100,27 @@ struct Shared {
     state: Mutex<State>,
     /// Told whenever locks are given up.
     unlocked: Notify,
+    dir: PathBuf,
+    /// See [`Store::damage`].
+    damage: OnceLock<String>,
+    /// See [`Store::scrubs`].
+    scrubs: AtomicU64,
+}
+
+impl Shared {
+    fn report_damage(&self, message: String) {
+        self.damage.get_or_init(|| {
+            tracing::error!("{message}");
+            message
+        });
+    }
+
+    /// Records the damage that a failed read has met.
+    fn note_failure(&self, error: &fjall::Error) {
+        if let Some(message) = damage::of_read(error, &self.dir) {
+            self.report_damage(message);
+        }
+    }
 }
 
 /// The value of a key, and the transaction that locks it.
@@ -128,6 +151,7 @@ impl Store {
     /// If files or records cannot be read, or are not the store's.
     pub fn open(node: &Node, group: GroupId) -> Result<(Self, EmbeddedStore), StoreError> {
         let dir = node.options().data.join(format!("store-{}", group.0));
+        check_not_deleted(&dir, node.log(), group)?;
         // `check_checkpoint` refuses a journal that was cut before the last checkpoint.
         let opened = open_fjall(&dir, || Self::open_in(&dir, node, group));
         let opened = opened.unwrap_or_else(|error| Err(fjall::Error::from(error).into()));
@@ -149,7 +173,7 @@ impl Store {
         sync_keyspaces(dir).map_err(fjall::Error::from)?;
         let own = db.keyspace("own", KeyspaceCreateOptions::default)?;
         sync_keyspaces(dir).map_err(fjall::Error::from)?;
-        let mut state = State::new(files);
+        let mut state = State::new(files.clone());
         let checkpoint = own
             .get(CHECKPOINT)?
             .map(|bytes| Bytes::copy_from_slice(&bytes));
@@ -182,8 +206,18 @@ impl Store {
         let store = Store(Arc::new(Shared {
             state: Mutex::new(state),
             unlocked: Notify::new(),
+            dir: dir.to_owned(),
+            damage: OnceLock::new(),
+            scrubs: AtomicU64::new(0),
         }));
+        let files = Files {
+            store: store.0.clone(),
+            keyspaces: [files, own.clone()],
+            journal_writes: Arc::default(),
+        };
         let embedded = EmbeddedStore {
+            _scrub: Scrub::start(files.clone()).map_err(fjall::Error::from)?,
+            files,
             store: store.clone(),
             db,
             own,
@@ -204,6 +238,16 @@ impl Store {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
+    }
+
+    /// The first damage that a read or the background scrub has found in the store's files, with the remedy.
+    pub fn damage(&self) -> Option<&str> {
+        self.0.damage.get().map(String::as_str)
+    }
+
+    /// How often the scrub has read the store's files since the store was opened.
+    pub fn scrubs(&self) -> u64 {
+        self.0.scrubs.load(Ordering::Relaxed)
     }
 
     /// Reads `key`, waiting up to `max_wait` for it to be unlocked. Unless a fault occurs, a caller whose transaction
@@ -235,7 +279,7 @@ impl Store {
     pub fn get(&self, key: &Bytes) -> Result<Read, StoreError> {
         let state = self.state();
         Ok(Read {
-            value: state.get(key)?,
+            value: state.get(key).inspect_err(|it| self.0.note_failure(it))?,
             locked_by: state.locked_by(key),
         })
     }
@@ -279,7 +323,9 @@ impl Store {
             true
         };
         for item in state.files.range(range) {
-            let (key, value) = item.into_inner()?;
+            let (key, value) = item
+                .into_inner()
+                .inspect_err(|it| self.0.note_failure(it))?;
             let key = Bytes::copy_from_slice(&key);
             while let Some((newer, value)) = changed.next_if(|(newer, _)| **newer < key) {
                 if let Some(value) = value
@@ -339,22 +385,44 @@ fn restore(bytes: Bytes, state: &mut State) -> Option<u64> {
     Some(checkpoint.batch)
 }
 
+/// Refuses a store whose files and whose record of the last checkpoint are both gone, unless the log still has all its
+/// records. This must precede the opening, which would create empty files.
+fn check_not_deleted(dir: &Path, log: &RecordLog, group: GroupId) -> Result<(), StoreError> {
+    let released = log.released(group);
+    let has_files = dir
+        .join("keyspaces")
+        .try_exists()
+        .map_err(fjall::Error::from)?;
+    if has_files || released == 0 {
+        return Ok(());
+    }
+    // A checkpoint at 0 shows that the released batches were empty.
+    match HintFile::read(&dir.with_extension("checkpoint")).map_err(fjall::Error::from)? {
+        Some([0]) => Ok(()),
+        _ => Err(missing_files(dir, group, released)),
+    }
+}
+
+fn missing_files(dir: &Path, group: GroupId, batch: u64) -> StoreError {
+    let problem = format!(
+        "the files in {} are missing or older than the last checkpoint. Move the data directory away and recover it from \
+         the other members: quorate member restore",
+        dir.display()
+    );
+    StoreError::Log(ReadError::Damaged {
+        group,
+        batch,
+        problem,
+    })
+}
+
 /// Checks that the files, whose checkpoint is at the batch `found`, have the latest checkpoint that `path` records: the log
 /// before that one may have been released. Returns the file for recording later checkpoints.
 fn check_checkpoint(path: &Path, group: GroupId, found: u64) -> Result<HintFile<1>, StoreError> {
     if let Some([batch]) = HintFile::read(path).map_err(fjall::Error::from)?
         && batch > found
     {
-        let problem = format!(
-            "the files in {} are missing or older than the last checkpoint. Move the data directory away and recover \
-             it from the other members: quorate member restore",
-            path.with_extension("").display()
-        );
-        return Err(StoreError::Log(ReadError::Damaged {
-            group,
-            batch,
-            problem,
-        }));
+        return Err(missing_files(&path.with_extension(""), group, batch));
     }
     let file = HintFile::open(path).map_err(fjall::Error::from)?;
     // A store of release 0.2 has no such file yet. A full disk must not prevent the start.
@@ -364,6 +432,8 @@ fn check_checkpoint(path: &Path, group: GroupId, found: u64) -> Result<HintFile<
 
 /// The embedded store as a [`Participant`].
 pub struct EmbeddedStore {
+    _scrub: Scrub,
+    files: Files,
     store: Store,
     db: Database,
     own: Keyspace,
@@ -539,7 +609,9 @@ impl EmbeddedStore {
             }
         }
         batch.insert(&self.own, CHECKPOINT, checkpoint.encode_to_vec());
+        self.files.journal_writes.fetch_add(1, Ordering::SeqCst);
         batch.commit()?;
+        self.files.journal_writes.fetch_add(1, Ordering::SeqCst);
         self.store.state().leaving = Changes::new();
         // An earlier number is still a lower bound, so a full disk is no reason to stop.
         let _ = self.last_checkpoint.write([checkpoint.batch]);

@@ -72,6 +72,9 @@ pub fn config(id: NodeId, members: impl IntoIterator<Item = NodeId>) -> Config {
     Config::new(id, members)
 }
 
+/// The interval at which a member that stops looks whether its open transactions have ended.
+const FINISH_POLL: std::time::Duration = std::time::Duration::from_millis(5);
+
 impl Transactions {
     /// Starts this member's part, with `participant` for the work that is for this member. Must be called within a
     /// tokio runtime, and before [`Node::connect`].
@@ -113,6 +116,17 @@ impl Transactions {
             move |output| outputs.take(output)
         };
         let handle = node.spawn_recovered::<Member, _>(groups.commit, config, recovered)?;
+        let finishing = (members.clone(), callers.clone());
+        node.finish_first(groups.commit, move || {
+            let (members, callers) = finishing.clone();
+            Box::pin(async move {
+                // New transactions go to other members. An open one would keep its keys locked until this member returns.
+                members.hand_over();
+                while callers.open() > 0 {
+                    tokio::time::sleep(FINISH_POLL).await;
+                }
+            })
+        });
         let handing = Arc::default();
         tokio::spawn(end_lost(
             handle.clone(),

@@ -9,6 +9,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde_json::json;
 use std::fmt::Write;
+use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -31,7 +32,7 @@ pub(super) fn router(server: Server) -> Router {
         .with_state(server)
 }
 
-/// Checks that a read succeeds, and otherwise returns the reason.
+/// Checks that a read succeeds, and with `is_linearizable` that the member counts towards the majority. Otherwise returns the reason.
 async fn probe(server: &Server, is_linearizable: bool) -> Result<(), String> {
     let phase = *server.phase.borrow();
     match phase {
@@ -41,6 +42,10 @@ async fn probe(server: &Server, is_linearizable: bool) -> Result<(), String> {
             return Err("RAFT NO LEADER".to_owned());
         }
         _ => {}
+    }
+    // A member with a hung disk still answers reads, but must not be counted on when another one is stopped.
+    if is_linearizable && let Err(why) = server.replica.ready(Duration::ZERO).await {
+        return Err(why.to_string());
     }
     // A member may not have noticed yet that the majority is gone.
     let read = server.read(is_linearizable, |_| Ok(()));
@@ -94,6 +99,8 @@ async fn metrics(State(server): State<Server>) -> impl IntoResponse {
         ("etcd_debugging_mvcc_compact_revision", "gauge", Some(summary.compacted.max(0) as u64)),
         ("etcd_debugging_mvcc_keys_total", "gauge", Some(summary.keys)),
         ("etcd_debugging_mvcc_watcher_total", "gauge", Some(counters.watchers as u64)),
+        ("quorate_log_pending_sync_seconds", "gauge", Some(server.replica.node().log().pending_sync_age().as_secs())),
+        ("quorate_replica_lag_seconds", "gauge", Some(server.replica.log().lag().as_secs())),
         ("process_resident_memory_bytes", "gauge", resident_bytes()),
     ];
     // Writing to a string cannot fail.

@@ -56,10 +56,7 @@ pub(super) fn open(options: &NodeOptions) -> Result<Identity, OpenError> {
                 problem: "the file that names the consensus protocol is missing".to_owned(),
             });
         }
-        Some(bytes) => parse(&bytes).map_err(|problem| OpenError::Identity {
-            dir: dir.clone(),
-            problem,
-        })?,
+        Some(bytes) => parse(dir, &bytes)?,
         None => {
             create(options).map_err(|error| failed("writing", error))?;
             return open(options);
@@ -84,8 +81,13 @@ pub(super) fn open(options: &NodeOptions) -> Result<Identity, OpenError> {
 
 /// The identity recorded in the directory of `options`; `None` if it is absent or unreadable.
 pub(super) fn recorded(options: &NodeOptions) -> Option<Identity> {
-    let bytes = read(&options.data).ok()??;
-    let (identity, _) = parse(&bytes).ok()?;
+    recorded_in(&options.data)
+}
+
+/// The identity recorded in `dir`; `None` if it is absent or unreadable.
+pub(super) fn recorded_in(dir: &Path) -> Option<Identity> {
+    let bytes = read(dir).ok()??;
+    let (identity, _) = parse(dir, &bytes).ok()?;
     Some(identity)
 }
 
@@ -144,11 +146,11 @@ fn parted(identity: &Identity, recorded: u64, found: Option<u64>) -> Option<&'st
     }
 }
 
-fn parse(bytes: &[u8]) -> Result<(Identity, Beside), String> {
-    let damaged = || {
-        "has a damaged file `identity`; move the directory away and recover the member's data from the other members: \
-         quorate member restore"
-            .to_owned()
+fn parse(dir: &Path, bytes: &[u8]) -> Result<(Identity, Beside), OpenError> {
+    let damaged = || OpenError::Damaged {
+        file: dir.join(FILE),
+        offset: 0,
+        problem: "the file `identity` has a wrong checksum, and no intact copy".to_owned(),
     };
     let end = bytes.len().checked_sub(CHECKSUM_BYTES);
     let (content, checksum) = bytes
@@ -163,9 +165,11 @@ fn parse(bytes: &[u8]) -> Result<(Identity, Beside), String> {
     let content = content.unwrap_or_default();
     match (Identity::decode(content), Beside::decode(content)) {
         (Ok(identity), Ok(beside)) => Ok((identity, beside)),
-        _ => {
-            Err("was written by a later release: its file `identity` has another format".to_owned())
-        }
+        _ => Err(OpenError::Identity {
+            dir: dir.to_owned(),
+            problem: "was written by a later release: its file `identity` has another format"
+                .to_owned(),
+        }),
     }
 }
 
@@ -262,6 +266,7 @@ fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<
     let log = log_id(dir)?.unwrap_or_default();
     bytes.extend(Beside { log }.encode_to_vec());
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    super::copies::write_copy(dir, FILE, &bytes)?;
     // An interrupted attempt may have left bytes in the file.
     temporary.set_len(0)?;
     temporary.write_all(&bytes)?;

@@ -120,3 +120,12 @@ pub(super) fn own_address(options: &NodeOptions, tls: Option<&PeerTls>) -> Addre
         client,
     }
 }
+
+/// The transport's view of the configured members.
+pub(super) fn peer_config(options: &NodeOptions) -> quorate_transport::PeerConfig {
+    let peers = options
+        .members
+        .iter()
+        .map(|(id, member)| (*id, member.peer.clone()));
+    quorate_transport::PeerConfig::new(options.cluster.clone(), options.id, peers.collect())
+}

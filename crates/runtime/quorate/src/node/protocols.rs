@@ -37,7 +37,7 @@ fn read(dir: &Path) -> io::Result<BTreeMap<GroupId, String>> {
 }
 
 /// The protocol that wrote the records of `group` in `dir`.
-pub(crate) fn stored(dir: &Path, group: GroupId) -> io::Result<String> {
+pub(super) fn stored(dir: &Path, group: GroupId) -> io::Result<String> {
     Ok(read(dir)?.remove(&group).unwrap_or_else(|| RAFT.to_owned()))
 }
 
@@ -48,7 +48,7 @@ fn store(dir: &Path, group: GroupId, name: &str) -> io::Result<()> {
     let lines: String = listed
         .map(|(group, name)| format!("{} {name}\n", group.0))
         .collect();
-    quorate_process::disk::replace(&dir.join(FILE), lines.as_bytes())
+    super::copies::replace(dir, FILE, lines.as_bytes())
 }
 
 /// Deletes the line of a group that was removed.
@@ -105,6 +105,9 @@ impl Node {
     }
 
     fn has_records(&self, group: GroupId) -> Result<bool, ReadError> {
+        if self.0.log.is_damaged(group) {
+            return Ok(true);
+        }
         match self
             .0
             .log

@@ -167,6 +167,9 @@ fn stored_groups(dir: &Path, log: &RecordLog) -> io::Result<BTreeSet<GroupId>> {
 /// Deletes the records and files of a group that has a tombstone.
 fn delete(dir: &Path, log: &RecordLog, group: GroupId) {
     log.discard(group);
+    if let Err(error) = log.set_repaired(group, None) {
+        tracing::warn!(%group, %error, "cannot delete the damaged records of a removed group; the next start tries again");
+    }
     for file in GroupFile::ALL {
         let path = file.path(dir, group);
         let deleted = match file {
@@ -242,7 +245,8 @@ impl Node {
         let mut removed = self.0.removed.lock().clone();
         removed.insert(group);
         let path = self.0.options.data.join(FILE);
-        let written = quorate_process::disk::replace(&path, removed.lines().as_bytes());
+        let written =
+            super::copies::replace(&self.0.options.data, FILE, removed.lines().as_bytes());
         written.map_err(|source| RemoveError::Write { path, source })?;
         *self.0.removed.lock() = removed;
         Ok(())

@@ -1,51 +1,27 @@
 //! Recovery of a member that has lost its data directory, see [`Node::restore`].
 
-use super::{Failure, GroupFile, Groups, Network, Node, NodeError, PeerTls, identity, reserved};
+use super::recall::{CHANGING, DIFFERING};
+use super::{
+    Failure, Network, Node, NodeError, PeerTls, copies, fetched, identity, members, repair,
+    reserved,
+};
 use crate::{ConsensusError, GroupError, GroupId, NodeId, NodeOptions};
-use quorate_driver::{DrivenMachine, Handle, StartError};
-use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog};
+use quorate_driver::{DrivenMachine, StartError};
+use quorate_storage::{Disk, OpenError, Options as LogOptions, RecordLog, pieces};
 use quorate_transport::{
-    Address, Answer, Bytes, FetchError, Identity, Incarnation, PeerConfig, RestoreFuture,
-    RestoreSource, Roster, Stage, Wire, Witness,
+    Address, Bytes, FetchError, Identity, Incarnation, PeerConfig, Roster, Stage, Wire, Witness,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::pin::Pin;
-use std::sync::{Arc, Weak, mpsc};
-use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use std::sync::{Arc, mpsc};
 
 /// The file of a data directory that names the groups which were not restored, one a line. There is none if all were.
 const LOST: &str = "lost-groups";
 
-/// The group of the log whose batches only wait for those before them; no machine has it.
-const BARRIER: GroupId = GroupId(u64::MAX - 1);
-
-/// Lets the log end where it may: a member that was killed just after it had waited has not released its last batch there.
-pub(super) fn release_barrier(log: &RecordLog) {
-    log.release(BARRIER, u64::MAX);
-}
-
 /// Bytes of records that are written at once.
 const BATCH_BYTES: usize = 4 << 20;
-
-/// The time for which a restore waits for the end of a membership change.
-const CHANGE_WAIT: Duration = Duration::from_secs(5);
-
-/// The reason why a member does not take part in a restore. In a group that changes its members through views, the
-/// restored member could enter the new view without all records of the old one.
-const CHANGING: &str = "the membership is changing; restore the member when the change is complete";
-
-/// The beginning of the refusal of a member that knows of a copy in the minority.
-const DIFFERING: &str = "the restored member could copy wrong data: ";
-
-/// Describes a differing copy that the given member could receive if it were restored.
-pub(super) type FindDifference = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
-
-/// Returns whether a membership change is under way.
-pub(super) type IsChanging = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// Why a member was not restored. Its data directory is as empty as before.
 #[derive(Debug, thiserror::Error)]
@@ -93,8 +69,10 @@ pub enum RestoreError {
 /// State received from the other members, kept until each group has taken its part.
 pub(super) struct Returning {
     identity: Identity,
-    /// Of each group the records of each other member that has any.
-    memories: BTreeMap<GroupId, Vec<Vec<Bytes>>>,
+    /// All other members.
+    members: Vec<NodeId>,
+    /// For each group the members that have records of it, which are [on the disk](fetched).
+    memories: BTreeMap<GroupId, Vec<NodeId>>,
     /// The consensus protocols that wrote those records.
     protocols: Vec<(GroupId, NodeId, String)>,
 }
@@ -138,11 +116,11 @@ impl Returning {
 /// Why a group does not run on a member that was restored.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the records of {0} were lost with this member's data directory, and the other members cannot replace them"
+    "the records of {0} were damaged or lost with this member's data directory, and the other members cannot replace them"
 )]
 struct Lost(GroupId);
 
-fn lost(group: GroupId) -> GroupError {
+pub(super) fn lost(group: GroupId) -> GroupError {
     GroupError::Driver(StartError::Replay(Box::new(Lost(group))))
 }
 
@@ -168,10 +146,11 @@ impl Node {
     pub async fn restore_in(options: NodeOptions, network: Network) -> Result<Self, RestoreError> {
         let listener = Self::listen(&options, &network).await?;
         clear(&options)?;
-        let returning = ask_all(&options, network.tls.as_ref()).await?;
         let failure = Arc::<Failure>::default();
         let log = RecordLog::open(&options.data, failure.log_options(), Disk::real());
         let log = log.map_err(NodeError::from)?;
+        let returning = ask_all(&options, network.tls.as_ref(), &log.damaged_dir()).await;
+        let returning = returning.inspect_err(|_| drop(pieces::remove_dir(&log.damaged_dir())))?;
         let identity = returning.identity.clone();
         let node = Node::with(listener, options, network, log, failure, identity);
         let node = node.map_err(NodeError::from)?;
@@ -199,27 +178,65 @@ impl Node {
         if self.has_lost(group) {
             return Err(lost(group));
         }
-        let mut returning = self.0.returning.lock();
-        let memories = returning.as_mut().map(|returning| &mut returning.memories);
-        if let Some(memories) = memories.and_then(|memories| memories.remove(&group)) {
-            return self.learn_from::<M>(group, config, memories);
-        }
-        let dir = &self.0.options.data;
+        let (dir, damaged) = (&self.0.options.data, self.0.log.damaged_dir());
         let unread = |error: io::Error| GroupError::Driver(StartError::Replay(error.into()));
+        if let Some(returning) = &mut *self.0.returning.lock()
+            && let Some(holders) = returning.memories.remove(&group)
+        {
+            if self
+                .suspect_if_incomplete(group, &holders)
+                .map_err(unread)?
+            {
+                let members = &returning.members;
+                let repair =
+                    repair::merge::<M>(&self.0.log, self.id(), group, config, members, &[]);
+                return self.apply::<M>(group, repair.map_err(unread)?, members);
+            }
+            let records =
+                |member: &NodeId| fetched::records(&fetched::dir(&damaged, *member), group);
+            let memories: io::Result<Vec<_>> = holders.iter().map(records).collect();
+            return self.learn_from::<M>(group, config, memories.map_err(unread)?);
+        }
         let Some(memories) = reserved::load(dir, group).map_err(unread)? else {
             return Ok(());
         };
         // A crash may have interrupted an earlier attempt.
         self.0.log.discard(group);
-        self.learn_from::<M>(group, config, memories)?;
+        let memories = memories
+            .into_iter()
+            .map(|records| records.into_iter().map(Ok));
+        self.learn_from::<M>(group, config, memories.collect())?;
         reserved::delete(dir, group).map_err(unread)
+    }
+
+    /// Counts `group` as damaged if the records of one of its `holders` have gaps, because it then needs a repair.
+    fn suspect_if_incomplete(&self, group: GroupId, holders: &[NodeId]) -> io::Result<bool> {
+        for member in holders {
+            if fetched::has_gaps(&fetched::dir(&self.0.log.damaged_dir(), *member), group)? {
+                self.0.log.set_damaged(group)?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Keeps the records that `holders` have of a group that starts later.
+    fn reserve_records(&self, group: GroupId, holders: &[NodeId]) -> io::Result<()> {
+        if self.suspect_if_incomplete(group, holders)? {
+            return Ok(());
+        }
+        let damaged = self.0.log.damaged_dir();
+        let read =
+            |member: &NodeId| fetched::records(&fetched::dir(&damaged, *member), group)?.collect();
+        let memories: io::Result<_> = holders.iter().map(read).collect();
+        reserved::save(&self.0.options.data, group, memories?)
     }
 
     fn learn_from<M: DrivenMachine>(
         &self,
         group: GroupId,
         config: &M::Config,
-        memories: Vec<Vec<Bytes>>,
+        memories: Vec<impl Iterator<Item = io::Result<Bytes>>>,
     ) -> Result<(), GroupError> {
         let unread = |error| GroupError::Driver(StartError::Replay(error));
         let mut durable = M::Durable::default();
@@ -227,6 +244,7 @@ impl Node {
         for records in memories {
             let mut peer = M::Durable::default();
             for record in records {
+                let record = record.map_err(|error| unread(error.into()))?;
                 let record = M::Record::decode(record).map_err(|error| unread(error.into()))?;
                 M::apply(&mut peer, &record);
             }
@@ -258,20 +276,23 @@ impl Node {
         lost.extend(unclaimed.iter().map(|(group, _)| group));
         let dir = &self.0.options.data;
         let written = (later.into_iter())
-            .try_for_each(|(group, memories)| reserved::save(dir, group, memories))
+            .try_for_each(|(group, holders)| self.reserve_records(group, &holders))
             .and_then(|()| write_lost(dir, &lost))
             .and_then(|()| identity::write(dir, &returning.identity));
+        drop(lost);
+        copies::renew(dir);
+        let written = written.and_then(|()| self.tidy_after_repairs());
         let report = |source| self.0.failure.report_identity(dir, source);
         written.map_err(report).is_ok()
     }
 }
 
-fn write_lost(dir: &Path, lost: &BTreeSet<GroupId>) -> io::Result<()> {
+pub(super) fn write_lost(dir: &Path, lost: &BTreeSet<GroupId>) -> io::Result<()> {
     if lost.is_empty() {
         return Ok(());
     }
     let lines: String = lost.iter().map(|group| format!("{}\n", group.0)).collect();
-    quorate_process::disk::replace(&dir.join(LOST), lines.as_bytes())
+    copies::replace(dir, LOST, lines.as_bytes())
 }
 
 /// The groups that the member of this data directory has lost.
@@ -312,10 +333,15 @@ fn clear(options: &NodeOptions) -> Result<(), RestoreError> {
         on_failure: Arc::new(drop),
         ..LogOptions::default()
     };
-    drop(RecordLog::open(&options.data, ignoring, Disk::real()).map_err(NodeError::from)?);
+    let log = RecordLog::open(&options.data, ignoring, Disk::real()).map_err(NodeError::from)?;
+    let damaged = log.damaged_dir();
+    drop(log);
+    // An attempt that was interrupted may have left this file.
+    let _ = fs::remove_file(options.data.join(LOST));
     let segments = options.data.join("segments");
-    let removed =
-        fs::remove_file(options.data.join("log-id")).and_then(|()| fs::remove_dir_all(&segments));
+    let removed = fs::remove_file(options.data.join("log-id"))
+        .and_then(|()| fs::remove_dir_all(&segments))
+        .and_then(|()| pieces::remove_dir(&damaged));
     removed.map_err(|source| {
         let error = OpenError::Io {
             action: "emptying",
@@ -326,10 +352,13 @@ fn clear(options: &NodeOptions) -> Result<(), RestoreError> {
     })
 }
 
-async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returning, RestoreError> {
-    let peers = options.members.iter();
-    let peers = peers.map(|(id, member)| (*id, member.peer.clone()));
-    let config = PeerConfig::new(options.cluster.clone(), options.id, peers.collect());
+/// Fetches the records of all other members into the directory `damaged`.
+async fn ask_all(
+    options: &NodeOptions,
+    tls: Option<&PeerTls>,
+    damaged: &Path,
+) -> Result<Returning, RestoreError> {
+    let config = members::peer_config(options);
     let own = Identity {
         cluster: options.cluster.clone(),
         member: options.id,
@@ -344,17 +373,23 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
         witness.readmit().await.map_err(no_answer)?;
     }
     let (mut incarnations, mut protocols) = (Vec::new(), Vec::new());
-    let mut memories: BTreeMap<GroupId, Vec<Vec<Bytes>>> = BTreeMap::new();
+    let mut memories: BTreeMap<GroupId, Vec<NodeId>> = BTreeMap::new();
     let mut known: Option<(NodeId, Roster)> = None;
     for (member, mut witness) in witnesses {
-        let mut told: BTreeMap<GroupId, Vec<Bytes>> = BTreeMap::new();
-        let answer = witness.fetch_records(|group, records| {
-            told.entry(group).or_default().extend(records);
-        });
+        let dir = fetched::dir(damaged, member);
+        let failed = |source| {
+            let (action, path) = ("writing", dir.clone());
+            NodeError::Log(OpenError::Io {
+                action,
+                path,
+                source,
+            })
+        };
+        let answer = fetched::fetch(&mut witness, &dir).await.map_err(failed)?;
         let no_answer = |reason| RestoreError::no_answer(member, reason);
-        let peer = answer.await.map_err(no_answer)?;
-        for (group, records) in told.into_iter().filter(|(_, records)| !records.is_empty()) {
-            memories.entry(group).or_default().push(records);
+        let (peer, _) = answer.map_err(no_answer)?;
+        for group in pieces::groups(&dir).map_err(failed)? {
+            memories.entry(group).or_default().push(member);
             protocols.extend(
                 witness
                     .protocol(group)
@@ -400,6 +435,7 @@ async fn ask_all(options: &NodeOptions, tls: Option<&PeerTls>) -> Result<Returni
     let identity = Identity { stage, ..own };
     Ok(Returning {
         identity,
+        members: incarnations.iter().map(|(member, _)| *member).collect(),
         memories,
         protocols,
     })
@@ -456,7 +492,7 @@ async fn find_witnesses(
     }
 }
 
-async fn connect_witness(
+pub(super) async fn connect_witness(
     config: &PeerConfig,
     tls: Option<&PeerTls>,
     own: &Identity,
@@ -469,7 +505,7 @@ async fn connect_witness(
 }
 
 /// Records of a group on their way to the log.
-struct Batch<'a> {
+pub(super) struct Batch<'a> {
     log: &'a RecordLog,
     group: GroupId,
     records: Vec<Bytes>,
@@ -479,7 +515,7 @@ struct Batch<'a> {
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
 impl<'a> Batch<'a> {
-    fn new(log: &'a RecordLog, group: GroupId) -> Self {
+    pub(super) fn new(log: &'a RecordLog, group: GroupId) -> Self {
         Batch {
             log,
             group,
@@ -488,7 +524,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    fn push(&mut self, record: Bytes) -> Result<(), AnyError> {
+    pub(super) fn push(&mut self, record: Bytes) -> Result<(), AnyError> {
         if self.bytes + record.len() > BATCH_BYTES {
             self.write()?;
         }
@@ -507,13 +543,17 @@ impl<'a> Batch<'a> {
         append(self.log, self.group, records).map(drop)
     }
 
-    fn finish(mut self) -> Result<(), AnyError> {
+    pub(super) fn finish(mut self) -> Result<(), AnyError> {
         self.write()
     }
 }
 
 /// Appends a batch, waits until it is durable, and with it all that was appended before, and returns its number.
-fn append(log: &RecordLog, group: GroupId, records: Vec<Bytes>) -> Result<u64, AnyError> {
+pub(super) fn append(
+    log: &RecordLog,
+    group: GroupId,
+    records: Vec<Bytes>,
+) -> Result<u64, AnyError> {
     let (sender, durable) = mpsc::channel();
     let done = Box::new(move || {
         // The receiver below waits for it.
@@ -522,153 +562,4 @@ fn append(log: &RecordLog, group: GroupId, records: Vec<Bytes>) -> Result<u64, A
     let batch = log.append(group, records, done)?;
     durable.recv().map_err(|_| "the record log has stopped")?;
     Ok(batch)
-}
-
-/// Waits until the group of `handle` has stepped all that it has received, and has handed the records to the log.
-pub(super) fn settling<M: DrivenMachine>(handle: &Handle<M>) -> super::Stop {
-    let handle = handle.clone();
-    Box::new(move || {
-        let handle = handle.clone();
-        Box::pin(async move {
-            // A turn ends with its records in the log, and the second look is in a later turn than the first. A group
-            // that has stopped says nothing more.
-            let _ = handle.look(|_| ()).await;
-            let _ = handle.look(|_| ()).await;
-        })
-    })
-}
-
-/// The source of the state that this member sends to members being restored.
-pub(super) struct Remembering(pub(super) Weak<super::Inner>);
-
-impl Remembering {
-    fn node(&self) -> Result<Node, String> {
-        let node = self.0.upgrade().map(Node);
-        node.ok_or_else(|| "the member is stopping".to_owned())
-    }
-}
-
-impl RestoreSource for Remembering {
-    fn readmit(&self, member: NodeId, incarnation: Incarnation) -> RestoreFuture {
-        let node = self.node();
-        Box::pin(async move {
-            let node = node?;
-            node.wait_for_stable_members().await?;
-            if let Some(difference) = node.0.difference.get().and_then(|find| find(member)) {
-                return Err(format!("{DIFFERING}{difference}"));
-            }
-            let readmitted = node.readmit(member, incarnation).await;
-            readmitted.map_err(|error| error.to_string())?;
-            node.write_down().await
-        })
-    }
-
-    fn recall(&self, member: NodeId, incarnation: Incarnation, answer: Answer) -> RestoreFuture {
-        let node = self.node();
-        Box::pin(async move { node?.tell(member, incarnation, answer).await })
-    }
-}
-
-impl Node {
-    /// Refuses to send this member's records to one that is being restored, while `is_changing` returns true.
-    pub(crate) fn refuse_restores_while(
-        &self,
-        is_changing: impl Fn() -> bool + Send + Sync + 'static,
-    ) {
-        self.0.changes.lock().push(Box::new(is_changing));
-    }
-
-    /// Refuses to restore a member for which `find` describes a differing copy. Only the first call has an effect.
-    #[doc(hidden)]
-    pub fn refuse_restores_from_differing(
-        &self,
-        find: impl Fn(NodeId) -> Option<String> + Send + Sync + 'static,
-    ) {
-        self.0.difference.get_or_init(|| Box::new(find));
-    }
-
-    fn check_stable_members(&self) -> Result<(), String> {
-        match self
-            .0
-            .changes
-            .lock()
-            .iter()
-            .any(|is_changing| is_changing())
-        {
-            true => Err(CHANGING.to_owned()),
-            false => Ok(()),
-        }
-    }
-
-    async fn wait_for_stable_members(&self) -> Result<(), String> {
-        let deadline = Instant::now() + CHANGE_WAIT;
-        while self.check_stable_members().is_err() && Instant::now() < deadline {
-            sleep(CHANGE_WAIT / 100).await;
-        }
-        self.check_stable_members()
-    }
-
-    /// Waits until everything is stepped that has come until now, and is durable.
-    async fn write_down(&self) -> Result<(), String> {
-        let settling = self.0.groups.lock().settle_all();
-        for settled in settling {
-            settled.await;
-        }
-        let node = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
-            let log = &node.0.log;
-            let written = append(log, BARRIER, vec![Bytes::new()]);
-            log.release(BARRIER, written.map_err(|error| error.to_string())?);
-            Ok(())
-        });
-        written.await.map_err(|error| error.to_string())?
-    }
-
-    async fn tell(
-        &self,
-        member: NodeId,
-        incarnation: Incarnation,
-        mut answer: Answer,
-    ) -> Result<(), String> {
-        let identity = self.0.transport.identity().ok_or("no identity")?;
-        let roster = identity.stage.roster();
-        if roster.and_then(|roster| roster.incarnation(member)) != Some(incarnation) {
-            return Err(
-                "another data directory of this member has been readmitted since".to_owned(),
-            );
-        }
-        self.wait_for_stable_members().await?;
-        self.write_down().await?;
-        let node = self.clone();
-        let told = tokio::task::spawn_blocking(move || {
-            let log = &node.0.log;
-            let saved = GroupFile::Restore.groups(&node.0.options.data);
-            if !saved.map_err(|error| error.to_string())?.is_empty() {
-                return Err(
-                    "it was restored itself, and has not started all its groups yet".to_owned(),
-                );
-            }
-            // A set may not have started its groups yet.
-            let mut groups = BTreeSet::from_iter(log.groups());
-            groups.retain(|group| node.is_reserved(*group));
-            groups.extend(node.0.groups.lock().stops.keys());
-            for group in groups {
-                let read = log.replay(group, &mut |record| Ok(answer.tell(group, record)?));
-                read.map_err(|error| error.to_string())?;
-            }
-            node.check_stable_members()?;
-            // The requesting member detects from the latest roster that a whole change has passed meanwhile.
-            let identity = node.0.transport.identity().unwrap_or(identity);
-            answer.finish(identity).map_err(|error| error.to_string())
-        });
-        told.await.map_err(|error| error.to_string())?
-    }
-}
-
-impl Groups {
-    /// For each group a future that is ready once its machine has stepped all that it has received until now, and
-    /// has handed the records of it to the log.
-    fn settle_all(&self) -> Vec<Pin<Box<dyn Future<Output = ()> + Send>>> {
-        self.settles.values().map(|settle| settle()).collect()
-    }
 }

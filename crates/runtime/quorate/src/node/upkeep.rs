@@ -63,8 +63,9 @@ pub(super) async fn run(node: Weak<Inner>, lifecycle: Lifecycle) {
             node.0.pressure.send_replace(());
         }
         for (group, bytes) in holding {
-            if !node.wake_if_running(group) && postponed.get(&group).is_none_or(|due| bytes >= *due)
-            {
+            // The maximum means that the group has an unreadable batch, so it cannot be moved.
+            let is_due = bytes < u64::MAX && postponed.get(&group).is_none_or(|due| bytes >= *due);
+            if !node.wake_if_running(group) && is_due {
                 move_unused(&node, group, bytes, &mut postponed).await;
             }
         }

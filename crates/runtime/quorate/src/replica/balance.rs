@@ -8,7 +8,7 @@ use crate::{GroupId, Node, NodeId, RoleName, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::Handle;
 use quorate_raft::{Raft, Role};
-use quorate_transport::Transport;
+use quorate_transport::PeerStats;
 use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -96,14 +96,21 @@ impl Node {
         let balance = &self.replicas().balance;
         balance.started.get_or_init(|| {
             let groups = Arc::downgrade(&balance.groups);
-            tokio::spawn(keep_balanced(groups, self.transport().clone()));
+            self.start_probes();
+            tokio::spawn(keep_balanced(groups, self.downgrade()));
         });
     }
 }
 
+fn fit_peers(node: &Node) -> BTreeMap<NodeId, PeerStats> {
+    let mut peers = node.transport().stats();
+    peers.retain(|id, link| link.connected && !node.is_unfit(*id));
+    peers
+}
+
 async fn keep_balanced(
     groups: Weak<Mutex<BTreeMap<GroupId, Arc<dyn Leading>>>>,
-    transport: Transport,
+    node: impl Fn() -> Option<Node>,
 ) {
     // For each connected peer, the number of its connection and the time at which that was first seen.
     let mut connected: BTreeMap<NodeId, (u64, Instant)> = BTreeMap::new();
@@ -113,8 +120,10 @@ async fn keep_balanced(
         let Some(groups) = groups.upgrade() else {
             return;
         };
-        let peers = transport.stats().into_iter().filter(|(_, it)| it.connected);
-        connected = BTreeMap::from_iter(peers.map(|(peer, link)| {
+        let Some(peers) = node().as_ref().map(fit_peers) else {
+            return;
+        };
+        connected = BTreeMap::from_iter(peers.into_iter().map(|(peer, link)| {
             let same = connected.get(&peer).filter(|it| it.0 == link.reconnects);
             (
                 peer,

@@ -1,8 +1,10 @@
 //! A running consensus machine with its protocol erased, so that the rest of a replica is compiled once for all protocols.
 
-use crate::{Index, RoleName, StateMachine, Term};
+use crate::{Index, NodeId, RoleName, StateMachine, Term};
 use quorate_driver::{Closed, Handle, TrySubmitError};
-use quorate_raft::{Command, Consensus, Payload, Replicated, Snapshot};
+use quorate_raft::{Command, Consensus, Payload, Raft, Replicated, Role, Snapshot};
+use std::any::Any;
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,6 +20,8 @@ pub(crate) struct MachineView<'a, S: StateMachine> {
     pub(crate) is_leader: bool,
     /// A copy of [`Consensus::payload`].
     pub(crate) payload: &'a dyn Fn(Index) -> Option<Payload<S::Command>>,
+    /// The last entry that each member has durably acknowledged. Empty unless the machine is a leader of Raft.
+    pub(crate) acknowledged: &'a dyn Fn() -> BTreeMap<NodeId, Index>,
 }
 
 type Look<S> = Box<dyn FnOnce(MachineView<'_, S>) + Send>;
@@ -65,6 +69,15 @@ impl<S: StateMachine> dyn Engine<S> {
     }
 }
 
+fn acknowledged<S: StateMachine>(machine: &dyn Any) -> BTreeMap<NodeId, Index> {
+    match machine.downcast_ref::<Raft<S>>().map(Raft::role) {
+        Some(Role::Leader(leader)) => {
+            BTreeMap::from_iter(leader.progress().iter().map(|of| (of.member, of.matched)))
+        }
+        _ => BTreeMap::new(),
+    }
+}
+
 impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {
     fn name(&self) -> &'static str {
         M::NAME
@@ -92,6 +105,7 @@ impl<S: StateMachine, M: Consensus<S>> Engine<S> for Handle<M> {
                 term: machine.term(),
                 is_leader: machine.role_name() == RoleName::Leader,
                 payload: &|index| machine.payload(index).cloned(),
+                acknowledged: &|| acknowledged::<S>(machine),
             });
         }))
     }

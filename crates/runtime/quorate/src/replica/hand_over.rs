@@ -1,8 +1,9 @@
 //! Leadership transfer: on request, and before a member stops.
 
 use super::{HandOverError, Relay, Replica, SubmitError, Unsupported};
-use crate::{NodeId, RoleName, StateMachine, Wire};
+use crate::{Node, NodeId, RoleName, StateMachine, Wire};
 use quorate_raft::Command;
+use std::cmp::Reverse;
 
 impl<S> Replica<S>
 where
@@ -12,6 +13,8 @@ where
     /// more, after some milliseconds. Requests are not lost: [`Replica::apply`] and [`Replica::query`] go on at the new
     /// leader.
     ///
+    /// A member whose disk or link has failed the [probes](Node::start_probes) is neither chosen nor accepted.
+    ///
     /// A node that is [shut down](crate::Node::shutdown) does so first.
     ///
     /// # Errors
@@ -19,9 +22,7 @@ where
     /// [`SubmitError::NotLeader`] if this member does not lead, and [`SubmitError::Busy`] if it still does: no other member
     /// could take over in time, some still run release 0.1, or the protocol is not Raft.
     pub async fn hand_over(&self, to: Option<NodeId>) -> Result<(), SubmitError> {
-        let (resting, relay) = (&self.node().replicas().resting, &self.0.relay);
-        let to = to.or_else(|| resting.successor(relay.group(), &self.voters()));
-        relay.hand_over(to).await?;
+        self.0.relay.hand_over_to_fit(self.node(), to).await?;
         match self.status().role {
             // Only a replica that has stopped says nothing and leads on.
             RoleName::Leader => Err(SubmitError::Stopped),
@@ -44,7 +45,33 @@ impl<S> Relay<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    /// See [`Replica::hand_over`].
+    /// See [`Replica::hand_over`]. In an idle group a member with a hung disk has the whole log, so the protocol alone
+    /// could choose it.
+    pub(super) async fn hand_over_to_fit(
+        &self,
+        node: &Node,
+        to: Option<NodeId>,
+    ) -> Result<(), SubmitError> {
+        let voters = self.shared().members().borrow().members.voters.clone();
+        let (unfit, mut fit): (Vec<_>, _) = voters.into_iter().partition(|id| node.is_unfit(*id));
+        let mut to = to.or_else(|| node.replicas().resting.successor(self.group(), &fit));
+        if !unfit.is_empty() && self.shared().status().role == RoleName::Leader {
+            let acknowledged = self.engine().look(|machine| (machine.acknowledged)()).await;
+            let acknowledged = acknowledged.map_err(|_| SubmitError::Stopped)?;
+            let peers = node.transport().stats();
+            fit.retain(|id| peers.get(id).is_some_and(|peer| peer.connected));
+            to = to.or_else(|| {
+                fit.into_iter()
+                    .max_by_key(|id| (acknowledged.get(id), Reverse(*id)))
+            });
+            if to.is_none_or(|to| unfit.contains(&to)) {
+                return Err(SubmitError::Busy);
+            }
+        }
+        self.hand_over(to).await
+    }
+
+    /// Passes a hand-over to the protocol.
     pub(super) async fn hand_over(&self, to: Option<NodeId>) -> Result<(), SubmitError> {
         // Members of release 0.1 cannot read what a leader says then.
         if self.membership_status().borrow().all_upgraded() != Some(true) {

@@ -46,7 +46,7 @@ pub enum ChangeError {
     TooFew {
         /// The number of members after the change.
         members: usize,
-        /// The number of those that answer now.
+        /// The number of those that are connected, and acknowledge a new entry within three seconds.
         answering: usize,
     },
     /// Another change has to end first.
@@ -205,6 +205,7 @@ where
         let relay = &self.0.relay;
         let mut members = relay.members();
         let mut leadership = self.0.shared.leadership();
+        let mut is_tested = false;
         loop {
             let status = self.status();
             if status.role != RoleName::Leader {
@@ -235,6 +236,10 @@ where
                 }
                 // An impossible change is refused before its first step.
                 let whole = self.roster_entries_for(change, &target, &known)?;
+                if !is_taken_back && !std::mem::replace(&mut is_tested, true) {
+                    self.test_members(change, &target).await?;
+                    continue;
+                }
                 let step = self.next_step(&known, &target);
                 let context = match step == target {
                     true => whole,

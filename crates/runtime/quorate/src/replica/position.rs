@@ -1,19 +1,20 @@
 //! A member's position in the log, compared with the end of its leader's log.
 //!
-//! A member tells its leader how far it has applied, and the leader answers with the end of its own log. The first answer
-//! is the goal of a member that catches up. An end *before* the member's position proves a loss: with every protocol, a
+//! A member tells its leader how far it has applied, and the leader answers with the end of its own log. That end is the
+//! member's goal, and the time that the member needs to reach it is its lag. An end *before* the member's position proves a loss: with every protocol, a
 //! leader has all entries that were committed in its term or an earlier one.
 
 use super::Idle;
 use super::engine::EngineHandle;
 use super::outputs::Shared;
 use crate::checksums::VERSION;
+use crate::node::OVERDUE;
 use crate::{Bytes, DataLoss, GroupId, Index, Malformed, Node, NodeId, StateMachine, Term};
+use parking_lot::Mutex;
 use prost::Message;
 use quorate_driver::Closed;
 use quorate_transport::{Inbound, Transport};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -58,40 +59,80 @@ impl Inbound for Inbox {
     }
 }
 
+/// How far a member is behind its leader.
+#[derive(Default)]
+pub(super) struct Distance(Mutex<Pursuit>);
+
+#[derive(Default)]
+struct Pursuit {
+    has_caught_up: bool,
+    /// The time of the oldest question that is unanswered, or whose answer the member has not reached.
+    since: Option<Instant>,
+    /// The shortest log that a leader has reported since. A later leader may have dropped the end of an earlier one's.
+    goal: Option<u64>,
+}
+
+impl Distance {
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.0.lock().has_caught_up
+    }
+
+    pub(super) fn lag(&self, now: Instant) -> Duration {
+        self.0.lock().since.map_or(Duration::ZERO, |it| now - it)
+    }
+
+    fn is_level(&self) -> bool {
+        self.0.lock().since.is_none()
+    }
+
+    fn note_question(&self, now: Instant) {
+        self.0.lock().since.get_or_insert(now);
+    }
+
+    /// Notes that this member had applied `applied` when its leader's log reached at least as far, up to `last`.
+    fn approach(&self, applied: u64, last: u64, now: Instant) {
+        let pursuit = &mut *self.0.lock();
+        let goal = pursuit.goal.map_or(last, |goal| goal.min(last));
+        if applied >= goal {
+            pursuit.has_caught_up = true;
+            pursuit.goal = (applied < last).then_some(last);
+            pursuit.since = pursuit.goal.and(Some(now));
+        } else {
+            pursuit.goal = Some(goal);
+        }
+    }
+}
+
 struct Watch<S: StateMachine> {
     group: GroupId,
     transport: Transport,
     engine: EngineHandle<S>,
     shared: Arc<Shared<S>>,
     start: u64,
-    /// The shortest log that a leader has reported. A later leader may have dropped the end of an earlier one's.
-    goal: u64,
-    has_caught_up: Arc<AtomicBool>,
+    distance: Arc<Distance>,
     /// See [`ANSWERS_NEEDED`].
     answers_behind: u32,
 }
 
-/// Starts watching the replica of `group`, and returns a flag that is set once it has caught up. Call it before the node
-/// connects.
+/// Starts watching the replica of `group`. Call it before the node connects.
 pub(super) fn watch<S: StateMachine>(
     node: &Node,
     group: GroupId,
     engine: EngineHandle<S>,
     shared: Arc<Shared<S>>,
     idle: Idle,
-) -> Arc<AtomicBool> {
+) -> Arc<Distance> {
     let (sender, inbox) = mpsc::channel(WAITING_MAX);
     let transport = node.transport().clone();
     transport.register(GroupId(group.0 ^ POSITIONS), Arc::new(Inbox(sender)));
-    let has_caught_up = Arc::new(AtomicBool::new(false));
+    let distance = Arc::<Distance>::default();
     let watch = Watch {
         group,
         transport,
         engine: engine.clone(),
         shared,
         start: rand::random(),
-        goal: u64::MAX,
-        has_caught_up: has_caught_up.clone(),
+        distance: distance.clone(),
         answers_behind: 0,
     };
     let alarm = node.data_loss_alarm();
@@ -101,7 +142,7 @@ pub(super) fn watch<S: StateMachine>(
             engine.shutdown().await;
         }
     });
-    has_caught_up
+    distance
 }
 
 impl<S: StateMachine> Watch<S> {
@@ -113,14 +154,17 @@ impl<S: StateMachine> Watch<S> {
         let (mut leadership, mut asked_at) = (self.shared.leadership(), Instant::now());
         loop {
             let has_leader = leadership.borrow().leader.is_some();
-            let is_behind = has_leader && !self.has_caught_up.load(Ordering::Relaxed);
+            let distance = &self.distance;
+            let is_behind = has_leader
+                && (!distance.has_caught_up() || distance.lag(Instant::now()) >= OVERDUE);
+            let is_level = distance.is_level();
             let pause = match is_behind || self.answers_behind > 0 {
                 true => ASK_SOON,
                 false => ASK_EVERY,
             };
             let is_due = async {
                 // A member rests only while it is exactly at the end of its leader's log.
-                if pause == ASK_EVERY {
+                if pause == ASK_EVERY && is_level {
                     idle.until_active().await;
                 }
                 sleep_until(asked_at + pause).await;
@@ -156,6 +200,8 @@ impl<S: StateMachine> Watch<S> {
     }
 
     async fn ask(&mut self) -> Result<(), Closed> {
+        // A machine that does not answer makes no progress either.
+        self.distance.note_question(Instant::now());
         let (own, older) = (self.own().await?, self.transport.members_below(VERSION));
         let leader = self.shared.status().leader;
         // A member whose log contradicts the leader's may never come to follow it.
@@ -165,8 +211,12 @@ impl<S: StateMachine> Watch<S> {
         };
         match own.last {
             Some(last) => self.approach(own.applied, last),
-            // A leader of an earlier release does not answer, so there is no goal to wait for.
-            None if leader.is_some_and(|id| older.contains(&id)) => self.approach(0, 0),
+            // A leader of an earlier release does not answer, so the goal is the end of this member's own log.
+            None if leader.is_some_and(|id| older.contains(&id)) => {
+                let last = self.engine.look(|machine| machine.last_index.0).await?;
+                self.approach(own.applied, last);
+                self.distance.0.lock().has_caught_up = true;
+            }
             None => {
                 let me = self.transport.me();
                 for to in asked.iter().filter(|id| **id != me && !older.contains(id)) {
@@ -202,16 +252,42 @@ impl<S: StateMachine> Watch<S> {
         Ok(None)
     }
 
-    /// Notes that this member had applied `applied` when its leader's log reached at least as far, up to `last`.
     fn approach(&mut self, applied: u64, last: u64) {
-        (self.goal, self.answers_behind) = (self.goal.min(last), 0);
-        if applied >= self.goal {
-            self.has_caught_up.store(true, Ordering::Relaxed);
-        }
+        self.answers_behind = 0;
+        self.distance.approach(applied, last, Instant::now());
     }
 
     fn send(&self, to: NodeId, position: Position) {
         let group = GroupId(self.group.0 ^ POSITIONS);
         (self.transport).send(to, group, position.encode_to_vec().into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_is_the_age_of_the_oldest_goal_that_is_not_reached() {
+        let (distance, mut now) = (Distance::default(), Instant::now());
+        for (answer, lag_s) in [
+            (Some((3, 3)), 0),
+            (None, 0),
+            (None, 1),
+            (Some((4, 9)), 2),
+            (Some((8, 20)), 3),
+            // Under load a member is never at the end of the log, and still not late.
+            (Some((9, 30)), 0),
+            (Some((10, 40)), 1),
+            // A new leader has dropped the goal.
+            (Some((10, 10)), 0),
+        ] {
+            now += ASK_EVERY;
+            distance.note_question(now);
+            if let Some((applied, last)) = answer {
+                distance.approach(applied, last, now);
+            }
+            assert_eq!(distance.lag(now).as_secs(), lag_s, "{answer:?}");
+        }
     }
 }

@@ -1,7 +1,9 @@
 //! Whether a member can serve, and if not, why.
 
 use crate::replica::{Replica, SubmitError};
-use crate::{FoundingError, Index, MembershipStatus, NodeId, StateMachine, Wire, majority};
+use crate::{
+    Finding, FoundingError, Index, MembershipStatus, NodeId, Severity, StateMachine, Wire, majority,
+};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -48,6 +50,9 @@ pub enum NotReady {
     /// The [store](crate::stored::Store) of this member has failed, for this reason, and the replica has stopped.
     #[error("the replica has stopped: {0}")]
     StoreFailed(String),
+    /// The member has been ready, but no longer counts towards the majority: its disk hangs, for example.
+    #[error("{0}")]
+    Impaired(Finding),
     /// The replica has stopped.
     #[error("the replica has stopped")]
     Stopped,
@@ -83,16 +88,26 @@ where
     /// # Errors
     ///
     /// The reason why the member is not ready after `max_wait`; at once if it never will be. Once the member has been
-    /// ready, a `max_wait` of zero checks whether it still is.
+    /// ready, a `max_wait` of zero checks whether it still is. Such later calls also require that no
+    /// [finding](Replica::findings) makes the member unready.
     pub async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
         let ready = timeout(max_wait, self.becomes_ready()).await;
-        ready.unwrap_or_else(|_| Err(self.what_is_missing()))
+        ready.unwrap_or_else(|_| {
+            let impairment = self.status().leader.and_then(|_| self.impairment());
+            Err(impairment.map_or_else(|| self.what_is_missing(), NotReady::Impaired))
+        })
     }
 
     async fn becomes_ready(&self) -> Result<(), NotReady> {
         self.node().founded().await?;
         if !self.knows_leader().await {
             return Err(NotReady::Stopped);
+        }
+        while self.impairment().is_some() {
+            tokio::select! {
+                () = sleep(PAUSE) => {}
+                () = self.stopped() => return Err(NotReady::Stopped),
+            }
         }
         while !self.0.caught_up.load(Ordering::Relaxed) {
             match self.open().await {
@@ -112,6 +127,13 @@ where
             }
         }
         Ok(())
+    }
+
+    /// The first finding that makes this member unready, if it has been ready before.
+    fn impairment(&self) -> Option<Finding> {
+        let all = || self.node().findings().into_iter().chain(self.findings());
+        let mut all = self.0.caught_up.load(Ordering::Relaxed).then(all)?;
+        all.find(|finding| finding.severity >= Severity::Unready)
     }
 
     pub(super) fn what_is_missing(&self) -> NotReady {

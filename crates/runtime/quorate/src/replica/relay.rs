@@ -126,6 +126,10 @@ where
         &self.0.shared
     }
 
+    pub(super) fn engine(&self) -> &EngineHandle<S> {
+        &self.0.engine
+    }
+
     /// A number that grows while this member evaluates queries.
     pub(super) fn evaluations(&self) -> u64 {
         self.0.evaluations.load(Ordering::Relaxed)

@@ -1,12 +1,11 @@
 //! The state in the data directory of a member whose cluster is lost.
 
-use crate::node::stored_protocol;
+use crate::node::StoppedMember;
 use crate::replica::{Replica, Unsupported};
-use crate::{GroupId, Index, Machine, StateMachine, Wire};
+use crate::{GroupId, Index, StateMachine, Wire};
 use quorate_raft::Raft;
-use quorate_storage::{Disk, OpenError, Options, ReadError, RecordLog};
+use quorate_storage::{OpenError, ReadError};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// Why no state can be recovered from a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +28,9 @@ pub enum SalvageError {
     /// Another version has written the snapshot.
     #[error("the snapshot of {0} cannot be read: another version has written it")]
     Unreadable(GroupId),
+    /// The directory is damaged, and the state would lack the data that is named. [`StoppedMember`] reads the rest.
+    #[error("the data directory is damaged, and has no intact copy of {0}")]
+    Incomplete(String),
     /// The records were written by another protocol than Raft.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
@@ -48,36 +50,16 @@ where
     ///
     /// See [`SalvageError`].
     pub fn salvage(data: &Path, group: GroupId, genesis: S) -> Result<(S, Index), SalvageError> {
-        let nothing = || SalvageError::Nothing {
-            data: data.to_owned(),
-            group,
-        };
-        // Opening a log would create it.
         if !data.is_dir() {
-            return Err(nothing());
+            let data = data.to_owned();
+            return Err(SalvageError::Nothing { data, group });
         }
-        let protocol = stored_protocol(data, group).map_err(|source| OpenError::Io {
-            action: "reading",
-            path: data.to_owned(),
-            source,
-        })?;
-        Unsupported::check(&protocol, Unsupported::SALVAGE)?;
-        // Only closing the log can fail this way, after the state has been read. That must not end the process.
-        let options = Options {
-            on_failure: Arc::new(|error| tracing::warn!(%error, "cannot close the salvaged log")),
-            ..Options::default()
-        };
-        let log = RecordLog::open(data, options, Disk::real())?;
-        let mut durable = <Raft<S> as Machine>::Durable::default();
-        let records = log.replay(group, &mut |bytes| {
-            let record = <Raft<S> as Machine>::Record::decode(bytes)?;
-            <Raft<S> as Machine>::apply(&mut durable, &record);
-            Ok(())
-        })?;
-        if records == 0 {
-            return Err(nothing());
+        let stopped = StoppedMember::open(data)?;
+        Unsupported::check(&stopped.protocol(group)?, Unsupported::SALVAGE)?;
+        let state = stopped.state::<Raft<S>, S>(group, genesis)?;
+        match stopped.losses().pop() {
+            Some(lost) => Err(SalvageError::Incomplete(lost)),
+            None => Ok(state),
         }
-        let state = durable.last_state(genesis);
-        state.ok_or(SalvageError::Unreadable(group))
     }
 }

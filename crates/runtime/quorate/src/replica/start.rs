@@ -205,29 +205,22 @@ where
             engine.clone(),
             waiting,
         ));
-        let (finishing, resting) = (
-            (shared.clone(), relay.clone()),
-            node.replicas().resting.clone(),
-        );
+        let finishing = (node.downgrade(), relay.clone());
         node.finish_first(group, move || {
-            let (shared, relay) = finishing.clone();
-            let to = resting.successor(group, &shared.members().borrow().members.voters);
+            let (node, relay) = (finishing.0(), finishing.1.clone());
             Box::pin(async move {
-                // An error means that this member does not lead, or that nobody can take over.
-                let _ = relay.hand_over(to).await;
-                shared.waiting.finish().await;
+                if let Some(node) = node {
+                    // An error means that this member does not lead, or that no other one can take over.
+                    let _ = relay.hand_over_to_fit(&node, None).await;
+                }
+                relay.shared().waiting.finish().await;
             })
         });
         // Members open sessions without regard to each other, and none of them may expire another's.
         let sessions = tuning.max_sessions as usize / node.members().len().max(GROWN);
         Replica(Arc::new(Inner {
-            has_reached_leader: position::watch(
-                node,
-                group,
-                engine.clone(),
-                shared.clone(),
-                idle.clone(),
-            ),
+            test_entry: Mutex::default(),
+            position: position::watch(node, group, engine.clone(), shared.clone(), idle.clone()),
             checksums: compare(node, group, engine.clone(), shared.clone(), idle),
             shared,
             engine,

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod checking;
+mod damage;
 mod images;
 mod list;
 mod reports;

@@ -4,12 +4,13 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::storage::{Disk, Options, RecordLog};
-use quorate::{GroupId, Replica, SalvageError};
+use quorate::node::StoppedMember;
+use quorate::{GroupId, SalvageError};
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::backup::{SnapshotError, SnapshotWriter, Summary, write_map};
 use quorate_kv::client::Snapshot;
-use quorate_kv::{Client, Map};
+use quorate_kv::spaces::{self, Gossip};
+use quorate_kv::{Client, Map, Protocol};
 
 use super::file::{self, BUFFER_BYTES, Entry, Writer};
 use super::target::{Target, is_standard_output};
@@ -67,18 +68,44 @@ pub enum Source<'s> {
 ///
 /// # Errors
 ///
-/// See [`BackupError`]. An existing file is unchanged after an error.
+/// See [`BackupError`]. An existing file is unchanged after an error. A directory that has lost data to damage is an error here;
+/// [`save_what_is_left`] accepts it.
 pub async fn save(
     source: &Source<'_>,
     scope: Scope,
     path: &Path,
     report: Report<'_>,
 ) -> Result<Contents, BackupError> {
+    Ok(write_file(source, scope, path, report, false).await?.0)
+}
+
+/// Like [`save`], but saves the rest of a directory that has lost data to damage, and also returns what is lost.
+///
+/// # Errors
+///
+/// See [`BackupError`]. An existing file is unchanged after an error.
+pub async fn save_what_is_left(
+    source: &Source<'_>,
+    scope: Scope,
+    path: &Path,
+    report: Report<'_>,
+) -> Result<(Contents, Vec<String>), BackupError> {
+    write_file(source, scope, path, report, true).await
+}
+
+async fn write_file(
+    source: &Source<'_>,
+    scope: Scope,
+    path: &Path,
+    report: Report<'_>,
+    accepts_losses: bool,
+) -> Result<(Contents, Vec<String>), BackupError> {
     let has_all = || path.is_file() && file::open(path).is_ok_and(|old| old.scope == Scope::All);
     if scope != Scope::All && !is_standard_output(path) && has_all() {
         return Err(BackupError::WouldNarrow(path.to_owned()));
     }
     let target = Target::open(path)?;
+    let source = &source.open()?;
     let unwritten = || BackupError::io("writing", &target.path);
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, &target.file);
     let (mut registers, mut messages, mut added) = (0, 0, 0);
@@ -94,7 +121,7 @@ pub async fn save(
             writer.write(&entry).map_err(unwritten())
         };
         source.entries(&mut write).await?;
-        if let Source::Cluster {
+        if let Opened::Cluster {
             cluster, timeout, ..
         } = *source
         {
@@ -115,8 +142,15 @@ pub async fn save(
     let store = store.write(&mut out, &target.path, report).await?;
     out.flush().map_err(unwritten())?;
     drop(out);
+    let losses = match source {
+        Opened::Directory(stopped, _) => stopped.losses(),
+        Opened::Cluster { .. } => Vec::new(),
+    };
+    if !accepts_losses && !losses.is_empty() {
+        return Err(SalvageError::Incomplete(losses.join("; ")).into());
+    }
     target.finish()?;
-    Ok(Contents {
+    let contents = Contents {
         scope,
         store,
         registers,
@@ -127,17 +161,51 @@ pub async fn save(
         unreached,
         expiring,
         added,
-    })
+    };
+    Ok((contents, losses))
 }
 
-impl Source<'_> {
+/// A [`Source`] whose directory is open.
+enum Opened<'s> {
+    Cluster {
+        cluster: &'s Cluster,
+        store: &'s Client,
+        timeout: Duration,
+    },
+    Directory(StoppedMember, Groups),
+}
+
+impl<'s> Source<'s> {
+    fn open(&self) -> Result<Opened<'s>, SalvageError> {
+        match *self {
+            Source::Cluster {
+                cluster,
+                store,
+                timeout,
+            } => Ok(Opened::Cluster {
+                cluster,
+                store,
+                timeout,
+            }),
+            Source::Directory(data, groups) if data.is_dir() => {
+                Ok(Opened::Directory(StoppedMember::open(data)?, groups))
+            }
+            Source::Directory(data, groups) => Err(SalvageError::Nothing {
+                data: data.to_owned(),
+                group: groups.store,
+            }),
+        }
+    }
+}
+
+impl Opened<'_> {
     /// Passes all registers, and then the feed's messages, to `write`; of a running cluster also the key spaces.
     async fn entries(
         &self,
         mut write: impl FnMut(Entry) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         match *self {
-            Source::Cluster {
+            Opened::Cluster {
                 cluster,
                 store,
                 timeout,
@@ -169,8 +237,8 @@ impl Source<'_> {
                 }
                 Ok(())
             }
-            Source::Directory(data, groups) => {
-                salvage_entries(data, groups)?.try_for_each(&mut write)
+            Opened::Directory(ref stopped, groups) => {
+                salvage_entries(stopped, groups)?.try_for_each(&mut write)
             }
         }
     }
@@ -181,7 +249,7 @@ impl Source<'_> {
         store: &Store,
         mut write: impl FnMut(Entry) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
-        let (Source::Directory(data, groups), Store::Salvaged(map, _)) = (self, store) else {
+        let (Opened::Directory(stopped, groups), Store::Salvaged(map, _)) = (self, store) else {
             return Ok(());
         };
         let spaces = map.spaces();
@@ -193,17 +261,15 @@ impl Source<'_> {
         let Some(group) = groups.available.filter(|_| has_values) else {
             return Ok(());
         };
-        let salvage = || {
-            let log = RecordLog::open(data, Options::default(), Disk::real())?;
-            Ok::<_, SalvageError>(quorate_kv::spaces::salvage(&log, group, map)?)
-        };
-        salvage()?.into_iter().map(Entry::Value).try_for_each(write)
+        let durable = stopped.durable::<Gossip>(group, |member, _| spaces::gossip_config(member));
+        let values = spaces::saved_keys(&durable.map_err(SalvageError::from)?, map);
+        values.into_iter().map(Entry::Value).try_for_each(write)
     }
 
     /// The key-value store at one revision, and an upper bound on its fencing tokens.
     async fn store(&self) -> Result<(Store, u64), BackupError> {
         match *self {
-            Source::Cluster { store, .. } => {
+            Opened::Cluster { store, .. } => {
                 let snapshot = store.snapshot().await?;
                 let mark = store.get(RESTORING).await?;
                 if mark.is_some_and(|item| is_restore_mark(&item)) {
@@ -212,8 +278,8 @@ impl Source<'_> {
                 let token = snapshot.token;
                 Ok((Store::Streamed(Box::new(snapshot)), token))
             }
-            Source::Directory(data, groups) => {
-                let (map, index) = Replica::salvage(data, groups.store, Map::new())?;
+            Opened::Directory(ref stopped, groups) => {
+                let (map, index) = Protocol::salvage(stopped, groups.store)?;
                 let (revision, token) = (map.revision_at(index), map.token_at(index));
                 Ok((Store::Salvaged(Box::new(map), revision), token))
             }
@@ -264,19 +330,14 @@ impl Store {
 }
 
 fn salvage_entries(
-    data: &Path,
+    stopped: &StoppedMember,
     groups: Groups,
 ) -> Result<impl Iterator<Item = Entry>, SalvageError> {
-    // Opening a log would create the directory.
-    if !data.is_dir() {
-        return Err(SalvageError::Nothing {
-            data: data.to_owned(),
-            group: groups.store,
-        });
-    }
-    let log = RecordLog::open(data, Options::default(), Disk::real())?;
-    let registers = quorate_register::salvage(&log, groups.registers)?.into_iter();
-    let messages = quorate_feed::salvage(&log, groups.feed, &Default::default())?.into_iter();
+    let registers = stopped
+        .durable::<quorate_register::Member>(groups.registers, quorate_register::member_config)?;
+    let registers = quorate_register::saved_registers(registers).into_iter();
+    let feed = stopped.durable::<quorate_feed::Member>(groups.feed, quorate_feed::member_config)?;
+    let messages = quorate_feed::saved_messages(&feed, &Default::default()).into_iter();
     let registers = registers.map(|(key, value)| Entry::Register(key, value));
     Ok(registers.chain(messages.map(|(author, body)| Entry::Message(author, body))))
 }

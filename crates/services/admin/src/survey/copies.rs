@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use quorate::{Comparison, NodeId, Unsupported};
+use quorate::{Comparison, NodeId, Severity, Unsupported};
 use quorate_client::{Backup, DataStatus, StatusDetails};
 
 use super::{MemberStatus, Survey};
@@ -32,7 +32,7 @@ impl MemberStatus {
 
 impl Survey {
     /// The members that answer, each once.
-    fn answering_members(&self) -> BTreeMap<u32, &MemberStatus> {
+    pub(super) fn answering_members(&self) -> BTreeMap<u32, &MemberStatus> {
         let answering = self.members.iter().filter(|seen| seen.answer.is_ok());
         let answering = answering.filter_map(|seen| Some((seen.id?, seen)));
         answering.filter(|(id, _)| self.counts(*id)).collect()
@@ -158,12 +158,13 @@ impl Survey {
         members.filter(|seen| seen.lacks(TRANSACTIONS)).count() >= self.needed()
     }
 
-    /// The differences between members that do not keep the cluster from working: access rules, clocks, and data that a
-    /// member does not keep at all.
+    /// The members' findings, and the differences between members that do not keep the cluster from working: access
+    /// rules, clocks, and data that a member does not keep at all.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.different_rules());
         warnings.extend(self.wrong_clocks());
         warnings.extend(self.absent_data());
+        warnings.extend(self.finding_warnings());
         let mut stalled = self.stalled_work();
         warnings.extend(
             stalled
@@ -199,16 +200,26 @@ impl Survey {
         warnings
     }
 
-    /// Like [`Survey::verdict`], and also an error unless every member answers and follows the leader. Any one member
-    /// may then be stopped.
+    /// Like [`Survey::verdict`], and also an error unless every member answers, follows the leader, is ready and has no
+    /// finding worse than a notice. Any one member may then be stopped.
     pub fn verdict_of_all(&self) -> Result<String, String> {
         let verdict = self.verdict()?;
         let is_astray = self
             .leader()
             .is_none_or(|leader| !self.astray(leader).is_empty());
-        match is_astray || self.answering() < self.total() {
-            true => Err(verdict.replacen("works", "works, but not with all members", 1)),
-            false => Ok(verdict),
+        let partial = verdict.replacen("works", "works, but not with all members", 1);
+        if is_astray || self.answering() < self.total() {
+            return Err(partial);
+        }
+        let unready = || {
+            Some(format!(
+                "member {} is not ready: see its /readyz",
+                self.unready.first()?
+            ))
+        };
+        match self.worst_finding(Severity::Degraded).or_else(unready) {
+            Some(why) => Err(format!("{partial}, but {why}")),
+            None => Ok(verdict),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate::Severity;
 use quorate_client::Members;
 use quorate_kv::backup::RESTORE_UNKNOWN;
 use tokio::task::JoinSet;
@@ -71,6 +72,8 @@ impl Survey {
     fn is_provisional(&self) -> bool {
         self.leader().and_then(|it| self.incomplete(it)).is_some()
             || self.stalled().is_some_and(|why| why == RESTORE_UNKNOWN)
+            // The probes of a member that has just returned are still on their way.
+            || (self.answering() == self.total() && self.worst_finding(Severity::Degraded).is_some())
     }
 
     /// The first reason why the cluster does not work although a majority follows `leader`.
@@ -148,10 +151,8 @@ impl Survey {
         let unready = *self.unready.get(&leader).or(self.unready.first())?;
         let ready = self.followers(leader).difference(&self.unready).count();
         (unready == leader || ready < self.needed_by(leader)).then(|| {
-            format!(
-                "member {leader} leads, but member {unready} makes no progress or has a service that is not ready: see \
-                 its /readyz"
-            )
+            let why = self.why_unready(unready).unwrap_or("see its /readyz");
+            format!("member {leader} leads, but member {unready} makes no progress or has a service that is not ready: {why}")
         })
     }
 

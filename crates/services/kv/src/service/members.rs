@@ -51,6 +51,11 @@ impl KvService {
             // Another leader may know better, and a change that is under way ends.
             Ok(Err(error @ ChangeError::UnderWay(_))) => Err(elsewhere(error.to_string(), "")),
             Ok(Err(error)) => Err(Status::failed_precondition(error.to_string())),
+            Err(_) if self.replica.is_testing_members() => {
+                let why =
+                    "too few of the members that would stay have acknowledged a new entry yet";
+                Err(elsewhere(why.to_owned(), ""))
+            }
             Err(_) => Ok(proto::ChangeMembersResponse {
                 done: false,
                 voters: self.replica.voters().into_iter().map(|id| id.0).collect(),

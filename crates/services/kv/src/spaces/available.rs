@@ -149,6 +149,11 @@ impl Available {
         let handle = node.spawn::<Gossip>(group, config(node.id(), disk_id), take)?;
         // The inbox of a new driver is empty.
         let _ = handle.try_submit(Command::DiskId(disk_id));
+        let finishing = shared.clone();
+        node.finish_first(group, move || {
+            let shared = finishing.clone();
+            Box::pin(async move { shared.pending.finish().await })
+        });
         let me = node.id();
         Ok(Available { me, handle, shared })
     }
@@ -370,6 +375,15 @@ pub fn salvage(
         Gossip::apply(&mut durable, &Wire::decode(bytes)?);
         Ok(())
     })?;
+    Ok(saved_keys(&durable, map))
+}
+
+/// Like [`salvage`], from the durable state.
+#[doc(hidden)]
+pub fn saved_keys(
+    durable: &<Gossip as Machine>::Durable,
+    map: &Map,
+) -> Vec<crate::client::SavedValue> {
     let keys = saved_values(durable.data(), &map.extended.spaces);
-    Ok(keys.map(Into::into).collect())
+    keys.map(Into::into).collect()
 }

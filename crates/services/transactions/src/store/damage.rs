@@ -20,6 +20,20 @@ pub(super) fn describe(error: &Error) -> String {
     }
 }
 
+/// The message for a `file` of a running store that the scrub has found damaged.
+pub(super) fn of_file(file: &Path, cause: &io::Error) -> String {
+    format!(
+        "the store for transactions is damaged in {}: {cause}. Copy its keys before the member stops. {REMEDY}",
+        file.display()
+    )
+}
+
+/// The message for a failed read of the store in `dir`, unless the cause is not damage and may pass.
+pub(super) fn of_read(error: &Error, dir: &Path) -> Option<String> {
+    let may_pass = matches!(error, Error::Io(_) | Error::Storage(LsmError::Io(_)));
+    (!may_pass).then(|| message(error, &dir.display().to_string()))
+}
+
 /// Adds the store's directory to a failure of its files.
 pub(super) fn locate(error: StoreError, dir: &Path) -> StoreError {
     let error = match error {

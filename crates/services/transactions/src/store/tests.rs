@@ -261,7 +261,49 @@ async fn files_that_lack_the_last_checkpoint_are_refused() {
     std::fs::remove_dir_all(temp.path().join("store-2")).unwrap();
     let error = Store::open(&node, GROUP).err().unwrap().to_string();
     assert!(error.contains("store-2 are missing or older"), "{error}");
+
+    // The log still shows the loss, and a refused start creates nothing that the next one would accept.
+    std::fs::remove_file(temp.path().join("store-2.checkpoint")).unwrap();
+    for _ in 0..2 {
+        let error = Store::open(&node, GROUP).err().unwrap().to_string();
+        assert!(error.contains("store-2 are missing or older"), "{error}");
+    }
     node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_scrub_names_a_damaged_journal_or_table() {
+    for damaged in ["0.jnl", "tables"] {
+        let temp = tempfile::tempdir().unwrap();
+        let node = node(temp.path()).await;
+        let (store, mut embedded) = Store::open(&node, GROUP).unwrap();
+        let operations = vec![Operation::add("sum", 7)];
+        embedded.try_prepare(1, operations).unwrap();
+        embedded.carry_out(1, Decision::Commit);
+        embedded.sync();
+        store.state().recent_bytes = CHECKPOINT_BYTES;
+        embedded.begin_checkpoint();
+        embedded.end_checkpoint().unwrap();
+        let values = &embedded.files.keyspaces[0];
+        let file = match damaged {
+            "tables" => {
+                values.rotate_memtable_and_wait().unwrap();
+                let mut tables = values.path().join("tables").read_dir().unwrap();
+                tables.next().unwrap().unwrap().path()
+            }
+            journal => temp.path().join("store-2").join(journal),
+        };
+        embedded.files.scrub(&|| Ok(()));
+        assert_eq!((store.damage(), store.scrubs()), (None, 1));
+
+        let opened = std::fs::File::options().write(true).open(&file).unwrap();
+        std::os::unix::fs::FileExt::write_all_at(&opened, b"??", 35).unwrap();
+        embedded.files.scrub(&|| Ok(()));
+        let damage = store.damage().unwrap();
+        assert!(damage.contains(file.to_str().unwrap()), "{damage}");
+        drop((store, embedded));
+        node.shutdown().await.unwrap();
+    }
 }
 
 /// The files never get ahead of the log: what was not durable is not in a checkpoint.

@@ -48,6 +48,40 @@ async fn the_next_leader_knows_the_owners_of_sessions_and_leases() {
 }
 
 #[simulated]
+async fn a_session_from_before_owners_were_stored_is_replaced_without_a_denial() {
+    let mut cluster = Cluster::start(Setup::default());
+    let at_leader = async |cluster: &Cluster| {
+        let address = cluster.client_address(cluster.leader().await.id);
+        KvClient::new(channel(address, Some("shop")))
+    };
+    let mut kv = at_leader(&cluster).await;
+    let opened = kv.open_session(proto::OpenSessionRequest {}).await;
+    let session = opened.unwrap().into_inner().session;
+    let rules = write_rules(
+        cluster.dir(),
+        &format!("[anonymous]\n{}", listed("shop", "write = ['shop/']")),
+    );
+    for id in cluster.ids() {
+        cluster.kill(id);
+        cluster.write_config(id, |config| config + &rules);
+    }
+    start(&mut cluster);
+    // The first session under the rules makes the leader store owners.
+    let shop = client(&cluster, "shop");
+    eventually("all members are connected", || async {
+        shop.delete_prefix("shop/").await.ok()
+    })
+    .await;
+    let (key, value) = ("shop/a".into(), "1".into());
+    let request = write_request(session, command::Kind::Put(proto::Put { key, value }));
+    let refusal = at_leader(&cluster).await.write(request).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::NotFound);
+    for id in cluster.ids() {
+        assert!(!cluster.log(id).contains("denied"), "{}", cluster.log(id));
+    }
+}
+
+#[simulated]
 async fn only_its_client_gets_the_outcome_of_a_transaction() {
     let rules = ["shop", "other"].map(|name| listed(name, &format!("write = ['{name}/']")));
     let mut cluster = cluster_with(&rules.concat(), "");

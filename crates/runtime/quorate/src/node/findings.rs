@@ -1,0 +1,134 @@
+//! Findings: the conditions of a member that an operator should know of, each with its consequence.
+//!
+//! A program derives its status, readiness, metrics and alerts from one list of them, so that these cannot disagree.
+
+use super::Node;
+use super::probes::OVERDUE;
+use crate::NodeId;
+use std::fmt;
+use std::time::Duration;
+
+/// A sync that takes this long is reported, although the member still counts.
+const SLOW_SYNC: Duration = Duration::from_secs(1);
+
+/// The consequence of a [`Finding`]. Each level includes the consequences of the levels before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Severity {
+    /// The member works, and no action is urgent.
+    Notice,
+    /// The member works, but the cluster might not survive the stop of another member.
+    Degraded,
+    /// The member does not count towards a majority, and is not ready.
+    Unready,
+    /// Data is at risk, so the cluster's status fails even if a majority works.
+    Critical,
+}
+
+impl Severity {
+    /// All levels, in rising order.
+    pub const ALL: &[Severity] = &[Self::Notice, Self::Degraded, Self::Unready, Self::Critical];
+
+    /// `notice`, `degraded`, `unready` or `critical`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Severity::Notice => "notice",
+            Severity::Degraded => "degraded",
+            Severity::Unready => "unready",
+            Severity::Critical => "critical",
+        }
+    }
+}
+
+/// One condition of a member; see [`Node::findings`] and [`Replica::findings`](crate::Replica::findings).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finding {
+    /// A stable name for metrics and programs, such as `disk_stalled`.
+    pub kind: &'static str,
+    /// The consequence.
+    pub severity: Severity,
+    /// A description for people. Its wording may change between releases.
+    pub message: String,
+    /// The other member, if the finding is about the link to one.
+    pub peer: Option<NodeId>,
+}
+
+impl Finding {
+    /// A finding about this member alone.
+    pub fn new(kind: &'static str, severity: Severity, message: impl Into<String>) -> Self {
+        Finding {
+            kind,
+            severity,
+            message: message.into(),
+            peer: None,
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl Node {
+    /// The current findings about this node's disk, memory and links. This call does not wait, even for a hung disk.
+    ///
+    /// The first call starts the [probes](Node::start_probes), and a fault is reported at most ten seconds after that.
+    pub fn findings(&self) -> Vec<Finding> {
+        self.start_probes();
+        let mut findings = self.local_findings();
+        findings.extend(self.damage_findings());
+        for (peer, silence) in self.peer_silences() {
+            if silence >= OVERDUE {
+                findings.push(self.broken_link(peer, silence, Severity::Degraded));
+            }
+        }
+        findings
+    }
+
+    /// The findings that do not depend on other members.
+    pub(super) fn local_findings(&self) -> Vec<Finding> {
+        let short = |kind, why: String| Finding::new(kind, Severity::Degraded, why);
+        let (space, memory) = (self.check_space().err(), self.check_memory().err());
+        let mut findings = Vec::from_iter(self.disk_finding());
+        findings.extend(space.map(|full| short("disk_short", full.to_string())));
+        findings.extend(memory.map(|full| short("memory_short", full.to_string())));
+        findings
+    }
+
+    fn disk_finding(&self) -> Option<Finding> {
+        let (log, member) = (&self.0.log, self.id().0);
+        let wait = log.pending_sync_age().max(log.latest_sync_time());
+        let (kind, severity, state) = match wait {
+            _ if wait >= OVERDUE => ("disk_stalled", Severity::Unready, "is stalled or full"),
+            _ if wait >= SLOW_SYNC => ("disk_slow", Severity::Notice, "is slow"),
+            _ => return None,
+        };
+        let seconds = wait.as_secs();
+        let message =
+            format!("the disk of member {member} {state}: a write has waited for {seconds} s");
+        Some(Finding::new(kind, severity, message))
+    }
+
+    /// Describes the link to `peer`, which has answered no probe for the time `silence`.
+    pub(crate) fn broken_link(
+        &self,
+        peer: NodeId,
+        silence: Duration,
+        severity: Severity,
+    ) -> Finding {
+        let message = format!(
+            "member {} has had no answer from member {} for {} s: if that member runs, their link is cut, overloaded or \
+             drops large packets",
+            self.id().0,
+            peer.0,
+            silence.as_secs()
+        );
+        Finding {
+            peer: Some(peer),
+            ..Finding::new("link_broken", severity, message)
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! Probes keep the disk and the links of an idle node under test, so that a fault is known before a write meets it.
+//!
+//! A probe travels on the stream that carries the groups' messages. The probe and its answer are both longer than an Ethernet
+//! packet, because heartbeats alone still pass over a link that drops large packets. The answer also reports whether its
+//! sender can acknowledge writes, and which peers it reaches.
+
+use super::findings::Severity;
+use super::{Inner, Node};
+use crate::{Bytes, GroupId, Malformed, NodeId};
+use parking_lot::Mutex;
+use prost::Message;
+use quorate_transport::Inbound;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, sleep};
+
+/// A disk, a link or a replica that has made others wait for this long no longer counts.
+pub(crate) const OVERDUE: Duration = Duration::from_secs(5);
+
+/// The group number of these messages.
+const PROBES: GroupId = GroupId(u64::MAX - 3);
+
+/// The protocol version from which members answer probes. The link to an older member counts while it is connected.
+const PROBES_SINCE: u32 = 5;
+
+/// The interval between two probes of a link.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+
+/// The interval at which a node looks for a peer that is disconnected, so that its return is noticed at once.
+const LOOK_SOON: Duration = Duration::from_millis(100);
+
+/// An answer describes the present for this long.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// A log that has not been written for this long gets a sync.
+const DISK_IDLE: Duration = Duration::from_secs(2);
+
+/// Makes a message longer than the usual MTU of 1500 bytes.
+const PADDING: Bytes = Bytes::from_static(&[0; 1500]);
+
+/// The probes that may wait for their answer to be sent. More are dropped.
+const WAITING_MAX: usize = 64;
+
+/// A probe, or its answer.
+#[derive(Message)]
+struct Probe {
+    #[prost(bytes = "bytes", tag = "1")]
+    padding: Bytes,
+    #[prost(message, optional, tag = "2")]
+    answer: Option<Answer>,
+}
+
+#[derive(Message)]
+struct Answer {
+    /// Whether a finding about the sender itself makes it unready.
+    #[prost(bool, tag = "1")]
+    is_unready: bool,
+    /// The peers from which the sender has a fresh answer.
+    #[prost(uint32, repeated, tag = "2")]
+    reaches: Vec<u32>,
+}
+
+/// The results of a node's probes.
+#[derive(Default)]
+pub(super) struct Probes {
+    is_wanted: Notify,
+    links: Mutex<BTreeMap<NodeId, Link>>,
+}
+
+struct Link {
+    /// The arrival of the latest answer, or the beginning of the probes.
+    answered_at: Instant,
+    /// The time of the latest probe, and the number of the connection that carried it.
+    probed: Option<(Instant, u64)>,
+    is_unready: bool,
+    /// The members that the peer reaches, each with the time since which all its answers have listed it.
+    reaches: BTreeMap<NodeId, Instant>,
+}
+
+impl Link {
+    fn new(now: Instant) -> Self {
+        Link {
+            answered_at: now,
+            probed: None,
+            is_unready: false,
+            reaches: BTreeMap::new(),
+        }
+    }
+
+    fn record(&mut self, answer: Answer, now: Instant) {
+        let since = |id| (id, self.reaches.get(&id).copied().unwrap_or(now));
+        self.reaches = answer.reaches.into_iter().map(NodeId).map(since).collect();
+        (self.answered_at, self.is_unready) = (now, answer.is_unready);
+    }
+
+    fn is_fresh(&self) -> bool {
+        self.answered_at.elapsed() < FRESH
+    }
+}
+
+struct Inbox(Arc<Probes>, mpsc::Sender<NodeId>);
+
+impl Inbound for Inbox {
+    fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
+        let probe = Probe::decode(payload).map_err(|why| Malformed::new(why.to_string()))?;
+        match (probe.answer, self.0.links.lock().get_mut(&from)) {
+            (Some(answer), Some(link)) => link.record(answer, Instant::now()),
+            (Some(_), None) => {}
+            // See `WAITING_MAX`.
+            (None, _) => drop(self.1.try_send(from)),
+        }
+        Ok(())
+    }
+}
+
+/// Answers probes, and sends its own once they are wanted, until the node is shut down.
+pub(super) fn spawn(node: &Node) {
+    let (sender, probed_by) = mpsc::channel(WAITING_MAX);
+    let (probes, weak) = (node.0.probes.clone(), Arc::downgrade(&node.0));
+    (node.0.transport).register(PROBES, Arc::new(Inbox(probes.clone(), sender)));
+    tokio::spawn(async move {
+        tokio::select! {
+            () = answer_probes(&weak, probed_by) => {}
+            () = send_probes(&weak, &probes) => {}
+        }
+    });
+}
+
+async fn answer_probes(node: &Weak<Inner>, mut probed_by: mpsc::Receiver<NodeId>) {
+    while let Some(peer) = probed_by.recv().await
+        && let Some(node) = node.upgrade().map(Node)
+    {
+        // The answer is true only if this node tests its own disk and links.
+        node.start_probes();
+        let mut findings = node.local_findings().into_iter();
+        let is_unready = findings.any(|it| it.severity >= Severity::Unready);
+        let links = node.0.probes.links.lock();
+        let fresh = links.iter().filter(|(_, link)| link.is_fresh());
+        let reaches = fresh.map(|(id, _)| id.0).collect();
+        drop(links);
+        node.send_probe(
+            peer,
+            Some(Answer {
+                is_unready,
+                reaches,
+            }),
+        );
+    }
+}
+
+async fn send_probes(node: &Weak<Inner>, probes: &Probes) {
+    probes.is_wanted.notified().await;
+    let (mut rounds, mut idle_since) = (0, Instant::now());
+    while let Some(node) = node.upgrade().map(Node) {
+        let log = &node.0.log;
+        if std::mem::replace(&mut rounds, log.rounds()) != rounds {
+            idle_since = Instant::now();
+        } else if idle_since.elapsed() >= DISK_IDLE {
+            log.probe_disk();
+            idle_since = Instant::now();
+        }
+        let pause = node.probe_links();
+        // A handle would keep the data directory locked after a shutdown.
+        drop(node);
+        sleep(pause).await;
+    }
+}
+
+impl Node {
+    /// From now on, probes the link to each peer once a second, and syncs an idle log every few seconds. The results are
+    /// in [`Node::findings`]. A node also starts its probes when it receives one.
+    pub fn start_probes(&self) {
+        self.0.probes.is_wanted.notify_one();
+    }
+
+    /// For each peer, the time since it has last answered a [probe](Node::start_probes). Up to a second is normal.
+    pub fn peer_silences(&self) -> BTreeMap<NodeId, Duration> {
+        let links = self.0.probes.links.lock();
+        let silences = links.iter().map(|(id, it)| (*id, it.answered_at.elapsed()));
+        silences.collect()
+    }
+
+    /// Whether the probes show that `peer` cannot acknowledge writes of this node. False if there are no probes.
+    pub(crate) fn is_unfit(&self, peer: NodeId) -> bool {
+        let links = self.0.probes.links.lock();
+        let link = links.get(&peer);
+        link.is_some_and(|it| it.is_unready || it.answered_at.elapsed() >= OVERDUE)
+    }
+
+    /// Whether `witness` reports that it has reached `peer` for a while. A peer that has just started does not count,
+    /// because it connects to the members one after the other.
+    pub(crate) fn is_reached_by(&self, peer: NodeId, witness: NodeId) -> bool {
+        let links = self.0.probes.links.lock();
+        let witness = links.get(&witness).filter(|link| link.is_fresh());
+        let since = witness.and_then(|link| link.reaches.get(&peer));
+        since.is_some_and(|since| since.elapsed() >= OVERDUE)
+    }
+
+    /// Returns a function that yields this node without keeping it, and thus its data directory, open.
+    pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Node> + Send + Sync + 'static {
+        let inner = Arc::downgrade(&self.0);
+        move || inner.upgrade().map(Node)
+    }
+
+    /// Sends the probes that are due, and returns the time until the next call.
+    fn probe_links(&self) -> Duration {
+        let peers = match self.check_founded() {
+            Ok(()) => self.0.transport.stats(),
+            Err(_) => BTreeMap::new(),
+        };
+        let (older, now) = (self.members_below(PROBES_SINCE), Instant::now());
+        let (mut links, mut due) = (self.0.probes.links.lock(), Vec::new());
+        links.retain(|id, _| peers.contains_key(id));
+        for (id, peer) in &peers {
+            let link = links.entry(*id).or_insert_with(|| Link::new(now));
+            let is_recent =
+                |(at, connection)| connection == peer.reconnects && now < at + PROBE_EVERY;
+            if peer.connected && older.contains(id) {
+                link.record(Answer::default(), now);
+            } else if peer.connected && !link.probed.is_some_and(is_recent) {
+                link.probed = Some((now, peer.reconnects));
+                due.push(*id);
+            }
+        }
+        drop(links);
+        due.into_iter().for_each(|id| self.send_probe(id, None));
+        match peers.values().all(|peer| peer.connected) {
+            true => PROBE_EVERY,
+            false => LOOK_SOON,
+        }
+    }
+
+    fn send_probe(&self, to: NodeId, answer: Option<Answer>) {
+        let probe = Probe {
+            padding: PADDING,
+            answer,
+        };
+        (self.0.transport).send(to, PROBES, probe.encode_to_vec().into());
+    }
+}

@@ -1,0 +1,162 @@
+//! Reading the data directory of a stopped member, damaged or not, when its cluster is lost.
+
+use super::{copies, fetched, identity, protocols, repair};
+use crate::{
+    Consensus, Effects, GroupId, Index, Machine, NodeId, SalvageError, StateMachine, Tuning, Wire,
+};
+use parking_lot::Mutex;
+use quorate_machine::Repair;
+use quorate_raft::Replicated;
+use quorate_storage::{Disk, OpenError, Options, ReadError, RecordLog};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The data directory of a member that does not run, opened to save what it holds.
+///
+/// A damaged group yields everything that is left here, and in the records that a failed repair has fetched from other members.
+/// [`StoppedMember::losses`] names the rest.
+#[derive(Debug)]
+pub struct StoppedMember {
+    data: PathBuf,
+    log: RecordLog,
+    member: NodeId,
+    founders: Vec<NodeId>,
+    losses: Mutex<Vec<String>>,
+}
+
+impl StoppedMember {
+    /// Opens and locks the directory `data`. A damaged log is salvaged, as at a start.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such directory, its member runs, or its log cannot be opened.
+    pub fn open(data: &Path) -> Result<Self, OpenError> {
+        let unread = |source| OpenError::Io {
+            action: "reading",
+            path: data.to_owned(),
+            source,
+        };
+        // Opening a log would create it.
+        data.read_dir().map_err(unread)?;
+        copies::repair(data).map_err(unread)?;
+        // Only closing the log can fail this way, after the state has been read. That must not end the process.
+        let options = Options {
+            on_failure: Arc::new(|error| tracing::warn!(%error, "cannot close the salvaged log")),
+            ..Options::default()
+        };
+        let (log, _) = RecordLog::open_or_salvage(data, options, Disk::real())?;
+        let identity = identity::recorded_in(data);
+        let member = identity.as_ref().map_or(NodeId(1), |it| it.member);
+        let roster = identity.as_ref().and_then(|it| it.stage.roster());
+        Ok(StoppedMember {
+            data: data.to_owned(),
+            log,
+            member,
+            founders: roster.map_or(vec![member], |it| it.founders().collect()),
+            losses: Mutex::default(),
+        })
+    }
+
+    /// The [name](Consensus::NAME) of the protocol that has written the records of the replicated `group`.
+    ///
+    /// # Errors
+    ///
+    /// If the file that names it cannot be read.
+    pub fn protocol(&self, group: GroupId) -> Result<String, OpenError> {
+        protocols::stored(&self.data, group).map_err(|source| OpenError::Io {
+            action: "reading",
+            path: self.data.clone(),
+            source,
+        })
+    }
+
+    /// The durable state of `group`. `config` makes the machine's configuration from this member and the cluster's founders.
+    ///
+    /// # Errors
+    ///
+    /// If the records cannot be read, or belong to another kind of machine.
+    pub fn durable<M: Machine<Record: Wire>>(
+        &self,
+        group: GroupId,
+        config: impl FnOnce(NodeId, Vec<NodeId>) -> M::Config,
+    ) -> Result<M::Durable, ReadError> {
+        let mut durable = M::Durable::default();
+        if !self.log.is_damaged(group) {
+            self.log.replay(group, &mut |bytes| {
+                M::apply(&mut durable, &M::Record::decode(bytes)?);
+                Ok(())
+            })?;
+            return Ok(durable);
+        }
+        let failed = |problem| ReadError::Damaged {
+            group,
+            batch: 0,
+            problem,
+        };
+        let config = config(self.member, self.founders.clone());
+        let answered = fetched::members(&self.log.damaged_dir());
+        let records =
+            match repair::merge::<M>(&self.log, self.member, group, &config, &answered, &[]) {
+                Ok(Repair::Complete(records)) => records,
+                Ok(Repair::Lost { what, rest }) => {
+                    self.losses
+                        .lock()
+                        .push(format!("{what} of group {}", group.0));
+                    rest
+                }
+                Ok(_) => {
+                    return Err(failed(
+                        "the protocol cannot read around the damage".to_owned(),
+                    ));
+                }
+                Err(error) => return Err(failed(error.to_string())),
+            };
+        records
+            .iter()
+            .for_each(|record| M::apply(&mut durable, record));
+        Ok(durable)
+    }
+
+    /// Like [`Replica::salvage`](crate::Replica::salvage), for a group on the [protocol](StoppedMember::protocol) `M`.
+    ///
+    /// # Errors
+    ///
+    /// See [`SalvageError`].
+    pub fn state<M, S>(&self, group: GroupId, genesis: S) -> Result<(S, Index), SalvageError>
+    where
+        M: Consensus<S, Record: Wire>,
+        S: StateMachine,
+    {
+        if !self.log.is_damaged(group) && !self.log.groups().contains(&group) {
+            let data = self.data.clone();
+            return Err(SalvageError::Nothing { data, group });
+        }
+        let config = |member, founders| Tuning::default().config(member, founders, genesis.clone());
+        let durable = self.durable::<M>(group, config)?;
+        let machine = M::start(
+            &config(self.member, self.founders.clone()),
+            &durable,
+            &mut Effects::new(),
+        );
+        let (mut replicated, mut index) = match machine.snapshot() {
+            None => (Replicated::new(genesis), Index(0)),
+            Some(snapshot) => {
+                let loaded = Replicated::load(&snapshot.parts);
+                (
+                    loaded.ok_or(SalvageError::Unreadable(group))?,
+                    snapshot.at.index,
+                )
+            }
+        };
+        while let Some(payload) = machine.payload(index.next()) {
+            index = index.next();
+            replicated.execute(index, payload);
+        }
+        Ok((replicated.state, index))
+    }
+
+    /// The data that had no intact copy, in the groups that were read so far.
+    pub fn losses(&self) -> Vec<String> {
+        self.losses.lock().clone()
+    }
+}
