@@ -34,6 +34,7 @@
 mod cluster;
 mod commands;
 pub mod consensus;
+pub mod damage;
 mod golden;
 mod node;
 pub mod parse;

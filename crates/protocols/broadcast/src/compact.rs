@@ -28,7 +28,9 @@ impl<P: Payload> Ledger<P> {
     fn compact(&self) -> Vec<Record<P>> {
         let senders: Vec<NodeId> = self.received().iter().map(|(sender, _)| sender).collect();
         if senders.is_empty() {
-            return Vec::new();
+            // A restored member has a position before it has any message.
+            let position = Some(self.position()).filter(|position| *position > 0);
+            return Vec::from_iter(position.map(|position| Record::about(self.stable(), position)));
         }
         let kept = || senders.iter().flat_map(|one| self.kept_after(*one, 0));
         let is_consumed = |batch: &&Arc<Batch<P>>| {

@@ -34,6 +34,8 @@
 //! **A lost disk** (`restore.rs`). The member takes over what the others keep and delivers it, perhaps once more and at
 //! new positions, which are beyond all that it ever gave. Lost are its own messages that had reached nobody.
 //!
+//! **A damaged log** (`salvage.rs`). The member keeps its intact messages, and takes the others from any log that has them.
+//!
 //! Properties that must hold are in [`invariants`]; the model checker, the simulator and the tests share
 //! them.
 
@@ -45,6 +47,7 @@ mod ledger;
 mod message;
 mod repair;
 mod restore;
+mod salvage;
 mod spread;
 #[cfg(feature = "wire")]
 mod wire;
@@ -54,12 +57,14 @@ pub use config::{Config, ConfigError};
 pub use ledger::Ledger;
 pub use message::{Command, Message, Output, Record, Refusal, Timer};
 
-use quorate_machine::{Effects, Event, Machine, NodeId};
+use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair};
 use std::hash::{Hash, Hasher};
 
 /// One member of a broadcast group. See the [crate's introduction](crate).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Broadcast<P> {
+    /// This member.
+    id: NodeId,
     /// This member's messages, durable or not yet.
     ledger: Ledger<P>,
     /// The matrix clock: the messages that each member is known to have on its disk, in the order of
@@ -177,6 +182,7 @@ impl<P: Payload> Machine for Broadcast<P> {
     fn start(config: &Config, durable: &Ledger<P>, fx: &mut Effects<Self>) -> Self {
         fx.arm(Timer::Repair, config.repair_ticks..=config.repair_ticks);
         let machine = Broadcast {
+            id: config.id,
             ledger: durable.clone(),
             rows: vec![Clock::new(); config.members.len()],
             outbox: spread::Outbox::default(),
@@ -241,5 +247,17 @@ impl<P: Payload> Machine for Broadcast<P> {
         peer: &Ledger<P>,
     ) -> Option<Vec<Self::Record>> {
         Some(restore::records(config, durable, peer))
+    }
+
+    fn outline(&self) -> Option<Outline> {
+        Some(salvage::outline(self.id, &self.ledger))
+    }
+
+    fn repair(
+        config: &Config,
+        own: Remains<'_, Record<P>>,
+        peers: Vec<Remains<'_, Record<P>>>,
+    ) -> Repair<Record<P>> {
+        salvage::repair(config, own, peers)
     }
 }

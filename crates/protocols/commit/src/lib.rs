@@ -123,7 +123,7 @@ pub use participant::{Part, Participant, Phase};
 
 use durable::Consensus;
 use participant::Question;
-use quorate_machine::{Effects, Event, Machine, NodeId};
+use quorate_machine::{Effects, Event, Machine, NodeId, Piece, Remains, Repair};
 use quorate_paxos as paxos;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -254,6 +254,25 @@ impl<W: Work> Machine for Commit<W> {
     // The deprecated name of `compact`, for existing callers.
     fn restate(&self, config: &Config, last: Option<&Record>) -> Vec<Record> {
         self.compact(config, last)
+    }
+
+    /// No other node has this node's votes and decisions, so a damaged log cannot be repaired. The exception is a group
+    /// in which no node has an intact record, because it has never had a transaction.
+    fn repair(
+        _config: &Config,
+        own: Remains<'_, Record>,
+        peers: Vec<Remains<'_, Record>>,
+    ) -> Repair<Record> {
+        if !own.has_gaps {
+            return Repair::Complete(own.intact_prefix().collect());
+        }
+        let have_all_answered = peers.iter().all(|peer| peer.has_answered);
+        let mut pieces = [own].into_iter().chain(peers).flat_map(|log| log.pieces);
+        match pieces.any(|piece| matches!(piece, Piece::Record(_))) {
+            true => Repair::Unsupported,
+            false if have_all_answered => Repair::Complete(Vec::new()),
+            false => Repair::NeedsAll,
+        }
     }
 
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {

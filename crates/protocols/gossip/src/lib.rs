@@ -50,6 +50,7 @@ mod command;
 mod compact;
 mod complete;
 mod config;
+mod dots;
 mod entry;
 mod exchange;
 mod fields;
@@ -61,6 +62,7 @@ mod message;
 mod peers;
 mod policy;
 mod purge;
+mod repair;
 mod requests;
 mod snapshot;
 mod store;
@@ -85,7 +87,7 @@ pub use token::{Actor, Dot, InvalidToken, Token};
 pub use wire::DecodeError;
 
 use peers::Peers;
-use quorate_machine::{Effects, Event, Machine, NodeId};
+use quorate_machine::{Effects, Event, Machine, NodeId, Remains, Repair};
 use std::hash::{Hash, Hasher};
 
 /// One replica. See the [crate's introduction](crate).
@@ -200,5 +202,15 @@ impl Machine for Gossip {
         let mut records = vec![Record::Actor(actor.first_unused(peer.data().token()))];
         records.extend(complete::copy(config, durable.data(), peer.data()));
         Some(records)
+    }
+
+    /// The result is always complete, and is better the more peers have answered. The records name their dots, so the
+    /// repair needs no outline.
+    fn repair(
+        config: &Config,
+        own: Remains<'_, Record>,
+        peers: Vec<Remains<'_, Record>>,
+    ) -> Repair<Record> {
+        Repair::Complete(repair::records(config, own, peers))
     }
 }

@@ -59,10 +59,12 @@ mod ballot;
 mod compact;
 mod compat;
 mod config;
+mod digest;
 pub mod invariants;
 mod learner;
 mod message;
 mod proposer;
+mod repair;
 mod restore;
 mod slots;
 #[cfg(feature = "wire")]
@@ -75,7 +77,8 @@ pub use config::{Config, ConfigError};
 pub use message::{Command, Durable, Message, Output, Record, Refusal, Slot, Timer};
 pub use proposer::{Attempt, Phase, RequestKind, Waiting};
 
-use quorate_machine::{Effects, Event, Machine, NodeId, Value};
+use digest::Digest;
+use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair, Value};
 use slots::Slots;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -87,6 +90,8 @@ pub struct Paxos<K: Ord, V> {
     state: Durable<K, V>,
     attempts: BTreeMap<K, Attempt<V>>,
     slots: Slots<K>,
+    /// The digest of `state`.
+    digest: Digest,
 }
 
 impl<K: Value + Ord, V: Value> Paxos<K, V> {
@@ -119,7 +124,32 @@ impl<K: Value + Ord, V: Value> Paxos<K, V> {
                 value,
             } => self.on_request(config, request, key, Some(value), fx),
             Command::Read { request, key } => self.on_request(config, request, key, None, fx),
-            Command::Release { below } => self.on_release(below, fx),
+            Command::Release { below } => {
+                for (key, instance) in self.state.instances.range(..&below) {
+                    self.digest.toggle(key, instance);
+                }
+                self.digest.toggle_released(self.state.released.as_ref());
+                self.on_release(below, fx);
+                self.digest.toggle_released(self.state.released.as_ref());
+            }
+        }
+    }
+
+    /// The key whose instance `event` may change. A release updates the digest by itself.
+    fn changeable_key(&self, event: &Event<Self>) -> Option<K> {
+        let key = match event {
+            Event::Command(Command::Propose { key, .. } | Command::Read { key, .. }) => key,
+            Event::Command(Command::Release { .. }) => return None,
+            Event::Receive { message, .. } => message.key(),
+            Event::Timeout(Timer::Retry(slot)) => self.slots.key(*slot)?,
+        };
+        self.decided(key).is_none().then(|| key.clone())
+    }
+
+    /// Removes the instance of `key` from the digest before a step, and adds it afterwards.
+    fn toggle_digest(&mut self, key: Option<&K>) {
+        if let Some((key, instance)) = key.and_then(|key| self.state.instances.get_key_value(key)) {
+            self.digest.toggle(key, instance);
         }
     }
 
@@ -192,15 +222,19 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
             state: durable.clone(),
             attempts: BTreeMap::new(),
             slots: Slots::default(),
+            digest: Digest::of(durable),
         }
     }
 
     fn step(&mut self, config: &Config, event: Event<Self>, fx: &mut Effects<Self>) {
+        let key = self.changeable_key(&event);
+        self.toggle_digest(key.as_ref());
         match event {
             Event::Command(command) => self.command(config, command, fx),
             Event::Receive { from, message } => self.receive(config, from, message, fx),
             Event::Timeout(Timer::Retry(slot)) => self.on_retry(config, slot, fx),
         }
+        self.toggle_digest(key.as_ref());
         debug_assert_eq!(invariants::node(config, self), Ok(()));
     }
 
@@ -260,5 +294,17 @@ impl<K: Value + Ord, V: Value> Machine for Paxos<K, V> {
         peer: &Self::Durable,
     ) -> Option<Vec<Self::Record>> {
         Some(restore::records(durable, peer))
+    }
+
+    fn outline(&self) -> Option<Outline> {
+        Some(self.digest.to_outline())
+    }
+
+    fn repair(
+        config: &Config,
+        own: Remains<'_, Self::Record>,
+        peers: Vec<Remains<'_, Self::Record>>,
+    ) -> Repair<Self::Record> {
+        repair::repair(config, own, peers)
     }
 }

@@ -35,7 +35,7 @@ pub use config::{Config, Tuning};
 pub use message::{ACCUSERS_MAX, Belief, Generation, Kind, Message, REPORTS_MAX, Report, Status};
 pub use probe::Probe;
 
-use quorate_machine::{Effects, Event, Machine, NodeId};
+use quorate_machine::{Effects, Event, Machine, NodeId, Piece, Remains, Repair};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -182,6 +182,19 @@ impl Machine for Swim {
     /// the member continues above that.
     fn restore(_: &Config, _: &Generation, _: &Generation) -> Option<Vec<Generation>> {
         Some(Vec::new())
+    }
+
+    /// The member keeps its highest intact generation, and learns a higher one as a restored member does.
+    fn repair(
+        _: &Config,
+        own: Remains<'_, Generation>,
+        _: Vec<Remains<'_, Generation>>,
+    ) -> Repair<Generation> {
+        let generations = own.pieces.filter_map(|piece| match piece {
+            Piece::Record(generation) => Some(generation),
+            _ => None,
+        });
+        Repair::Complete(Vec::from_iter(generations.max()))
     }
 }
 

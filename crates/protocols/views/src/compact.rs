@@ -4,7 +4,7 @@ use crate::{Config, Durable, Record, View, Views};
 use quorate_machine::Machine;
 
 /// The records that bring a disk to this view, whatever it had before.
-fn view_records<M: Machine>(
+pub(crate) fn view_records<M: Machine>(
     view: Option<&View>,
     next: Option<&View>,
     is_member: bool,

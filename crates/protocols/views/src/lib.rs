@@ -38,14 +38,17 @@ mod fetch;
 pub mod invariants;
 mod message;
 mod names;
+mod repair;
 mod settle;
+#[cfg(test)]
+mod tests;
 #[cfg(feature = "wire")]
 mod wire;
 
 pub use fetch::Source;
 pub use message::{Command, Durable, Message, Output, Record, Timer, View};
 
-use quorate_machine::{Effects, Event, Machine, NodeId, Ticks};
+use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair, Ticks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -317,5 +320,18 @@ impl<M: Machine> Machine for Views<M> {
         peer: &Durable<M>,
     ) -> Option<Vec<Record<M>>> {
         compact::restored(config, durable, peer)
+    }
+
+    /// The protocol's outline with the numbers of the views in its last place; `None` if the protocol uses that place.
+    fn outline(&self) -> Option<Outline> {
+        self.outline_with_views()
+    }
+
+    fn repair(
+        config: &Config<M>,
+        own: Remains<'_, Record<M>>,
+        peers: Vec<Remains<'_, Record<M>>>,
+    ) -> Repair<Record<M>> {
+        repair::repair(config, own, peers)
     }
 }

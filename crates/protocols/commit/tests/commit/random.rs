@@ -7,6 +7,7 @@ use quorate_commit::{
     invariants,
 };
 use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, ManualLog, NodeId};
+use quorate_machine::{Piece, Remains, Repair};
 
 type Node = Commit<()>;
 
@@ -164,6 +165,7 @@ proptest! {
                 prop_assert_eq!(former, node.compact(&config, None));
             }
             for durable in log.found() {
+                prop_assert!(durable == Durable::default() || !node.compact(&config, None).is_empty());
                 prop_assert!(invariants::memory_is_disk(&node, &durable), "{:?}, {:?}", node, durable);
             }
         }
@@ -187,4 +189,23 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn only_a_group_without_any_record_is_repaired() {
+    let config = Config::new(NodeId(1), (1..=2).map(NodeId));
+    let repair = |own, peer| Node::repair(&config, Remains::of(NodeId(1), own), vec![peer]);
+    let unused = || vec![Piece::Gap];
+    let used = || vec![Piece::Gap, Piece::Record(quorate_commit::Record::Epoch(1))];
+    let (peer, absent) = (
+        |log| Remains::of(NodeId(2), log),
+        || Remains::absent(NodeId(2)),
+    );
+    assert_eq!(repair(used(), absent()), Repair::Unsupported);
+    assert_eq!(repair(unused(), peer(used())), Repair::Unsupported);
+    assert_eq!(repair(unused(), absent()), Repair::NeedsAll);
+    assert_eq!(
+        repair(unused(), peer(unused())),
+        Repair::Complete(Vec::new())
+    );
 }

@@ -104,6 +104,7 @@ proptest! {
         // A restart finds what the node believed.
         let restarted = Member::start(&config, &disk, &mut Effects::new());
         prop_assert_eq!(restarted.state(), host.machine.state());
+        prop_assert_eq!(restarted.outline(), host.machine.outline());
     }
 }
 

@@ -2,7 +2,9 @@
 
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
-use quorate_machine::{Effects, Event, Machine, NodeId, Promise, TimerEffect};
+use quorate_machine::{
+    Effects, Event, Machine, NodeId, Piece, Promise, Remains, Repair, TimerEffect,
+};
 use quorate_swim::{
     ACCUSERS_MAX, Belief, Command, Config, Generation, Kind, Message, REPORTS_MAX, Report, Status,
     Swim, Timer, Tuning, invariants,
@@ -142,4 +144,13 @@ fn the_encoding_of_a_message_is_stable() {
     let report = Report::new(NodeId(3), belief, [NodeId(9)]);
     let message = Message::new(Kind::PingRequest(NodeId(3)), Generation(7), vec![report]);
     assert_eq!(encoded(&message)[..], [2, 3, 7, 1, 3, 5, 1, 1, 9]);
+}
+
+#[test]
+fn a_damaged_member_keeps_its_highest_intact_generation_without_any_peer() {
+    let config = Config::new(NodeId(1), Tuning::with_period(10));
+    let [first, third] = [1, 3].map(|number| Piece::Record(Generation(number)));
+    let own = Remains::of(NodeId(1), vec![first, Piece::Gap, third, Piece::Gap]);
+    let repaired = Swim::repair(&config, own, vec![Remains::absent(NodeId(2))]);
+    assert_eq!(repaired, Repair::Complete(vec![Generation(3)]));
 }

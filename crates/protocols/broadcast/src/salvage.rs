@@ -1,0 +1,340 @@
+//! Recovery of a member whose log has gaps, from logs that may have gaps too.
+//!
+//! A batch is the same on every member, so any intact copy replaces a lost one. The order of delivery is the member's own,
+//! and no other log has it. If one gap held batches of only one sender, that order follows from the rest of the log, and
+//! the outline confirms it. Otherwise the member delivers its messages again at new positions, as after a lost disk.
+//!
+//! A sender's numbers have no gaps, so the member cannot continue if one of its own messages has no copy.
+
+#[cfg(test)]
+mod tests;
+
+use crate::{Batch, Broadcast, Clock, Config, Ledger, Payload, Record};
+use quorate_machine::{Machine, NodeId, Outline, Piece, Remains, Repair};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// See [`Machine::outline`]: the number of received messages, a hash of their counts by sender, the last position, and
+/// the number of messages of `own`. The last number stays zero, because a machine that changes the members uses it.
+pub(crate) fn outline<P: Payload>(own: NodeId, ledger: &Ledger<P>) -> Outline {
+    let received = ledger.received();
+    let (position, own) = (ledger.position(), received.get(own));
+    [total(received), hash(received), position, own, 0]
+}
+
+fn total(clock: &Clock) -> u64 {
+    let counts = clock.iter().map(|(_, count)| count);
+    counts.fold(0, u64::saturating_add)
+}
+
+fn hash(clock: &Clock) -> u64 {
+    let words = clock
+        .iter()
+        .flat_map(|(sender, count)| [sender.0.into(), count]);
+    words.fold(0, |hash: u64, word| {
+        (hash ^ word)
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            .rotate_left(29)
+    })
+}
+
+fn raise(clock: &mut Clock, sender: NodeId, number: u64) {
+    clock.set(sender, number.max(clock.get(sender)));
+}
+
+/// The intact parts of all logs.
+struct Pool<P> {
+    /// The batches, by sender and first number.
+    batches: BTreeMap<(NodeId, u64), Arc<Batch<P>>>,
+    stable: Clock,
+    /// The messages that some member's application has consumed.
+    consumed: Clock,
+    lost: Clock,
+}
+
+/// The facts that the intact pieces of one log show.
+#[derive(Default)]
+struct Evidence {
+    /// The messages that the member had received, at least.
+    received: Clock,
+    /// Whether an outline follows all gaps, and shows that the member had received no other messages.
+    is_exact: bool,
+    /// The messages that the member had discarded before its first gap.
+    forgotten: Clock,
+    /// The highest position that is named.
+    position: u64,
+}
+
+/// See [`Machine::repair`].
+pub(crate) fn repair<P: Payload>(
+    config: &Config,
+    own: Remains<'_, Record<P>>,
+    peers: Vec<Remains<'_, Record<P>>>,
+) -> Repair<Record<P>> {
+    let have_all_answered = peers.iter().all(|peer| peer.has_answered);
+    let mut pool = Pool {
+        batches: BTreeMap::new(),
+        stable: Clock::new(),
+        consumed: Clock::new(),
+        lost: Clock::new(),
+    };
+    let pieces = Vec::from_iter(own.pieces);
+    let mut evidence = pool.read(config, config.id, pieces.iter().cloned());
+    let answered = peers.into_iter().filter(|peer| peer.has_answered);
+    let peers = Vec::from_iter(answered.map(|peer| pool.read(config, peer.node, peer.pieces)));
+    if let Some(ledger) = pool.replay(config, &pieces) {
+        return Repair::Complete(ledger.compacted_after(None));
+    }
+    if !have_all_answered && !evidence.is_exact {
+        return Repair::NeedsAll;
+    }
+    evidence.received.merge(&pool.stable);
+    for peer in &peers {
+        raise(
+            &mut evidence.received,
+            config.id,
+            peer.received.get(config.id),
+        );
+    }
+    if !pieces.iter().any(|piece| matches!(piece, Piece::Record(_))) {
+        // A member without any record needs only the messages that another one keeps.
+        for (sender, _) in pool.stable.iter() {
+            let forgotten = peers.iter().map(|peer| peer.forgotten.get(sender));
+            evidence.forgotten.set(sender, forgotten.min().unwrap_or(0));
+        }
+    }
+    let (ledger, losses) = pool.rebuild(config, &evidence);
+    let records = ledger.compacted_after(None);
+    match losses.is_empty() {
+        true => Repair::Complete(records),
+        false if !have_all_answered => Repair::NeedsAll,
+        false => Repair::Lost {
+            what: losses.join(", and "),
+            rest: records,
+        },
+    }
+}
+
+impl<P: Payload> Pool<P> {
+    fn read(
+        &mut self,
+        config: &Config,
+        node: NodeId,
+        pieces: impl Iterator<Item = Piece<Record<P>>>,
+    ) -> Evidence {
+        let (mut evidence, mut prefix, mut has_gaps) =
+            (Evidence::default(), Ledger::default(), false);
+        // The batches after the first gap, each with the number of messages that the member had before it.
+        let (mut later, mut consumed, mut offset) = (Vec::new(), 0, None);
+        for piece in pieces {
+            match piece {
+                Piece::Record(record) => {
+                    self.add(config, &record, &mut evidence.received);
+                    consumed = consumed.max(record.consumed);
+                    if !has_gaps {
+                        Broadcast::apply(&mut prefix, &record);
+                    } else if let Some(batch) = record.batches.first() {
+                        let added = record
+                            .batches
+                            .iter()
+                            .map(|batch| batch.payloads.len() as u64);
+                        let count = total(&evidence.received).saturating_sub(added.sum());
+                        later.push((count, batch.sender, batch.first - 1));
+                    }
+                }
+                Piece::Outline([count, counts, position, own, _]) => {
+                    raise(&mut evidence.received, node, own);
+                    let received = &evidence.received;
+                    evidence.is_exact = [total(received), hash(received)] == [count, counts];
+                    evidence.position = position;
+                    offset = Some(position.saturating_sub(count));
+                }
+                _ => (has_gaps, evidence.is_exact) = (true, false),
+            }
+        }
+        self.consumed.merge(prefix.consumed_of_each());
+        // Positions count the delivered messages, from an offset that a restore has left.
+        let offset = offset
+            .unwrap_or(0)
+            .max(prefix.position().saturating_sub(total(prefix.delivered())));
+        for (count, sender, before) in later {
+            if count.saturating_add(offset) <= consumed {
+                raise(&mut self.consumed, sender, before);
+            }
+        }
+        evidence.forgotten = prefix.forgotten();
+        evidence.position = evidence.position.max(consumed).max(prefix.position());
+        evidence
+    }
+
+    /// Adds the contents of `record`, and raises `received` to the messages that its writer must have had.
+    fn add(&mut self, config: &Config, record: &Record<P>, received: &mut Clock) {
+        self.stable.merge(&record.floor);
+        self.lost.merge(&record.lost);
+        received.merge(&record.floor);
+        if !record.causes.is_empty() {
+            // The floor of a compaction's first record is the messages that were discarded.
+            self.consumed.merge(&record.floor);
+        }
+        for batch in &record.batches {
+            raise(received, batch.sender, batch.last().unwrap_or(0));
+            if batch.sender == config.id {
+                let causes = batch.after.iter();
+                for (sender, number) in causes.filter(|(sender, _)| config.slot(*sender).is_some())
+                {
+                    raise(received, sender, number);
+                }
+            }
+            let key = (batch.sender, batch.first);
+            self.batches.entry(key).or_insert_with(|| batch.clone());
+        }
+    }
+
+    fn after(&self, sender: NodeId, number: u64) -> impl Iterator<Item = &Arc<Batch<P>>> {
+        let range = (sender, number.saturating_add(1))..=(sender, u64::MAX);
+        self.batches.range(range).map(|(_, batch)| batch)
+    }
+
+    fn senders(&self) -> BTreeSet<NodeId> {
+        self.batches.keys().map(|(sender, _)| *sender).collect()
+    }
+
+    /// Returns the ledger that the member had, with the same positions, if the outline confirms it.
+    fn replay(&self, config: &Config, pieces: &[Piece<Record<P>>]) -> Option<Ledger<P>> {
+        let is_gap = |piece: &Piece<_>| matches!(piece, Piece::Gap);
+        let first = pieces.iter().position(is_gap).unwrap_or(pieces.len());
+        let mut prefix = Ledger::default();
+        records(&pieces[..first]).for_each(|record| Broadcast::apply(&mut prefix, record));
+        let Some(last) = pieces.iter().rposition(is_gap) else {
+            return Some(prefix);
+        };
+        if records(&pieces[first..last]).any(|record| !record.batches.is_empty()) {
+            return None;
+        }
+        let (at, expected) = pieces
+            .iter()
+            .enumerate()
+            .skip(last)
+            .find_map(|(at, piece)| match piece {
+                Piece::Outline(outline) => Some((at, *outline)),
+                _ => None,
+            })?;
+        let (between, rest) = (&pieces[last..at], &pieces[at..]);
+        let batches = || records(between).flat_map(|record| &record.batches);
+        let mut received = prefix.received().clone();
+        batches().for_each(|batch| raise(&mut received, batch.sender, batch.last().unwrap_or(0)));
+        let surplus = expected[0].saturating_sub(total(&received));
+        self.senders()
+            .into_iter()
+            .chain([config.id])
+            .find_map(|sender| {
+                let had = prefix.received().get(sender);
+                let next = batches().find(|batch| batch.sender == sender && batch.first > had);
+                let end = next.map_or(had.saturating_add(surplus), |next| next.first - 1);
+                let mut ledger = prefix.clone();
+                for batch in self
+                    .after(sender, had)
+                    .take_while(|batch| batch.first <= end)
+                {
+                    ledger.take(batch.clone());
+                }
+                for record in records(between) {
+                    let mut taken = record.batches.iter();
+                    let fits = taken.all(|batch| {
+                        batch.first <= ledger.received().get(batch.sender)
+                            || ledger.take(batch.clone())
+                    });
+                    // A floor or a position beyond the ledger would pass over messages whose order is unknown.
+                    let mut floor = record.floor.iter();
+                    let is_within =
+                        floor.all(|(sender, number)| number <= ledger.received().get(sender));
+                    if !fits || !is_within || record.consumed > ledger.position() {
+                        return None;
+                    }
+                    Broadcast::apply(&mut ledger, record);
+                }
+                (outline(config.id, &ledger) == expected).then(|| {
+                    records(rest).for_each(|record| Broadcast::apply(&mut ledger, record));
+                    ledger
+                })
+            })
+    }
+
+    /// Returns a ledger that delivers all available messages at new positions, and the needed messages that have no copy.
+    fn rebuild(&self, config: &Config, own: &Evidence) -> (Ledger<P>, Vec<String>) {
+        let mut senders = self.senders();
+        senders.extend(own.received.iter().map(|(sender, _)| sender));
+        senders.extend(&config.members);
+        let (mut start, mut batches, mut losses) = (Clock::new(), Vec::new(), Vec::new());
+        let mut position = own.position;
+        for sender in senders {
+            let (first, run, end) = self.run(sender, own.forgotten.get(sender));
+            let needed = own.received.get(sender);
+            if end < needed {
+                let next = self.after(sender, end).next();
+                let last = next.map_or(needed, |batch| batch.first - 1);
+                losses.push(format!(
+                    "messages {} to {last} of member {}",
+                    end + 1,
+                    sender.0
+                ));
+            }
+            start.set(sender, first);
+            batches.extend(run);
+            // The member cannot have delivered more of a sender than a window beyond the known messages.
+            let delivered = end
+                .max(needed)
+                .saturating_add(config.window_messages as u64);
+            position = position.saturating_add(delivered);
+        }
+        let mut ledger = Ledger::default();
+        ledger.lose(&self.lost);
+        ledger.begin(&start, position);
+        for batch in batches {
+            ledger.take(batch.clone());
+        }
+        let mut stable = start;
+        for (sender, number) in self.stable.iter() {
+            raise(
+                &mut stable,
+                sender,
+                number.min(ledger.received().get(sender)),
+            );
+        }
+        ledger.collect(&stable);
+        if losses.is_empty() && ledger.pending(config.id) > 0 {
+            losses.push(
+                "messages of other members on which this member's messages depend".to_owned(),
+            );
+        }
+        (ledger, losses)
+    }
+
+    /// Returns the consecutive batches of `sender` after `start`, between the number before them and their last number.
+    /// They begin later if messages without a copy are stable and were consumed, because members then discard them.
+    fn run(&self, sender: NodeId, mut start: u64) -> (u64, Vec<&Arc<Batch<P>>>, u64) {
+        let discarded = self.consumed.get(sender).min(self.stable.get(sender));
+        let (mut run, mut end) = (Vec::new(), start);
+        for batch in self.after(sender, start) {
+            if batch.first - 1 != end {
+                if batch.first - 1 > discarded {
+                    break;
+                }
+                (start, run) = (batch.first - 1, Vec::new());
+            }
+            end = batch.last().unwrap_or(end);
+            run.push(batch);
+        }
+        match end < discarded {
+            true => (discarded, Vec::new(), discarded),
+            false => (start, run, end),
+        }
+    }
+}
+
+fn records<R>(pieces: &[Piece<R>]) -> impl Iterator<Item = &R> {
+    pieces.iter().filter_map(|piece| match piece {
+        Piece::Record(record) => Some(record),
+        _ => None,
+    })
+}

@@ -1,0 +1,160 @@
+//! The digest of a node's state, which is its [`Outline`].
+//!
+//! Each key contributes a pseudo-random vector, and the digest is their exclusive or. A step therefore updates it in
+//! constant time, and a repair can solve for the keys that damaged records held. Outlines are stored, so the hash function
+//! must not change. If a key's `Hash` does change, older outlines stop matching, and they then prove nothing.
+
+use crate::{Ballot, Durable, Instance};
+use quorate_machine::{Outline, Value};
+use std::hash::{Hash, Hasher};
+
+/// An element of a vector space over GF(2).
+pub(crate) type Vector = [u64; 3];
+
+/// The number of vectors among which [`is_sum_of_some`] searches. The other 48 bits make a false match improbable.
+pub(crate) const CANDIDATES_MAX: usize = 144;
+
+/// The digest of a [`Durable`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Digest {
+    /// Covers the accepted or decided value of each key, and the bound of the released keys.
+    pub(crate) values: Vector,
+    /// Covers the ballots of the undecided keys.
+    pub(crate) ballots: u64,
+}
+
+/// The digest follows from the state, so it adds nothing to the hash of a machine.
+impl Hash for Digest {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Digest {
+    pub(crate) fn of<K: Value + Ord, V: Value>(state: &Durable<K, V>) -> Self {
+        let mut digest = Digest::default();
+        digest.toggle_released(state.released.as_ref());
+        for (key, instance) in &state.instances {
+            digest.toggle(key, instance);
+        }
+        digest
+    }
+
+    /// Adds an instance, or removes one that was added.
+    pub(crate) fn toggle<K: Value, V: Value>(&mut self, key: &K, instance: &Instance<V>) {
+        if let Some(value) = value_hash(key, instance) {
+            add(&mut self.values, vector(value));
+        }
+        self.ballots ^= ballots_hash(key, instance);
+    }
+
+    /// Adds the bound of the released keys, or removes one that was added.
+    pub(crate) fn toggle_released<K: Value>(&mut self, below: Option<&K>) {
+        if let Some(below) = below {
+            add(&mut self.values, vector(hash(&(0_u8, below))));
+        }
+    }
+
+    /// The last number stays zero, because a machine that changes the members uses it.
+    pub(crate) fn to_outline(self) -> Outline {
+        let [first, second, third] = self.values;
+        [first, second, third, self.ballots, 0]
+    }
+
+    pub(crate) fn from_outline([first, second, third, ballots, _]: Outline) -> Self {
+        let values = [first, second, third];
+        Digest { values, ballots }
+    }
+}
+
+/// The hash of a key and its value, which is the same whether the value is accepted or decided.
+pub(crate) fn value_hash<K: Value, V: Value>(key: &K, instance: &Instance<V>) -> Option<u64> {
+    let value = match instance {
+        Instance::Decided(value) => value,
+        Instance::Open(acceptor) => &acceptor.accepted.as_ref()?.value,
+    };
+    Some(hash(&(1_u8, key, value)))
+}
+
+/// The hash of a key and its ballots; zero if it is decided or has none.
+pub(crate) fn ballots_hash<K: Value, V>(key: &K, instance: &Instance<V>) -> u64 {
+    match instance.acceptor() {
+        Some(acceptor) if acceptor.promised > Ballot::NONE => {
+            let accepted = acceptor.accepted.as_ref();
+            let accepted = accepted.map_or(Ballot::NONE, |proposal| proposal.ballot);
+            hash(&(key, acceptor.promised, accepted))
+        }
+        _ => 0,
+    }
+}
+
+pub(crate) fn vector(hash: u64) -> Vector {
+    [1, 2, 3].map(|word| mix(hash.wrapping_add(GOLDEN_RATIO.wrapping_mul(word))))
+}
+
+pub(crate) fn add(sum: &mut Vector, other: Vector) {
+    sum.iter_mut().zip(other).for_each(|(a, b)| *a ^= b);
+}
+
+/// Returns whether `target` is the sum of a subset of `candidates`, by Gaussian elimination. More than
+/// [`CANDIDATES_MAX`] independent candidates could match by chance, so further ones are ignored.
+pub(crate) fn is_sum_of_some(target: Vector, candidates: impl Iterator<Item = Vector>) -> bool {
+    let reduce = |basis: &[Vector], mut rest: Vector| {
+        for base in basis {
+            let mut sum = rest;
+            add(&mut sum, *base);
+            // The sum is smaller exactly if `rest` has the leading bit of `base`.
+            rest = rest.min(sum);
+        }
+        rest
+    };
+    let mut basis = Vec::new();
+    for candidate in candidates {
+        let rest = reduce(&basis, candidate);
+        if rest != Vector::default() {
+            basis.push(rest);
+        }
+        if basis.len() == CANDIDATES_MAX {
+            break;
+        }
+    }
+    reduce(&basis, target) == Vector::default()
+}
+
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The finalizer of SplitMix64.
+fn mix(mut bits: u64) -> u64 {
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
+}
+
+fn hash(value: &impl Hash) -> u64 {
+    let mut hasher = FixedHasher(0);
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// A hasher that, unlike the standard library's, is the same in every release.
+struct FixedHasher(u64);
+
+impl Hasher for FixedHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            self.write_u64(u64::from_le_bytes(*word));
+        }
+        let length = rest.len() as u64;
+        let last = rest
+            .iter()
+            .fold(length, |last, byte| last << 8 | u64::from(*byte));
+        self.write_u64(last);
+    }
+
+    fn write_u64(&mut self, word: u64) {
+        self.0 = mix(self.0.wrapping_add(GOLDEN_RATIO) ^ word);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}

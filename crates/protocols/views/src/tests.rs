@@ -1,0 +1,128 @@
+//! Repairs of registers whose members change from {1, 2, 3} to {1, 2, 4}.
+
+use crate::{Command, Config, Output, Record, View, Views};
+use quorate_machine::{NodeId, Piece, Repair};
+use quorate_paxos::{self as paxos, Paxos};
+use quorate_scripts::damage::{Logs, Run};
+use std::collections::BTreeMap;
+
+type Member = Views<Paxos<u8, u8>>;
+
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+const N3: NodeId = NodeId(3);
+const N4: NodeId = NodeId(4);
+
+fn second_view() -> View {
+    View::new(1, [N1, N2, N4])
+}
+
+/// Members 1 and 3 have decided key 0.
+fn group(seed: u64) -> Run<Member> {
+    let mut run = Run::new(4, seed, |id| {
+        Config::new(id, [N1, N2, N3], move |view: &View| {
+            paxos::Config::new(view.name(id), view.names()).after_changes(view.number)
+        })
+    });
+    run.isolated.insert(N2);
+    propose(&mut run, N1, 0, 0);
+    run.isolated.clear();
+    run
+}
+
+fn propose(run: &mut Run<Member>, id: NodeId, key: u8, value: u8) {
+    let request = value.into();
+    run.command(
+        id,
+        Command::Part(paxos::Command::Propose {
+            request,
+            key,
+            value,
+        }),
+    );
+    run.settle(2);
+}
+
+/// Completes the change, proposes other values, and checks that no key gets a second one.
+fn contest(mut run: Run<Member>) {
+    for id in run.ids() {
+        run.command(id, Command::Enter(second_view()));
+    }
+    run.settle(2);
+    for id in [N4, N2, N1] {
+        (0..2).for_each(|key| propose(&mut run, id, key, 100));
+    }
+    let mut decisions = BTreeMap::new();
+    for (_, output) in &run.outputs {
+        if let Output::Part(paxos::Output::Learned { key, value }) = output {
+            assert_eq!(decisions.entry(key).or_insert(value), &value, "key {key}");
+        }
+    }
+}
+
+#[test]
+fn repair_finds_the_view_and_the_decisions_while_each_has_an_intact_copy() {
+    let mut run = group(0);
+    run.command(N1, Command::Enter(second_view()));
+    run.settle(2);
+    run.ids().into_iter().for_each(|id| run.compact(id, 0));
+    run.isolated.insert(N1);
+    propose(&mut run, N2, 1, 1);
+    run.isolated.clear();
+    for (case, logs) in run.each_damage().enumerate() {
+        let is_damaged_on_all = |step| {
+            let is_gap = |id| logs[id].get(step) == Some(&Piece::Gap);
+            [N1, N2, N4].iter().all(is_gap)
+        };
+        let knows_view = logs[&N3]
+            .iter()
+            .any(|piece| matches!(piece, Piece::Record(Record::Left(_))));
+        let is_whole = (knows_view || !is_damaged_on_all(0)) && !is_damaged_on_all(1);
+        let mut run = run.clone();
+        let failures = run.repair(logs.clone(), case % 2 == 0);
+        assert_eq!(failures.is_empty(), is_whole, "{failures:?} from {logs:?}");
+        if is_whole {
+            assert!(
+                run.ids()
+                    .iter()
+                    .all(|id| *run.machine(*id).view() == second_view())
+            );
+        }
+        contest(run);
+    }
+}
+
+#[test]
+fn damage_during_a_change_never_gives_a_key_a_second_value() {
+    let mut completed = 0;
+    for seed in 0..1000 {
+        let mut run = group(seed);
+        let (id, steps) = (run.draw_member(), run.draw(40));
+        run.command(id, Command::Enter(second_view()));
+        run.disturb(steps);
+        if run.draw(2) == 0 {
+            run.ids().into_iter().for_each(|id| run.compact(id, 0));
+        }
+        let mut logs = run.draw_damage();
+        logs.retain(|_, _| run.draw(8) > 0);
+        completed += usize::from(run.repair(logs, seed % 2 == 0).is_empty());
+        contest(run);
+    }
+    assert!(completed > 100, "{completed}");
+}
+
+#[test]
+fn a_member_that_had_stopped_in_a_lost_record_does_not_continue_in_the_old_view() {
+    let mut run = group(0);
+    run.isolated.insert(N1);
+    run.command(N1, Command::Enter(second_view()));
+    let stop = run.steps(N1).len() - 1;
+    for outline_at in [stop - 1, stop] {
+        let logs: Logs<Member> = [
+            (N1, run.log(N1, &[stop], outline_at)),
+            (N3, run.stopped_log(N3, &[])),
+        ]
+        .into();
+        assert_eq!(run.repaired(N1, &logs), Repair::NeedsAll);
+    }
+}
