@@ -42,6 +42,17 @@ fn raise(clock: &mut Clock, sender: NodeId, number: u64) {
     clock.set(sender, number.max(clock.get(sender)));
 }
 
+/// A compaction is one step, so all of it is intact if its first record is. Earlier pieces then do not matter.
+fn begins_compaction<P>(record: &Record<P>) -> bool {
+    !record.causes.is_empty()
+}
+
+/// Returns whether a log that starts with `record` starts with its first delivery, and not with leftovers of released records.
+fn begins_log<P>(record: &Record<P>) -> bool {
+    let is_first = record.batches.first().is_some_and(|batch| batch.first == 1);
+    begins_compaction(record) || (is_first && record.consumed == 0)
+}
+
 /// The intact parts of all logs.
 struct Pool<P> {
     /// The batches, by sender and first number.
@@ -78,7 +89,10 @@ pub(crate) fn repair<P: Payload>(
         consumed: Clock::new(),
         lost: Clock::new(),
     };
-    let pieces = Vec::from_iter(own.pieces);
+    let mut pieces = Vec::from_iter(own.pieces);
+    let is_compaction =
+        |piece: &Piece<_>| matches!(piece, Piece::Record(record) if begins_compaction(record));
+    pieces.drain(..pieces.iter().rposition(is_compaction).unwrap_or(0));
     let mut evidence = pool.read(config, config.id, pieces.iter().cloned());
     let answered = peers.into_iter().filter(|peer| peer.has_answered);
     let peers = Vec::from_iter(answered.map(|peer| pool.read(config, peer.node, peer.pieces)));
@@ -131,6 +145,9 @@ impl<P: Payload> Pool<P> {
                 Piece::Record(record) => {
                     self.add(config, &record, &mut evidence.received);
                     consumed = consumed.max(record.consumed);
+                    if begins_compaction(&record) {
+                        (prefix, has_gaps) = (Ledger::default(), false);
+                    }
                     if !has_gaps {
                         Broadcast::apply(&mut prefix, &record);
                     } else if let Some(batch) = record.batches.first() {
@@ -172,7 +189,7 @@ impl<P: Payload> Pool<P> {
         self.stable.merge(&record.floor);
         self.lost.merge(&record.lost);
         received.merge(&record.floor);
-        if !record.causes.is_empty() {
+        if begins_compaction(record) {
             // The floor of a compaction's first record is the messages that were discarded.
             self.consumed.merge(&record.floor);
         }
@@ -208,7 +225,10 @@ impl<P: Payload> Pool<P> {
         let Some(last) = pieces.iter().rposition(is_gap) else {
             return Some(prefix);
         };
-        if records(&pieces[first..last]).any(|record| !record.batches.is_empty()) {
+        let is_truncated = records(&pieces[..first])
+            .next()
+            .is_some_and(|record| !begins_log(record));
+        if is_truncated || records(&pieces[first..last]).any(|record| !record.batches.is_empty()) {
             return None;
         }
         let (at, expected) = pieces

@@ -256,25 +256,6 @@ impl<W: Work> Machine for Commit<W> {
         self.compact(config, last)
     }
 
-    /// No other node has this node's votes and decisions, so a damaged log cannot be repaired. The exception is a group
-    /// in which no node has an intact record, because it has never had a transaction.
-    fn repair(
-        _config: &Config,
-        own: Remains<'_, Record>,
-        peers: Vec<Remains<'_, Record>>,
-    ) -> Repair<Record> {
-        if !own.has_gaps {
-            return Repair::Complete(own.intact_prefix().collect());
-        }
-        let have_all_answered = peers.iter().all(|peer| peer.has_answered);
-        let mut pieces = [own].into_iter().chain(peers).flat_map(|log| log.pieces);
-        match pieces.any(|piece| matches!(piece, Piece::Record(_))) {
-            true => Repair::Unsupported,
-            false if have_all_answered => Repair::Complete(Vec::new()),
-            false => Repair::NeedsAll,
-        }
-    }
-
     fn backed(to: NodeId, message: &Message<W>, sender: &Durable) -> bool {
         match message {
             Message::Prepare { txn, .. } => txn.epoch <= sender.epoch,
@@ -304,6 +285,25 @@ impl<W: Work> Machine for Commit<W> {
                 let none = paxos::Durable::default();
                 Consensus::backed(to, message, known.unwrap_or(&none))
             }
+        }
+    }
+
+    /// No other node has this node's votes and decisions, so a damaged log cannot be repaired. The exception is a group
+    /// in which no node has an intact record, because it has never had a transaction.
+    fn repair(
+        _config: &Config,
+        own: Remains<'_, Record>,
+        peers: Vec<Remains<'_, Record>>,
+    ) -> Repair<Record> {
+        if !own.has_gaps {
+            return Repair::Complete(own.intact_prefix().collect());
+        }
+        let have_all_answered = peers.iter().all(|peer| peer.has_answered);
+        let mut pieces = [own].into_iter().chain(peers).flat_map(|log| log.pieces);
+        match pieces.any(|piece| matches!(piece, Piece::Record(_))) {
+            true => Repair::Unsupported,
+            false if have_all_answered => Repair::Complete(Vec::new()),
+            false => Repair::NeedsAll,
         }
     }
 }

@@ -62,6 +62,8 @@ struct Facts {
     closed: Vec<Token>,
     /// The pairs of versions that a record shows to be concurrent.
     siblings: BTreeSet<(Dot, Dot)>,
+    /// Whether a version may have been replaced by a write that no intact record mentions.
+    has_unknown_writes: bool,
     clock: HybridTime,
 }
 
@@ -108,7 +110,14 @@ impl Facts {
 
     fn read_damaged(&mut self, remains: Remains<'_, Record>) -> Reader {
         let mut log = Reader::default();
-        for piece in remains.pieces {
+        let mut pieces = remains.pieces.peekable();
+        // Any other first record is a header, or a leftover from before a compaction.
+        log.is_inexact = match pieces.peek() {
+            Some(Piece::Record(Record::Actor(_) | Record::Stage { .. })) => false,
+            Some(Piece::Record(Record::Merge { delta, .. })) => !delta.is_whole(),
+            _ => true,
+        };
+        for piece in pieces {
             match piece {
                 Piece::Record(record) => self.add_record(&mut log, record),
                 Piece::Outline(_) => {}
@@ -157,9 +166,10 @@ impl Facts {
                 log.vector.merge(&delta.vector);
                 self.add_delta(&delta, earlier.unwrap_or_default(), items, is_complete);
             }
+            // The tombstones stay until the next purge, because they may hide versions that they replaced after a lost merge.
             Record::Purge(dots) => {
                 for dot in dots {
-                    self.data.remove(dot);
+                    log.vector.insert(dot);
                     self.data.purged.insert(dot);
                 }
             }
@@ -190,6 +200,7 @@ impl Facts {
                 items
                     .iter()
                     .for_each(|item| self.add_item(item, &log.vector));
+                self.has_unknown_writes |= log.is_inexact;
                 let end = dots.last().copied().filter(|_| !is_last);
                 let is_live = |dot| dots.binary_search(&dot).is_ok();
                 self.add_range(
@@ -334,8 +345,8 @@ impl Facts {
         let unclaimed =
             dots.filter(|(dot, _)| !data.vector.contains(**dot) || doubtful.contains(dot));
         let unclaimed = Vec::from_iter(unclaimed.map(|(dot, key)| (*dot, key.clone())));
-        if data.vector != mentioned {
-            // A write in a hole may have replaced a version that peers still have. This dot acts as a purged tombstone,
+        if data.vector != mentioned || self.has_unknown_writes {
+            // A lost write may have replaced a version that peers still have. This dot acts as a purged tombstone,
             // so that they receive the whole state, and remove that version too.
             data.vector.insert(next);
             data.purged.insert(next);

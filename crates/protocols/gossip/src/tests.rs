@@ -5,6 +5,7 @@ mod conflicts;
 mod copies;
 mod exchange;
 mod hostile;
+mod repairs;
 mod requests;
 
 use crate::wire::{from_slice, to_vec};

@@ -41,6 +41,9 @@
 //! therefore holds whenever and wherever it is used; what is lost is the answer, so release what nobody will
 //! ask for again. Keys should grow: what is used first is released first.
 //!
+//! **Damaged logs** (`repair.rs`, `digest.rs`). A node takes over the intact records of all nodes, and continues only if
+//! their digests show that no decided value is missing.
+//!
 //! # Within another machine
 //!
 //! A protocol that needs a decision no crash can block holds a `Paxos` as a part of its own: it keeps

@@ -1,7 +1,9 @@
-//! Repairs of registers whose members change from {1, 2, 3} to {1, 2, 4}.
+//! Repairs of groups whose members change from {1, 2, 3} to {1, 2, 4}.
 
 use crate::{Command, Config, Output, Record, View, Views};
-use quorate_machine::{NodeId, Piece, Repair};
+use quorate_broadcast::{self as broadcast, Broadcast};
+use quorate_commit::{self as commit, Commit};
+use quorate_machine::{Machine, NodeId, Piece, Remains, Repair};
 use quorate_paxos::{self as paxos, Paxos};
 use quorate_scripts::damage::{Logs, Run};
 use std::collections::BTreeMap;
@@ -125,4 +127,101 @@ fn a_member_that_had_stopped_in_a_lost_record_does_not_continue_in_the_old_view(
         .into();
         assert_eq!(run.repaired(N1, &logs), Repair::NeedsAll);
     }
+}
+
+#[test]
+fn a_renamed_member_of_a_feed_keeps_its_messages_and_positions() {
+    let mut run = Run::<Views<Broadcast<u8>>>::new(4, 0, |id| {
+        Config::new(id, [N1, N2, N3], move |view: &View| {
+            broadcast::Config::new(view.name(id), view.names()).after_changes(view.number)
+        })
+    });
+    let publish = |run: &mut Run<Views<Broadcast<u8>>>, id: NodeId| {
+        let payloads = vec![id.0 as u8];
+        run.command(
+            id,
+            Command::Part(broadcast::Command::Broadcast { id: 0, payloads }),
+        );
+        run.settle(2);
+    };
+    publish(&mut run, N3);
+    run.command(
+        N1,
+        Command::Enter(second_view().with_names([(N4, NodeId(9))])),
+    );
+    run.settle(2);
+    run.compact(N4, 0);
+    [N4, N1, N4]
+        .into_iter()
+        .for_each(|id| publish(&mut run, id));
+    let deliveries = |run: &Run<Views<Broadcast<u8>>>| {
+        let ledger = run.machine(N4).machine().unwrap().ledger();
+        Vec::from_iter(
+            ledger
+                .unconsumed()
+                .map(|delivery| (delivery.position, delivery.batch.clone())),
+        )
+    };
+    let (before, mut kept) = (deliveries(&run), 0);
+    for step in 0..=run.steps(N4).len() {
+        let mut run = run.clone();
+        let mut logs = Logs::<Views<_>>::from_iter(
+            run.ids()
+                .into_iter()
+                .map(|id| (id, run.stopped_log(id, &[]))),
+        );
+        logs.insert(N4, run.stopped_log(N4, &[step]));
+        assert_eq!(run.repair(logs, false), BTreeMap::new());
+        let after = deliveries(&run);
+        assert!(
+            before
+                .iter()
+                .all(|(_, batch)| after.iter().any(|(_, other)| other == batch))
+        );
+        // The positions are new only after a gap in the compaction, or behind the outline.
+        assert!(
+            after == before || after[0].0 > before[before.len() - 1].0,
+            "{after:?}"
+        );
+        kept += usize::from(after == before);
+    }
+    assert_eq!(kept, run.steps(N4).len() - 1);
+}
+
+#[test]
+fn transactions_are_unsupported_without_waiting_for_absent_members() {
+    let config = Config::<Commit<()>>::new(N1, [N1, N2], |view: &View| {
+        commit::Config::new(N1, view.names())
+    });
+    let repair = |own, peer| Views::repair(&config, Remains::of(N1, own), vec![peer]);
+    let used = || vec![Piece::Record(Record::Part(commit::Record::Epoch(1)))];
+    let damaged = [used(), vec![Piece::Gap]].concat();
+    assert_eq!(repair(damaged, Remains::absent(N2)), Repair::Unsupported);
+    assert_eq!(
+        repair(vec![Piece::Gap], Remains::of(N2, used())),
+        Repair::Unsupported
+    );
+    let entered = Record::Entered(View::new(1, [N1, N2]));
+    let unused = Remains::of(N2, vec![Piece::Record(entered.clone())]);
+    assert_eq!(
+        repair(vec![Piece::Gap], unused),
+        Repair::Complete(vec![entered])
+    );
+}
+
+#[test]
+fn a_decision_of_the_old_view_is_lost_with_the_only_member_that_has_entered() {
+    let mut run = group(0);
+    run.isolated.extend([N2, N4]);
+    run.command(N1, Command::Enter(second_view()));
+    run.settle(2);
+    run.compact(N1, 0);
+    let mut logs = Logs::<Member>::from_iter(
+        run.ids()
+            .into_iter()
+            .map(|id| (id, run.stopped_log(id, &[]))),
+    );
+    logs.insert(N1, run.stopped_log(N1, &[1]));
+    let result = run.repaired(N1, &logs);
+    assert!(matches!(result, Repair::Lost { .. }), "{result:?}");
 }

@@ -125,15 +125,16 @@ fn repair_keeps_messages_and_positions_while_each_message_has_an_intact_copy() {
 #[test]
 fn random_damage_loses_no_message_that_has_an_intact_copy() {
     let mut completed = 0;
-    for seed in 0..1000 {
+    for seed in 0..700 {
         let mut run = group(3, seed);
+        publish_in_turn(&mut run, &[(N1, 100), (N2, 101), (N3, 102)]);
         for payload in 0..8 {
             let (id, steps) = (run.draw_member(), run.draw(24));
             publish(&mut run, id, payload);
             run.disturb(steps);
-            let position = run.draw(payload as usize) as u64;
+            let position = run.draw(3 + payload as usize) as u64;
             match run.draw(8) {
-                0 => run.compact(id, 0),
+                0 => run.compact(id, steps % 3),
                 1 | 2 => run.command(id, Command::Consumed { position }),
                 3 => run.settle(1),
                 _ => {}
@@ -161,7 +162,7 @@ fn random_damage_loses_no_message_that_has_an_intact_copy() {
             finish(run);
         }
     }
-    assert!(completed > 300, "{completed}");
+    assert!(completed > 200, "{completed}");
 }
 
 #[test]

@@ -1,0 +1,171 @@
+//! Replicas with damaged logs repair them and continue. They converge, and lose only writes without an intact copy.
+
+use super::{LWW, bytes, put};
+use crate::{Command, Config, Dot, Gossip, Output, Record, Version, Write, invariants};
+use bytes::Bytes;
+use quorate_machine::{NodeId, Piece};
+use quorate_scripts::damage::{Logs, Run};
+use std::collections::{BTreeMap, BTreeSet};
+
+type Group = Run<Gossip>;
+
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+const N3: NodeId = NodeId(3);
+
+fn group(size: u32, seed: u64, part_bytes: usize) -> Group {
+    Run::new(size, seed, |id| Config {
+        part_bytes,
+        ..Config::new(id, (1..=size).map(NodeId), 0)
+    })
+}
+
+/// Puts a value that no other write has.
+fn write(run: &mut Group, id: NodeId, key: &str) {
+    let time = run.outputs.len() as u64 + 1;
+    let write = put(key, &time.to_string(), time);
+    run.command(id, Command::Write { id: 0, write });
+}
+
+fn delete(run: &mut Group, id: NodeId, key: &str) {
+    let write = Write::new(bytes(key), LWW.delete(), run.outputs.len() as u64 + 1);
+    run.command(id, Command::Write { id: 0, write });
+}
+
+/// Lets the replicas converge, and returns all siblings of each key.
+fn converged(mut run: Group) -> BTreeMap<Bytes, BTreeSet<Bytes>> {
+    run.isolated.clear();
+    run.settle(3);
+    let first = run.machine(N1).store().data();
+    for id in run.ids() {
+        let data = run.machine(id).store().data();
+        assert!(invariants::is_well_formed(data), "{data:?}");
+        assert!(
+            invariants::have_equal_values(first, data),
+            "{first:?} and {data:?}"
+        );
+    }
+    let values = first.list(&[], None).map(|(key, entry)| {
+        let values = entry.live().filter_map(|version| version.content.value());
+        (key.clone(), values.collect())
+    });
+    values.collect()
+}
+
+fn latest(values: BTreeMap<Bytes, BTreeSet<Bytes>>) -> BTreeMap<Bytes, Option<Bytes>> {
+    let latest = |values: BTreeSet<Bytes>| {
+        values
+            .into_iter()
+            .max_by_key(|value| (value.len(), value.clone()))
+    };
+    values
+        .into_iter()
+        .map(|(key, values)| (key, latest(values)))
+        .collect()
+}
+
+/// The dots of the versions in intact records, apart from staged ones.
+fn dots(logs: &Logs<Gossip>) -> BTreeSet<Dot> {
+    let versions = logs.values().flatten().flat_map(|piece| match piece {
+        Piece::Record(Record::Write { version, .. }) => vec![version],
+        Piece::Record(Record::Merge { items, .. } | Record::Versions { items, .. }) => {
+            items.iter().map(|item| &item.version).collect()
+        }
+        _ => Vec::new(),
+    });
+    versions.map(|version: &Version| version.dot).collect()
+}
+
+fn intact(run: &Group) -> Logs<Gossip> {
+    run.ids()
+        .into_iter()
+        .map(|id| (id, run.stopped_log(id, &[])))
+        .collect()
+}
+
+/// Checks that the next write of each replica gets a dot that no earlier token has.
+fn assert_dots_are_new(mut run: Group) {
+    for id in run.ids() {
+        let before = run.outputs.len();
+        write(&mut run, id, "new");
+        let dot = run.machine(id).store().data().get(b"new").versions()[0].dot;
+        let has_dot = |(_, output): &(_, Output)| matches!(output, Output::Written { token, .. } if token.contains(dot));
+        assert!(!run.outputs[..before].iter().any(has_dot), "{dot:?}");
+    }
+}
+
+#[test]
+fn repair_loses_nothing_while_each_write_has_an_intact_copy() {
+    for is_compacted in [false, true] {
+        let mut run = group(3, 0, 1);
+        for (id, key) in [(N1, "a"), (N2, "b"), (N3, "deleted"), (N3, "a")] {
+            write(&mut run, id, key);
+            run.settle(1);
+        }
+        if is_compacted {
+            run.ids().into_iter().for_each(|id| run.compact(id, 0));
+        }
+        run.isolated.insert(N1);
+        write(&mut run, N1, "c");
+        delete(&mut run, N2, "deleted");
+        run.settle(1);
+        let (expected, all) = (converged(run.clone()), dots(&intact(&run)));
+        for (case, logs) in run.each_damage().enumerate() {
+            let mut run = run.clone();
+            assert_eq!(run.repair(logs.clone(), case % 2 == 0), BTreeMap::new());
+            assert_dots_are_new(run.clone());
+            let values = converged(run);
+            assert!(
+                dots(&logs) != all || values == expected,
+                "{values:?} from {logs:#?}"
+            );
+        }
+    }
+}
+
+/// With an absent member, about one seed in several thousand meets the limit that `docs/design/gossip.md` describes.
+#[test]
+fn replicas_converge_after_random_damage() {
+    for seed in 0..400 {
+        let mut run = group(3, seed, [1, 100, 1000][seed as usize % 3]);
+        for _ in 0..10 {
+            let (id, key, steps) = (run.draw_member(), run.draw(4).to_string(), run.draw(24));
+            match run.draw(4) {
+                0 => delete(&mut run, id, &key),
+                _ => write(&mut run, id, &key),
+            }
+            run.disturb(steps);
+            match run.draw(8) {
+                0 => run.compact(id, steps % 3),
+                1 => run.settle(1),
+                _ => {}
+            }
+        }
+        let (expected, mut logs) = (converged(run.clone()), run.draw_damage());
+        logs.retain(|_, _| run.draw(8) > 0);
+        let is_whole = logs.len() == 3 && dots(&logs) == dots(&intact(&run));
+        assert_eq!(run.repair(logs.clone(), seed % 2 == 0), BTreeMap::new());
+        assert_dots_are_new(run.clone());
+        let values = latest(converged(run));
+        assert!(!is_whole || values == latest(expected), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_replica_without_peers_loses_only_the_damaged_write() {
+    for (size, is_compacted) in [(1, false), (1, true), (3, false), (3, true)] {
+        let mut run = group(size, 0, 1);
+        run.isolated.insert(N1);
+        ["a", "deleted", "b", "c"]
+            .into_iter()
+            .for_each(|key| write(&mut run, N1, key));
+        delete(&mut run, N1, "deleted");
+        if is_compacted {
+            run.compact(N1, 0);
+        }
+        let holds_b = |step: &[Record]| format!("{step:?}").contains("b\"b\"");
+        let damaged = [run.steps(N1).position(holds_b).unwrap()];
+        run.repair([(N1, run.stopped_log(N1, &damaged))].into(), false);
+        assert_eq!(Vec::from_iter(converged(run).into_keys()), ["a", "c"]);
+    }
+}
