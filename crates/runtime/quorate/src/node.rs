@@ -156,6 +156,7 @@ struct Inner {
     /// Those of them that were given up because of damage.
     lost_to_damage: Mutex<BTreeSet<GroupId>>,
     damage: damage::Damage,
+    opened: std::time::Instant,
     /// Held during the repair of a group.
     repairs: Mutex<repair::Repairs>,
     repair_error: Mutex<Option<RepairError>>,
@@ -328,6 +329,7 @@ impl Node {
         let node = Node(Arc::new(Inner {
             damage: damage::Damage::new(options.id),
             lost_to_damage: Mutex::new(repair::given_up(log.damaged_dir())),
+            opened: std::time::Instant::now(),
             repairs: Mutex::default(),
             repair_error: Mutex::default(),
             answering: Mutex::default(),

@@ -27,6 +27,9 @@ use tokio::time::timeout;
 /// The longest wait for the members that a repair needs, before the node has connected. Afterwards a group asks them once.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
+/// A start waits this long for all members before it repairs from some. Members often start together.
+const GRACE: Duration = Duration::from_secs(3);
+
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
@@ -319,7 +322,9 @@ impl Node {
                 asked.flatten().map_err(unread)?;
             }
             let attempt = (repairs.answered.clone(), repairs.absent.len());
-            if tried.replace(attempt.clone()) != Some(attempt) {
+            let is_early = is_starting && self.0.opened.elapsed() < GRACE;
+            let waits = is_early && !repairs.absent.is_empty();
+            if !waits && tried.replace(attempt.clone()) != Some(attempt) {
                 let absent = Vec::from_iter(repairs.absent.keys().copied());
                 let repair = merge::<M>(log, self.id(), group, config, &repairs.answered, &absent);
                 match repair.map_err(unread)? {
@@ -339,7 +344,7 @@ impl Node {
             if began.elapsed() >= WAIT_MAX || (must_ask && !is_starting) {
                 return Err(self.fail_repair(error));
             }
-            if must_ask && reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
+            if !waits && reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
                 tracing::warn!("{error}. This member waits for it");
                 reported = Some(Instant::now());
             }
