@@ -175,12 +175,7 @@ async fn features_of_raft_are_refused_by_name_on_other_protocols() {
             2,
             &lacks("membership changes"),
         );
-        assert_refused(
-            &cluster,
-            "backup save file --config member3.toml",
-            2,
-            &lacks("salvaging a data directory"),
-        );
+        done(&cluster, &cluster, "backup save file --config member3.toml");
         assert_refused(&cluster, "conform .", 2, &lacks("quorate conform"));
         let replayed = done(&cluster, &cluster, "replay .");
         assert_eq!(replayed.matches("key-value store").count(), 3, "{replayed}");

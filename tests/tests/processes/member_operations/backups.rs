@@ -92,10 +92,9 @@ impl Members {
         self.seed_new_cluster(&saved, consensus);
     }
 
-    /// All members but `survivor` lose their disks. Only Raft can save its directory; the others need an earlier backup.
+    /// All members but `survivor` lose their disks.
     pub(super) fn recover_from(&mut self, survivor: usize) {
         let consensus = self.machines.consensus;
-        let earlier = (consensus != "raft").then(|| self.save("backup"));
         self.records.is_changing = true;
         self.release_lock();
         self.forget_pause();
@@ -106,19 +105,10 @@ impl Members {
         }
         self.stop(survivor);
         let line = format!("backup save saved --config n{survivor}.toml");
-        let saved = match earlier {
-            None => {
-                let saved = self.operate(&line);
-                // `quorate` cannot read a user's state machine from a directory.
-                self.expect_admission(&saved, Data::UserMachine, "a program has added");
-                self.records.of(Data::UserMachine).clear();
-                saved
-            }
-            Some(earlier) => {
-                self.expect_refusal(&line, &format!("{consensus} does not support"));
-                earlier
-            }
-        };
+        let saved = self.operate(&line);
+        // `quorate` cannot read a user's state machine from a directory.
+        self.expect_admission(&saved, Data::UserMachine, "a program has added");
+        self.records.of(Data::UserMachine).clear();
         self.seed_new_cluster(&saved, consensus);
     }
 
