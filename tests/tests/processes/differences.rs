@@ -240,6 +240,10 @@ async fn equal_copies_agree_while_clients_write(consensus: &'static str) {
     cluster.start_member(3);
     cluster.says(3, "snapshot loaded").await;
 
+    for line in ["paxos propose day anna", "broadcast send hello"] {
+        assert_eq!(run(&cluster, &cluster, line).0, 0, "{line}");
+    }
+
     let available = [1, 2].map(|id| client_of(&cluster, &[id], DEADLINE).at(Level::Eventual));
     let writing = tokio::spawn(async move {
         for number in 0_usize.. {
