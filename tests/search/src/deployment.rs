@@ -13,6 +13,7 @@ use crate::faults::Kind;
 use crate::world::{Exit, Node, World};
 use fastrand::Rng;
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Draws the settings of a deployment, writes its configurations, and adds its first nodes with their commands. The
@@ -30,6 +31,15 @@ pub(crate) trait Deployment: Send + Sync {
     fn tolerates(&self, kind: Kind) -> bool {
         !matches!(kind, Kind::StuckStore | Kind::FailingStore)
     }
+
+    /// The directory of the node's record log, if the node repairs that by itself. Faults then damage nothing else, and no
+    /// exit or [repair](Deployment::repair) may follow.
+    fn record_log(&self, _node: Node) -> Option<PathBuf> {
+        None
+    }
+
+    /// Withdraws the promises for data that only one node has, because a [record log](Deployment::record_log) is damaged now.
+    fn admit_damage(&self) {}
 
     /// The time for which the status may overlook a fault. An audit waits so long, and a few other faults last longer.
     fn notice_time(&self) -> Duration {

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use quorate_etcd_core::pb;
 use rustix::process::Signal;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use workload::Record;
@@ -231,6 +232,10 @@ impl Deployment for Etcd {
         Duration::from_secs(15)
     }
 
+    fn record_log(&self, node: Node) -> Option<PathBuf> {
+        Some(self.world.data(node).join("log"))
+    }
+
     fn clients(&self) -> usize {
         WATCHER + 1
     }
@@ -300,7 +305,6 @@ impl Deployment for Etcd {
             _ if exit.had_disk_error || last.contains("cannot join the cluster") => {
                 Reaction::Restart
             }
-            _ if exit.is_damaged => Reaction::Repair,
             _ => Reaction::Fail,
         }
     }

@@ -76,23 +76,18 @@ pub(crate) enum Kind {
 /// The kinds that are off unless the command line names them, because they find faults that are known and not fixed. Each
 /// has the deployments in which it is off; an empty list stands for all.
 const OFF_BY_DEFAULT: &[(Kind, &[&str])] = &[
-    // Damage in the last round of a log is taken for a torn write, and the acknowledged data is lost.
-    (Kind::Damage, &[]),
-    // Nothing reads the log while a node runs, and a restore fails at a peer's damage.
-    (Kind::DamageRunning, &[]),
-    // Two damaged members cannot be restored, because each needs the other.
-    (Kind::DamageTwo, &[]),
-    // The status counts a member that cannot acknowledge anything.
-    (Kind::StuckDisk, &[]),
-    (Kind::LastingFullDisk, &[]),
-    (Kind::LastingCut, &[]),
-    // A node whose small packets arrive counts as healthy.
-    (Kind::LargePackets, &[]),
+    // A collector does not repair all damage by itself.
+    (Kind::Damage, &["collectors"]),
+    (Kind::DamageRunning, &["collectors"]),
+    (Kind::BitRot, &["collectors"]),
+    // The status counts a node that cannot acknowledge anything.
+    (Kind::StuckDisk, &["collectors"]),
+    (Kind::LastingFullDisk, &["collectors"]),
+    (Kind::LastingCut, &["collectors"]),
+    (Kind::LargePackets, &["collectors"]),
     // A resting group does not notice that a store hangs or has failed.
     (Kind::StuckStore, &[]),
     (Kind::FailingStore, &[]),
-    // One unreadable trace stops the copying of all others from its store.
-    (Kind::BitRot, &[]),
 ];
 
 impl Kind {

@@ -280,6 +280,10 @@ impl Deployment for Groups {
         true
     }
 
+    fn record_log(&self, node: Node) -> Option<std::path::PathBuf> {
+        Some(self.world.data(node))
+    }
+
     fn found(&self) {
         (0..self.tenants).for_each(|seed| self.create_group(&mut Rng::with_seed(seed as u64)));
     }

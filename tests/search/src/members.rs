@@ -170,6 +170,14 @@ impl Deployment for Members {
         Duration::from_secs(10)
     }
 
+    fn record_log(&self, node: Node) -> Option<PathBuf> {
+        Some(self.world.data(node))
+    }
+
+    fn admit_damage(&self) {
+        self.workload.admit_damage();
+    }
+
     fn found(&self) {
         if self.settings.ap_space {
             let line = format!(

@@ -4,7 +4,7 @@ use crate::deployment::{Check, Create};
 use crate::faults::{self, Kind};
 use crate::features::{self, Feature};
 use crate::plan::{self, Activity, Round};
-use crate::world::World;
+use crate::world::{Rot, World};
 use fastrand::Rng;
 use rustix::process::Signal;
 use std::path::PathBuf;
@@ -123,6 +123,7 @@ fn recover(world: &World) {
     let time = world.now().saturating_sub(begun.max(state.calm_since));
     for machine in &mut state.machines {
         machine.is_rebuilt = false;
+        machine.rot.take_if(|it| *it == Rot::Seen);
     }
     drop(state);
     let seconds = time.as_secs() + 1;

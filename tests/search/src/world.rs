@@ -45,6 +45,15 @@ pub(crate) struct Exit {
     pub(crate) is_damaged: bool,
 }
 
+/// The state of damage that a node repairs by itself.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rot {
+    /// The node has not started since.
+    Unseen,
+    /// The node has started since, so the damage is repaired once the status is green.
+    Seen,
+}
+
 /// A host, with a directory and at most one process.
 pub(crate) struct Machine {
     pub(crate) name: String,
@@ -68,6 +77,7 @@ pub(crate) struct Machine {
     pub(crate) disk_faults: u32,
     pub(crate) had_disk_error: bool,
     pub(crate) is_damaged: bool,
+    pub(crate) rot: Option<Rot>,
     /// Whether the data was erased, or chosen for that, in this round.
     pub(crate) is_rebuilt: bool,
 }
@@ -162,6 +172,7 @@ impl World {
             disk_faults: 0,
             had_disk_error: false,
             is_damaged: false,
+            rot: None,
             is_rebuilt: false,
         });
         state.machines.len() - 1
@@ -268,7 +279,8 @@ impl World {
 
     /// The node whose data is damaged or being rebuilt, if there is one. No other node may lose data meanwhile.
     pub(crate) fn casualty(&self) -> Option<Node> {
-        let is_casualty = |node: &Node| self.with(*node, |it| it.is_damaged || it.is_rebuilt);
+        let is_hurt = |it: &mut Machine| it.is_damaged || it.is_rebuilt || it.rot.is_some();
+        let is_casualty = |node: &Node| self.with(*node, is_hurt);
         self.nodes().into_iter().find(is_casualty)
     }
 

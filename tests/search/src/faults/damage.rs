@@ -39,27 +39,13 @@ impl Files {
         }
     }
 
-    /// Flips a bit or zeroes a sector, and describes that. Bytes are recent if they differ from `self`. With `half`, a bit
-    /// flips in the first (0) or the last (1) third of the largest file, so that two nodes lose different records.
-    pub(super) fn damage(
-        &self,
-        world: &World,
-        node: Node,
-        half: Option<usize>,
-        rng: &mut Rng,
-    ) -> Option<String> {
+    /// Flips a bit or zeroes a sector, and describes that. Bytes are recent if they differ from `self`.
+    pub(super) fn damage(&self, world: &World, node: Node, rng: &mut Rng) -> Option<String> {
         let mut now = Files::default();
         now.add(&world.data(node));
         let written = now.changes_since(&Files::default());
         let recent = now.changes_since(self);
-        let (path, offset) = if let Some(half) = half {
-            let (path, range) = written.iter().max_by_key(|(_, range)| range.len())?;
-            let third = range.len() / 3;
-            (
-                *path,
-                range.start + 2 * half * third + rng.usize(0..=third.saturating_sub(1)),
-            )
-        } else if !recent.is_empty() && rng.u32(0..4) > 0 {
+        let (path, offset) = if !recent.is_empty() && rng.u32(0..4) > 0 {
             let (path, range) = choose_by_length(&recent, rng);
             let reach = if rng.bool() { SECTOR_BYTES } else { usize::MAX };
             let distance = magnitude(rng, 1..=range.len().min(reach) as u64);
@@ -69,7 +55,7 @@ impl Files {
             (*path, rng.usize(range.clone()))
         };
         let bytes = &now.0[path];
-        let (verb, offset, replacement) = if half.is_some() || rng.u32(0..4) > 0 {
+        let (verb, offset, replacement) = if rng.u32(0..4) > 0 {
             (
                 "a bit flips",
                 offset,

@@ -3,6 +3,7 @@
 //! Faults overlap freely. If two of one kind hit the same host or link, the first end ends both.
 
 mod aimed;
+mod repairable;
 
 use super::Kind;
 use super::damage::Files;
@@ -21,7 +22,8 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// Waits for the fault's start, injects it, and returns when it has ended.
 pub(crate) fn inject(world: &World, fault: Fault) {
-    let earlier = match fault.kind.is_damage() {
+    let has_log = world.deployment().record_log(0).is_some();
+    let earlier = match fault.kind.is_damage() && !has_log {
         true => Files::read(world),
         false => Files::default(),
     };
@@ -98,11 +100,12 @@ impl Injection<'_> {
             }
             Kind::LastingFullDisk => self.full_disk(0),
             Kind::Damage => self.damage_in_outage(earlier),
+            Kind::DamageRunning | Kind::BitRot if self.is_repairable() => self.damage_running_log(),
             Kind::DamageRunning => {
                 let node = self.world.casualty().unwrap_or(self.node);
-                self.damage(earlier, node, None);
+                self.damage(earlier, node);
             }
-            Kind::DamageTwo => self.damage_two(earlier),
+            Kind::DamageTwo => self.damage_two_logs(),
             Kind::BitRot => {
                 let node = self.world.casualty().unwrap_or(self.node);
                 let text = super::damage::rot(self.world, node, &mut self.rng);
@@ -348,8 +351,11 @@ impl Injection<'_> {
         }
     }
 
-    fn damage(&mut self, earlier: &Files, node: Node, half: Option<usize>) {
-        match earlier.damage(self.world, node, half, &mut self.rng) {
+    fn damage(&mut self, earlier: &Files, node: Node) {
+        if self.is_repairable() {
+            return self.damage_log(node, repairable::Aim::Anywhere);
+        }
+        match earlier.damage(self.world, node, &mut self.rng) {
             Some(text) => self.announce(&text),
             None => self.announce(&format!("{} has no data", self.world.name(node))),
         }
@@ -371,21 +377,7 @@ impl Injection<'_> {
         let late = self.crash_in_stages(crash, &nodes);
         sleep(POLL);
         let node = self.world.casualty().unwrap_or(self.node);
-        self.damage(earlier, node, None);
-        self.end_outage(&nodes, late);
-    }
-
-    fn damage_two(&mut self, earlier: &Files) {
-        let other = self.rng.choice(self.others());
-        let (Some(other), None) = (other, self.world.casualty()) else {
-            return self.announce("nothing happens, because too few nodes are intact");
-        };
-        let nodes = [self.node, other];
-        let late = self.crash(Crash::Kill, &nodes);
-        sleep(POLL);
-        for (half, node) in nodes.into_iter().enumerate() {
-            self.damage(earlier, node, Some(half));
-        }
+        self.damage(earlier, node);
         self.end_outage(&nodes, late);
     }
 

@@ -58,8 +58,9 @@ struct Records {
     spread_keys: BTreeSet<String>,
     /// The other acknowledged keys of the AP space.
     fresh_keys: BTreeSet<String>,
-    /// The time at which a disk was last erased.
-    disk_lost: Option<Duration>,
+    /// The time at which a disk was last erased or damaged.
+    disk_hurt: Option<Duration>,
+    has_lost_disk: bool,
     /// Each transaction's participants and whether it has committed, by its key.
     transactions: BTreeMap<String, ([Node; 2], Option<bool>)>,
 }
@@ -282,7 +283,7 @@ impl Workload {
         let result = self.request("AP put", store.put(key.clone(), key.clone()));
         result.map_err(|error| error.to_string())?;
         let mut records = self.records();
-        if records.disk_lost.is_none_or(|lost| lost < called) {
+        if records.disk_hurt.is_none_or(|hurt| hurt < called) {
             records.fresh_keys.insert(key);
         }
         Ok(())
@@ -290,9 +291,15 @@ impl Workload {
 
     /// Forgets what the manual allows a lost disk to take with it: recent AP writes, and a store for transactions.
     pub(super) fn admit_lost_disk(&self) {
+        self.admit_damage();
+        self.records().has_lost_disk = true;
+    }
+
+    /// Forgets the recent AP writes, which may have had only the damaged copy.
+    pub(super) fn admit_damage(&self) {
         let mut records = self.records();
         records.fresh_keys.clear();
-        records.disk_lost = Some(self.world.now());
+        records.disk_hurt = Some(self.world.now());
     }
 
     fn transact(&self, rng: &mut Rng) -> Result<(), String> {
@@ -347,13 +354,27 @@ impl Workload {
                     self.compare_ap_keys()
                 });
         }
-        if self.settings.transactions && self.records().disk_lost.is_none() {
+        if self.settings.transactions && self.has_all_stores() {
             self.world.eventually(
                 Check::Durability,
                 "the stores agree with the outcomes of transactions",
                 || self.compare_stores(),
             );
         }
+    }
+
+    /// A member gives up its store for transactions if the damage has hit their records, and says so.
+    fn has_all_stores(&self) -> bool {
+        let (is_hurt, has_lost_disk) = {
+            let records = self.records();
+            (records.disk_hurt.is_some(), records.has_lost_disk)
+        };
+        let says_so = |node| (self.world.whole_log(node)).contains("have no other copy");
+        let has_given_up = is_hurt && (0..self.settings.founders).any(says_so);
+        if has_given_up {
+            self.world.count("damage", "a check lacks a store");
+        }
+        !has_lost_disk && !has_given_up
     }
 
     /// The keys with `prefix`, which ends with a slash. Each has its own name as its value.

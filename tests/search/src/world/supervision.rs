@@ -1,6 +1,6 @@
 //! The service manager of all nodes: starts their processes, and judges their exits.
 
-use super::{Exit, Node, SUPERVISION, World};
+use super::{Exit, Node, Rot, SUPERVISION, World};
 use crate::deployment::{Check, Deployment, Reaction};
 use rustix::process::Signal;
 use std::fs::File;
@@ -50,6 +50,7 @@ impl World {
         let child = machine.host.run(|| command.spawn());
         machine.child = Some(child.unwrap_or_else(|error| panic!("{command:?}: {error}")));
         machine.is_terminated = false;
+        machine.rot = machine.rot.and(Some(Rot::Seen));
         machine.had_disk_error = machine.disk_faults > 0;
     }
 
