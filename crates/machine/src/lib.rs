@@ -116,6 +116,7 @@ mod node;
 mod quorum;
 mod repair;
 mod retransmissions;
+mod step_log;
 mod timers;
 
 pub use allowance::{Allowance, Work};
@@ -130,6 +131,7 @@ pub use node::{GroupId, NodeId};
 pub use quorum::{committed_by_majority, majority};
 pub use repair::{Outline, Piece, Remains, Repair, repair_by_restoring};
 pub use retransmissions::Retransmissions;
+pub use step_log::StepLog;
 pub use timers::{Timers, Turn};
 
 use std::fmt::Debug;

@@ -507,6 +507,14 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         self.protocol.lost_disks() > 0
     }
 
+    fn damages_records(&self) -> bool {
+        self.protocol.damaged_records() > 0
+    }
+
+    fn repairs_from_intact_peers(&self) -> bool {
+        self.protocol.repairs() != quorate_model::Repairs::Optionally
+    }
+
     fn recovered(&self, durable: Durable<P>) -> Durable<P> {
         (self.recovered)(durable)
     }

@@ -10,7 +10,8 @@ use crate::{
 };
 use quorate_machine::NodeId;
 use quorate_model::{
-    Bounds, Envelope, Expectation, Node, Property, Protocol, Request, State, Symmetry, Up,
+    Bound, Bounds, DAMAGED_RECORDS, Envelope, Expectation, Node, Property, Protocol, Repairs,
+    Request, State, Symmetry, Up,
 };
 use quorate_replicated::{Command, Config, Consensus, Index, Output, Replicated, SessionId};
 
@@ -65,6 +66,8 @@ pub struct Model<P: Safety> {
     sessions: Vec<Option<SessionId>>,
     limits: Limits,
     bounds: Bounds,
+    damaged_records: u8,
+    repairs: Repairs,
     own: P,
 }
 
@@ -97,10 +100,24 @@ impl<P: Safety> Model<P> {
             configs,
             sessions: sessions.collect(),
             bounds: own.bounds(),
+            damaged_records: 0,
+            repairs: Repairs::default(),
             nodes,
             limits,
             own,
         }
+    }
+
+    /// Lets records be damaged this often in a run. `repairs` says when their repair must complete. See
+    /// [`Protocol::damaged_records`].
+    #[must_use]
+    pub fn damaging_records(mut self, limit: u8, repairs: Repairs) -> Self {
+        (self.damaged_records, self.repairs) = (limit, repairs);
+        self.bounds.own.retain(|(name, _)| *name != DAMAGED_RECORDS);
+        self.bounds
+            .own
+            .extend((limit > 0).then_some((DAMAGED_RECORDS, limit.into())));
+        self
     }
 
     /// The protocol's part of the configuration.
@@ -160,6 +177,14 @@ impl<P: Safety> Protocol for Model<P> {
 
     fn lost_disks(&self) -> u8 {
         self.limits.lost_disks
+    }
+
+    fn damaged_records(&self) -> u8 {
+        self.damaged_records
+    }
+
+    fn repairs(&self) -> Repairs {
+        self.repairs
     }
 
     fn disk(&self, node: NodeId) -> DiskOf<P> {
@@ -271,9 +296,13 @@ impl<P: Safety> Protocol for Model<P> {
 
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
         let mut own = self.own.clone();
-        let is_set = own.set_bound(name, limit);
+        let mut damaged = self.damaged_records;
+        let is_set = match name {
+            DAMAGED_RECORDS => Bound::assign(&mut damaged, limit),
+            _ => own.set_bound(name, limit),
+        };
         if is_set {
-            *self = Model::new(&self.name, own);
+            *self = Model::new(&self.name, own).damaging_records(damaged, self.repairs);
         }
         is_set
     }

@@ -5,6 +5,7 @@
 //! of the protocol's functions reads it. Only a search whose speed matters is compiled for its protocol.
 
 mod configuration;
+mod damage;
 mod machine;
 mod protocol;
 mod state;

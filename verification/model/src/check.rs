@@ -163,7 +163,7 @@ pub fn check_covered<P: Protocol>(
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
     let protocol = Arc::new(protocol);
-    if tuning.actors.is_some() || options.search == Search::Dfs {
+    if tuning.actors.is_some() || options.search == Search::Dfs || protocol.damaged_records() > 0 {
         return check_any(AnyProtocol::shared(protocol), options, tuning);
     }
     let planned = Planned::new(&*protocol, &options, tuning);

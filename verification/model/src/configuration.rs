@@ -250,7 +250,11 @@ impl<P: Protocol> LivenessCheck for P {
         counterexample: &Counterexample,
         tuning: &Tuning,
     ) -> Result<Replay, ReplayMismatch> {
-        crate::liveness::replay(AnyProtocol::shared(Arc::new(*self)), counterexample, tuning)
+        crate::liveness::replay(
+            AnyProtocol::undamaged(Arc::new(*self)),
+            counterexample,
+            tuning,
+        )
     }
 
     fn change_bound(&mut self, name: &str, limit: u64) -> bool {

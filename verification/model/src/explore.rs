@@ -344,7 +344,7 @@ impl Explorable {
     ///
     /// As [`System::new`].
     pub fn for_liveness<P: Protocol>(protocol: P) -> Self {
-        Explorable::with_liveness(AnyProtocol::shared(Arc::new(protocol)))
+        Explorable::with_liveness(AnyProtocol::undamaged(Arc::new(protocol)))
     }
 
     pub(crate) fn with_liveness(protocol: Arc<AnyProtocol>) -> Self {

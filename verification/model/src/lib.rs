@@ -34,6 +34,8 @@
 //! - **A disk is lost**, where [`Protocol::lost_disks`] allows it. All other nodes close their connections to the
 //!   node's earlier incarnation. Then it restores its state from each, one after the other and while everything else
 //!   goes on, before it starts again ([`Machine::restore`](quorate_machine::Machine::restore)).
+//! - **Records are damaged**, where [`Protocol::damaged_records`] allows it. The node stops until
+//!   [`Machine::repair`](quorate_machine::Machine::repair) has rebuilt its log from those of the others.
 //!
 //! # Relation to stateright
 //!
@@ -67,6 +69,7 @@ mod configuration;
 mod counterexample;
 mod coverage;
 mod cut;
+mod damage;
 mod declared;
 mod determinism;
 mod erased;
@@ -109,6 +112,9 @@ pub use compat::{Lively, Misfit, hunt, hunt_with_liveness, lively};
 pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness_checks};
 pub use counterexample::{Counterexample, NoCounterexample};
 pub use coverage::{Category, Coverage, Covered};
+#[doc(hidden)]
+pub use damage::{DAMAGE_STEPS, DiskFault};
+pub use damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
 pub use declared::Declared;
 pub use explore::{Explorable, explore, explore_all};
 pub use known_bad_design::{KnownBadDesign, Specimen};

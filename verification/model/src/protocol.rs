@@ -3,7 +3,7 @@
 use crate::any::{AnyProtocol, typed};
 use crate::explore::fields;
 use crate::step::panic_text;
-use crate::{Cached, Liveness, Node, State, Symmetry, Up};
+use crate::{Cached, DiskFault, Liveness, Node, Repairs, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId, Value};
 use serde::{Deserialize, Serialize};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -43,6 +43,28 @@ pub trait Protocol: Sized + Send + Sync + 'static {
     /// [`Machine::restore`]; in a protocol without it they stay out, as in production.
     fn lost_disks(&self) -> u8 {
         0
+    }
+
+    /// How often in a run the records of one step are damaged, of all nodes together. The node stops, and runs again once
+    /// [`Machine::repair`] is complete, with the answers of all other nodes or of all but one.
+    ///
+    /// Until then, properties see the node as down, with its disk from before the damage. [`Spent::lost_disks`](crate::Spent)
+    /// counts the damage. [Lost disks](Protocol::lost_disks) add to this limit, and let damage cover a whole log. The
+    /// records of every step are part of the state, so the number of steps that write must be bounded. Symmetry
+    /// reduction does not apply, and a liveness check has no damage.
+    fn damaged_records(&self) -> u8 {
+        0
+    }
+
+    /// The cases in which the repair of [damaged records](Protocol::damaged_records) must complete.
+    fn repairs(&self) -> Repairs {
+        Repairs::default()
+    }
+
+    /// The change of a disk that `request` stands for, if the checker has added that request.
+    #[doc(hidden)]
+    fn disk_fault(&self, _request: &Request<Self::Machine>) -> Option<DiskFault> {
+        None
     }
 
     /// The clients after `node` loses its disk, if they or its application must forget something; otherwise `None`.

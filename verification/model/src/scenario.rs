@@ -1,5 +1,6 @@
 //! A builder for a [`Protocol`]: nodes, client requests and properties.
 
+use crate::damage::{DAMAGED_RECORDS, Repairs};
 use crate::system::BUSY;
 use crate::{Bounds, Fairness, Liveness, Pattern, Property, Protocol};
 use crate::{Request, State, Symmetry, Up};
@@ -76,6 +77,8 @@ pub struct Scenario<M: Machine> {
     is_ordered: bool,
     loses_messages: bool,
     lost_disks: u8,
+    damaged_records: u8,
+    repairs: Repairs,
     within: Vec<(&'static str, Limit<M>)>,
     omitted: Vec<&'static str>,
     symmetry: Symmetry<M>,
@@ -230,6 +233,8 @@ impl<M: Machine> Scenario<M> {
             is_ordered: false,
             loses_messages: false,
             lost_disks: 0,
+            damaged_records: 0,
+            repairs: Repairs::default(),
             within: Vec::new(),
             omitted: Vec::new(),
             symmetry: Symmetry::default(),
@@ -292,6 +297,13 @@ impl<M: Machine> Scenario<M> {
     pub fn losing_disks(mut self, limit: u8) -> Self {
         self.lost_disks = limit;
         self.named(LOST_DISKS, limit.into())
+    }
+
+    /// Lets records be damaged this often in a run; never by default. `repairs` says when their repair must complete. See
+    /// [`Protocol::damaged_records`].
+    pub fn damaging_records(mut self, limit: u8, repairs: Repairs) -> Self {
+        (self.damaged_records, self.repairs) = (limit, repairs);
+        self.named(DAMAGED_RECORDS, limit.into())
     }
 
     /// Prints this limit beside results.
@@ -569,6 +581,14 @@ impl<M: Machine> Protocol for Scenario<M> {
         self.lost_disks
     }
 
+    fn damaged_records(&self) -> u8 {
+        self.damaged_records
+    }
+
+    fn repairs(&self) -> Repairs {
+        self.repairs
+    }
+
     fn is_ordered(&self) -> bool {
         self.is_ordered
     }
@@ -693,6 +713,7 @@ impl<M: Machine> Protocol for Scenario<M> {
             (_, Some((_, Limit::AtMost(most, _))), _) => *most = limit,
             (BUSY, None, Ok(limit @ 1..)) => self.promises_max = limit,
             (LOST_DISKS, None, Ok(limit @ ..=255)) => self.lost_disks = limit as u8,
+            (DAMAGED_RECORDS, None, Ok(limit @ ..=255)) => self.damaged_records = limit as u8,
             (COPIES, None, Ok(limit @ 1..)) => self.copies_max = limit,
             _ => return self.bounds.set(name, limit),
         }

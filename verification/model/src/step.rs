@@ -4,7 +4,7 @@ use crate::cached::fixed_hash;
 use crate::pool::Parts;
 use crate::recent::Played;
 use crate::state::{Envelope, Node, State, Up};
-use crate::{Cached, Protocol, Request, links};
+use crate::{Cached, DiskFault, Protocol, Request, links};
 use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
 use std::any::Any;
 use std::collections::VecDeque;
@@ -219,6 +219,14 @@ pub(crate) fn apply<P: Protocol>(
         let (node, by) = (node_id(protocol, *node), node_id(protocol, *by));
         network.retain(|envelope| (envelope.from, envelope.to) != (node, by));
     }
+    if let Action::Request(request) = action {
+        let is_own = |one: &Envelope<_>| one.from == request.node || one.to == request.node;
+        match protocol.disk_fault(request) {
+            Some(DiskFault::Damage) => spent.lost_disks += 1,
+            Some(DiskFault::RepairFromAll) => network.retain(|envelope| !is_own(envelope)),
+            Some(DiskFault::RepairFromSome) | None => {}
+        }
+    }
     if let Action::Restore { node, .. } = action
         && !nodes[*node].is_lost()
     {
@@ -337,6 +345,16 @@ impl<'a, P: Protocol> Turn<'a, P> {
         action: &Action<P::Machine>,
     ) -> Option<Node<P::Machine>> {
         match (action, node) {
+            (Action::Request(request), Node::Up(up))
+                if self.protocol.disk_fault(request).is_some() =>
+            {
+                let mut up = up.clone();
+                up.timers.clear();
+                match self.event(up, Event::Command(request.command.clone())) {
+                    Node::Up(up) => Some(self.sync(up)),
+                    failed => Some(failed),
+                }
+            }
             (Action::Request(request), Node::Up(up)) => {
                 let mut clients = self.before.clients().clone();
                 self.protocol.requested(&mut clients, request);

@@ -49,6 +49,7 @@ pub enum Kind {
     /// A clock jumps.
     Jump,
     /// A disk is lost. Its node returns when it has restored its state from all others; at most one does at a time.
+    /// For a subject that [damages records](crate::Subject::damages_records), records are damaged instead.
     LostDisk,
 }
 

@@ -2,8 +2,10 @@
 
 use crate::journal::{Consequence, Journal};
 use crate::{Random, Time};
-use quorate_machine::{Environment, Event, Host, Machine, NodeId, Retransmissions, Ticks, Timers};
-use std::collections::{BTreeSet, VecDeque};
+use quorate_machine::{
+    Environment, Event, Host, Machine, NodeId, Outline, Retransmissions, StepLog, Ticks, Timers,
+};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Events that a node may have before it; what comes beyond is lost.
 pub(crate) const INBOX_MAX: usize = 1024;
@@ -20,6 +22,8 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) disks: u32,
     /// Since it lost a disk, until it has learned from all others.
     pub(crate) returning: Option<Returning>,
+    /// Present from the damage to its records until their repair.
+    pub(crate) repairing: Option<Repairing<M>>,
     pub(crate) up: Option<Up<M>>,
     /// The fault through which its process stands still.
     pub(crate) paused: Option<usize>,
@@ -37,6 +41,14 @@ pub(crate) struct Returning {
     pub(crate) learns: bool,
     /// Who has answered this time.
     pub(crate) answered: BTreeSet<usize>,
+}
+
+/// The progress of a repair.
+pub(crate) struct Repairing<M: Machine> {
+    /// The round of asking all peers; `None` before the attempt with some of them.
+    pub(crate) round: Option<Returning>,
+    /// The logs that peers have sent in the second round.
+    pub(crate) answers: BTreeMap<usize, StepLog<M::Record>>,
 }
 
 /// What a running node has in memory.
@@ -159,11 +171,17 @@ pub(crate) struct Disk<M: Machine> {
     pub(crate) promised: usize,
     /// Earlier durable states with their times, oldest first, if the disk can be rolled back.
     copies: VecDeque<(Time, M::Durable)>,
+    /// The durable records by step, only if they can be damaged.
+    pub(crate) log: Option<StepLog<M::Record>>,
+    /// The outline after each unsynced step, if there is a `log`.
+    outlines: VecDeque<Option<Outline>>,
 }
 
 impl<M: Machine> Disk<M> {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(keeps_log: bool) -> Self {
         Disk {
+            log: keeps_log.then(StepLog::default),
+            outlines: VecDeque::new(),
             durable: M::Durable::default(),
             unsynced: VecDeque::new(),
             syncing: 0,
@@ -191,6 +209,14 @@ impl<M: Machine> Disk<M> {
         self.unsynced.push_back(records);
     }
 
+    /// Notes the outline of `machine` for the step that it has just written, if any.
+    pub(crate) fn outline(&mut self, machine: &M) {
+        if self.log.is_some() {
+            self.outlines
+                .resize_with(self.unsynced.len(), || machine.outline());
+        }
+    }
+
     /// Steps that are not durable.
     pub(crate) fn waiting(&self) -> usize {
         self.unsynced.len()
@@ -212,6 +238,9 @@ impl<M: Machine> Disk<M> {
             for record in &written {
                 M::apply(&mut self.durable, record);
             }
+            if let Some(log) = &mut self.log {
+                log.push(&written, self.outlines.pop_front().flatten());
+            }
             records += written.len() as u64;
         }
         records
@@ -231,6 +260,7 @@ impl<M: Machine> Disk<M> {
         self.sync(kept);
         let lost = self.unsynced.len();
         self.unsynced.clear();
+        self.outlines.clear();
         self.syncing = 0;
         self.promised = 0;
         lost

@@ -95,6 +95,10 @@ pub fn run<S: Subject>(plan: &Plan, make: impl FnOnce(&mut Random) -> S) -> RunR
         Err(payload) => Some(Violation::new("no step panics", panic_text(&*payload))),
     };
     let (log, events, digest) = world.journal.finish();
+    let mut coverage = world.subject.coverage();
+    if world.subject.damages_records() {
+        coverage.extend(world.repairs.coverage());
+    }
     RunReport {
         seed: plan.seed,
         nodes,
@@ -102,7 +106,7 @@ pub fn run<S: Subject>(plan: &Plan, make: impl FnOnce(&mut Random) -> S) -> RunR
         lasted: world.now,
         steps: world.steps,
         counts: world.counts,
-        coverage: world.subject.coverage(),
+        coverage,
         faults,
         log,
         events,

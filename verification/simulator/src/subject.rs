@@ -131,6 +131,20 @@ pub trait Subject {
         false
     }
 
+    /// Whether records are damaged. Each fault of the kind [`Kind::LostDisk`] then damages some or all records of its node,
+    /// and often of other nodes, instead of losing the disk. False by default.
+    ///
+    /// A damaged node [crashes](Happened::Crashed), and starts again after [`Machine::repair`]. Until then
+    /// [`View::durable`] shows its disk from before the damage. If the repair reports a loss, the damage is undone.
+    fn damages_records(&self) -> bool {
+        false
+    }
+
+    /// Whether a run fails if a repair reports a loss although no peer is damaged. True by default.
+    fn repairs_from_intact_peers(&self) -> bool {
+        true
+    }
+
     /// Whether the messages from one node to another arrive in the order in which they were sent. The faults that repeat
     /// messages break that order, so [`Subject::tolerates`] should exclude them. False by default.
     fn has_ordered_links(&self) -> bool {
@@ -304,6 +318,13 @@ impl<'a, M: Machine> View<'a, M> {
     /// Whether any node has lost its disk and is not fully restored yet.
     pub fn is_disk_lost(self) -> bool {
         self.0.iter().any(|node| node.returning.is_some())
+    }
+
+    /// Whether a node has [damaged records](Subject::damages_records) that are not repaired yet.
+    pub fn is_damaged(self, node: usize) -> bool {
+        self.0
+            .get(node)
+            .is_some_and(|node| node.repairing.is_some())
     }
 
     /// The durable state of every node.

@@ -5,6 +5,7 @@
 //! ticks, hands its records to the disk, and sends what is due. All effects pass through the same
 //! [`Gate`](quorate_machine::Gate). What a step releases is judged with the step, before the next event.
 
+mod damage;
 mod network;
 
 use crate::fault::{Fault, Injected};
@@ -51,6 +52,7 @@ pub(crate) struct World<S: Subject> {
     latest_arrivals: BTreeMap<(usize, usize), Time>,
     random: Streams,
     pub(crate) counts: Counts,
+    pub(crate) repairs: damage::Repairs,
     pub(crate) journal: Journal,
     fx: Effects<S::Machine>,
     /// Since when there are no faults any more.
@@ -70,9 +72,10 @@ impl<S: Subject> World<S> {
         let nodes = subject.nodes().iter().map(|id| Node {
             id: *id,
             life: 0,
-            disk: Disk::new(),
+            disk: Disk::new(subject.damages_records()),
             disks: 0,
             returning: None,
+            repairing: None,
             up: None,
             paused: None,
             down: 0,
@@ -91,6 +94,7 @@ impl<S: Subject> World<S> {
             latest_arrivals: BTreeMap::new(),
             random,
             counts: Counts::default(),
+            repairs: damage::Repairs::default(),
             journal,
             fx: Effects::new(),
             calm: None,
@@ -156,6 +160,7 @@ impl<S: Subject> World<S> {
             What::Begin(fault) if self.calm.is_none() => return self.begin(fault),
             What::End(fault) => return self.end(fault),
             What::Begin(_) => {}
+            What::Learn(node) if self.subject.damages_records() => return self.repair(node),
             What::Learn(node) => return self.learn(node),
             What::Probe => return self.probe(),
         }
@@ -165,6 +170,10 @@ impl<S: Subject> World<S> {
     // Nodes: starts, turns, crashes.
 
     fn start(&mut self, node: usize) -> Step {
+        if self.nodes[node].repairing.is_some() {
+            self.queue.push(self.now, What::Learn(node));
+            return Ok(());
+        }
         if self.nodes[node].returning.is_some() {
             let (config, disk) = (self.subject.config(node), &self.nodes[node].disk.durable);
             if S::Machine::restore(config, disk, disk).is_some() {
@@ -193,6 +202,7 @@ impl<S: Subject> World<S> {
             turn: &mut turn,
         };
         let host = Host::start(id, self.subject.config(node), &durable, &mut env);
+        state.disk.outline(&host.machine);
         state.up = Some(Up::new(host, turn));
         self.schedule_turn(node);
         self.check(node, Happened::Started)?;
@@ -235,7 +245,7 @@ impl<S: Subject> World<S> {
         }
         self.crash(node, 0)?;
         let state = &mut self.nodes[node];
-        state.disk = Disk::new();
+        state.disk = Disk::new(false);
         state.disks += 1;
         state.returning = Some(Returning::default());
         let id = state.id;
@@ -251,10 +261,7 @@ impl<S: Subject> World<S> {
             return Ok(());
         };
         for from in (0..self.nodes.len()).filter(|from| *from != node) {
-            let other = &self.nodes[from];
-            let busy = |up: &Up<S::Machine>| !up.inbox.is_empty() || up.synced > 0;
-            let answers = other.disk.waiting() == 0 && !other.up.as_ref().is_some_and(busy);
-            if answers && returning.answered.insert(from) {
+            if self.is_idle(from) && returning.answered.insert(from) {
                 self.answer(node, from, returning.learns);
             }
         }
@@ -272,6 +279,12 @@ impl<S: Subject> World<S> {
         self.nodes[node].returning = Some(returning);
         self.queue.push(self.now + Time(500), What::Learn(node));
         Ok(())
+    }
+
+    /// Whether the node has processed and synced everything that it has received, so that it can answer a peer.
+    fn is_idle(&self, node: usize) -> bool {
+        let busy = |up: &Up<S::Machine>| !up.inbox.is_empty() || up.synced > 0;
+        self.nodes[node].disk.waiting() == 0 && !self.nodes[node].up.as_ref().is_some_and(busy)
     }
 
     fn answer(&mut self, node: usize, from: usize, learns: bool) {
@@ -302,7 +315,9 @@ impl<S: Subject> World<S> {
     fn is_void(&self, from: usize, to: usize, disks: u32) -> bool {
         let (sender, receiver) = (&self.nodes[from], &self.nodes[to]);
         let asked = |returning: &Returning| returning.learns || returning.answered.contains(&to);
-        sender.disks + receiver.disks != disks && sender.returning.as_ref().is_none_or(asked)
+        let repairing = || sender.repairing.as_ref()?.round.as_ref();
+        let round = sender.returning.as_ref().or_else(repairing);
+        sender.disks + receiver.disks != disks && round.is_none_or(asked)
     }
 
     fn arrive(&mut self, node: usize, event: Event<S::Machine>, origin: u64) {
@@ -502,6 +517,7 @@ impl<S: Subject> World<S> {
         };
         let config = self.subject.config(node);
         act(&mut up.host, config, &mut self.fx, &mut env);
+        state.disk.outline(&up.host.machine);
     }
 
     /// The end of a turn: the disk gets the records, others what is due.
@@ -642,7 +658,10 @@ impl<S: Subject> World<S> {
             }
             Fault::LostDisk(node) => {
                 self.nodes[node].down += 1;
-                return self.lose_disk(node);
+                return match self.subject.damages_records() {
+                    true => self.damage(node),
+                    false => self.lose_disk(node),
+                };
             }
             Fault::Pause(node) => self.nodes[node].paused = Some(fault),
             Fault::Drift(node, rate) => self.nodes[node].rate = rate,

@@ -116,7 +116,7 @@ fn candidates(
             if run
                 .coverage()
                 .of(Category::Step)
-                .any(|(step, _)| step == "lost disk")
+                .any(|(step, _)| step == "lost disk" || quorate_model::DAMAGE_STEPS.contains(&step))
             {
                 counts.losing_disks += 1;
             } else if is_small || transitions_max.is_none() {

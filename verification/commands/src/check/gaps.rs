@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use quorate_check::{Checks, Run};
-use quorate_model::Category;
+use quorate_model::{Category, DAMAGE_STEPS};
 use quorate_simulator::{Cause, Keep, Plan, RunReport};
 
 use crate::{Failure, Outcome};
@@ -150,7 +150,9 @@ fn gaps(checks: &Checks, runs: &[Run]) -> Vec<String> {
     let protocol = checks.name();
     let searched = Reached::by_searches(runs.iter().filter(|run| run.protocol == protocol));
     let simulated = Reached::by_simulations(checks);
-    let features: Vec<&String> = searched.features.union(&simulated.features).collect();
+    let features = searched.features.union(&simulated.features);
+    // Damage and repair are requests to the checker, but they are a fault and no feature.
+    let features = Vec::from_iter(features.filter(|one| !DAMAGE_STEPS.contains(&one.as_str())));
     let mut lines = Vec::new();
     for fault in Category::AFTER_FAULTS {
         let has = |reached: &Reached, feature: &str| {

@@ -34,6 +34,7 @@ pub struct Group<P: Simulate> {
     snapshots: u64,
     installed: u64,
     is_calm: bool,
+    damages_records: bool,
     own: P,
 }
 
@@ -56,10 +57,18 @@ impl<P: Simulate> Group<P> {
             snapshots: 0,
             installed: 0,
             is_calm: false,
+            damages_records: false,
             setup,
             mutant,
             own,
         }
+    }
+
+    /// The same group with [damaged records](Subject::damages_records) in place of lost disks.
+    #[must_use]
+    pub fn damaging_records(mut self) -> Self {
+        self.damages_records = true;
+        self
     }
 
     /// The operator writes the next part of a snapshot, or now and then requests a new one.
@@ -141,6 +150,10 @@ impl<P: Simulate> Subject for Group<P> {
         self.setup.loses_disks
     }
 
+    fn damages_records(&self) -> bool {
+        self.damages_records
+    }
+
     fn clocks_jump(&self) -> bool {
         self.setup.clocks_jump
     }
@@ -214,6 +227,9 @@ impl<P: Simulate> Subject for Group<P> {
         };
         if is_leader(machine) {
             self.terms.insert(machine.term());
+        }
+        if what == Happened::Started && self.damages_records {
+            self.check_durable(view)?;
         }
         if what == Happened::Synced {
             self.check_durable(view)?;

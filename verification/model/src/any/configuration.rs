@@ -16,6 +16,7 @@ trait Erasable {
     fn declared(&self) -> Declared;
     fn change_bound(&mut self, name: &str, limit: u64) -> bool;
     fn erased(self: Box<Self>) -> Arc<AnyProtocol>;
+    fn undamaged(self: Box<Self>) -> Arc<AnyProtocol>;
 }
 
 impl<P: Protocol> Erasable for P {
@@ -41,6 +42,10 @@ impl<P: Protocol> Erasable for P {
 
     fn erased(self: Box<Self>) -> Arc<AnyProtocol> {
         AnyProtocol::shared(Arc::new(*self))
+    }
+
+    fn undamaged(self: Box<Self>) -> Arc<AnyProtocol> {
+        AnyProtocol::undamaged(Arc::new(*self))
     }
 }
 
@@ -116,11 +121,11 @@ impl LivenessCheck for AnyConfiguration {
         options: Options,
         tuning: &Tuning,
     ) -> Result<Covered<LivenessReport>, CheckError> {
-        crate::liveness::decide_any(self.0.erased(), options, tuning)
+        crate::liveness::decide_any(self.0.undamaged(), options, tuning)
     }
 
     fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
-        Some(Explorable::with_liveness(self.0.erased()))
+        Some(Explorable::with_liveness(self.0.undamaged()))
     }
 
     fn replay_liveness(
@@ -128,7 +133,7 @@ impl LivenessCheck for AnyConfiguration {
         counterexample: &Counterexample,
         tuning: &Tuning,
     ) -> Result<Replay, ReplayMismatch> {
-        crate::liveness::replay(self.0.erased(), counterexample, tuning)
+        crate::liveness::replay(self.0.undamaged(), counterexample, tuning)
     }
 
     fn change_bound(&mut self, name: &str, limit: u64) -> bool {

@@ -1,6 +1,7 @@
 //! A machine of any type.
 
 use super::AnyValue;
+use super::damage::{self, Change, Stopped};
 use super::value::WithFunction;
 use crate::Protocol;
 use quorate_machine::{Effects, Event, Machine, NodeId, Value};
@@ -21,6 +22,8 @@ pub(crate) type AnyRecord = WithFunction<fn(&mut AnyDurable, &AnyValue)>;
 pub(crate) struct AnyDurable {
     value: Option<AnyValue>,
     is_written: bool,
+    /// The records by step, only if they can be [damaged](super::damage).
+    pub(super) log: Option<AnyValue>,
 }
 
 /// A timer. Timers must be `Copy`, so each distinct one is kept until the process ends.
@@ -75,24 +78,73 @@ impl Machine for AnyMachine {
     }
 }
 
-impl AnyConfig {
-    pub(super) fn new<P: Protocol>(protocol: Arc<P>, node: NodeId) -> Self {
-        AnyConfig(Box::new(NodeOf(protocol, node)))
+impl AnyMachine {
+    /// Whether the node's log is damaged, so that it has no machine of the protocol.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.0.try_get::<Stopped>().is_some()
     }
 }
 
-struct NodeOf<P>(Arc<P>, NodeId);
+impl AnyConfig {
+    pub(super) fn new<P: Protocol>(protocol: Arc<P>, node: NodeId, keeps_log: bool) -> Self {
+        AnyConfig(Box::new(NodeOf {
+            protocol,
+            node,
+            keeps_log,
+        }))
+    }
+}
+
+struct NodeOf<P> {
+    protocol: Arc<P>,
+    node: NodeId,
+    keeps_log: bool,
+}
+
+impl<M: Machine, P: Protocol<Machine = M>> NodeOf<P> {
+    fn config(&self) -> &M::Config {
+        self.protocol.config(self.node)
+    }
+
+    /// Takes over the effects of a start or step of `machine`.
+    fn finish(&self, machine: M, own: &mut Effects<M>, fx: &mut Effects<AnyMachine>) -> AnyMachine {
+        let records = if self.keeps_log { own.records() } else { &[] };
+        let end = damage::end_of_step(records, &machine);
+        fx.enclose(own, record::<M>, message::<M>, AnyTimer::new, AnyValue::new);
+        if let Some(end) = end {
+            fx.persist(end);
+        }
+        AnyMachine(AnyValue::new(machine))
+    }
+
+    /// Damages or repairs the node's log.
+    fn change(&self, command: &AnyValue, fx: &mut Effects<AnyMachine>) -> AnyMachine {
+        let mut own = Effects::new();
+        let (record, started) = damage::carry_out::<M>(self.config(), command, &mut own);
+        fx.persist(record);
+        match started {
+            Some(machine) => self.finish(machine, &mut own, fx),
+            None => AnyMachine(AnyValue::new(Stopped)),
+        }
+    }
+}
 
 impl<M: Machine, P: Protocol<Machine = M>> Rules for NodeOf<P> {
     fn start(&self, durable: &AnyDurable, fx: &mut Effects<AnyMachine>) -> AnyMachine {
+        if damage::is_damaged::<M>(durable) {
+            return AnyMachine(AnyValue::new(Stopped));
+        }
         let mut own = Effects::new();
-        let machine = durable.read(|durable| M::start(self.0.config(self.1), durable, &mut own));
-        enclose(fx, &mut own);
-        AnyMachine(AnyValue::new(machine))
+        let machine = durable.read(|durable| M::start(self.config(), durable, &mut own));
+        self.finish(machine, &mut own, fx)
     }
 
     fn step(&self, any: &mut AnyMachine, event: Event<AnyMachine>, fx: &mut Effects<AnyMachine>) {
         let event = match event {
+            Event::Command(command) if command.try_get::<Change<M::Record>>().is_some() => {
+                return *any = self.change(&command, fx);
+            }
+            _ if any.is_stopped() => return,
             Event::Command(command) => Event::Command(command.cloned()),
             Event::Receive { from, message } => Event::Receive {
                 from,
@@ -101,20 +153,15 @@ impl<M: Machine, P: Protocol<Machine = M>> Rules for NodeOf<P> {
             Event::Timeout(timer) => Event::Timeout(timer.get()),
         };
         let (mut machine, mut own) = (any.0.cloned::<M>(), Effects::new());
-        machine.step(self.0.config(self.1), event, &mut own);
-        enclose(fx, &mut own);
-        any.0 = AnyValue::new(machine);
+        machine.step(self.config(), event, &mut own);
+        *any = self.finish(machine, &mut own, fx);
     }
 
     fn restore(&self, durable: &AnyDurable, peer: &AnyDurable) -> Option<Vec<AnyRecord>> {
-        let config = self.0.config(self.1);
+        let config = self.config();
         let records = durable.read(|own| peer.read(|peer| M::restore(config, own, peer)))?;
         Some(records.into_iter().map(record::<M>).collect())
     }
-}
-
-fn enclose<M: Machine>(fx: &mut Effects<AnyMachine>, own: &mut Effects<M>) {
-    fx.enclose(own, record::<M>, message::<M>, AnyTimer::new, AnyValue::new);
 }
 
 fn message<M: Machine>(message: M::Message) -> AnyMessage {
@@ -130,7 +177,11 @@ fn record<M: Machine>(record: M::Record) -> AnyRecord {
         function: |any, record| {
             let mut durable = any.read(M::Durable::clone);
             M::apply(&mut durable, record.get());
-            *any = AnyDurable::new(durable);
+            let log = any.log.take();
+            *any = AnyDurable {
+                log,
+                ..AnyDurable::new(durable)
+            };
         },
     }
 }
@@ -140,6 +191,7 @@ impl AnyDurable {
         AnyDurable {
             is_written: durable != T::default(),
             value: Some(AnyValue::new(durable)),
+            log: None,
         }
     }
 
@@ -162,7 +214,7 @@ impl AnyDurable {
 
 impl PartialEq for AnyDurable {
     fn eq(&self, other: &Self) -> bool {
-        self.written() == other.written()
+        self.written() == other.written() && self.log == other.log
     }
 }
 
@@ -171,6 +223,9 @@ impl Eq for AnyDurable {}
 impl Hash for AnyDurable {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.written().hash(hasher);
+        if let Some(log) = &self.log {
+            log.hash(hasher);
+        }
     }
 }
 

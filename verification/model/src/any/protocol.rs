@@ -1,10 +1,11 @@
 //! A protocol of any type.
 
+use super::damage::{self, Change};
 use super::machine::{AnyConfig, AnyDurable, AnyMessage};
 use super::state::{envelope, node, request, up};
 use super::{AnyMachine, AnyTimer, AnyValue, typed};
 use crate::{Bounds, Cached, Envelope, Liveness, Node, Property, Protocol, Request};
-use crate::{State, Symmetry, Up};
+use crate::{DiskFault, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId};
 use std::sync::Arc;
 
@@ -17,12 +18,23 @@ pub(crate) struct AnyProtocol {
 type Any = State<AnyProtocol>;
 
 impl AnyProtocol {
+    /// The protocol for a safety check, with the records that it lets be damaged.
     pub(crate) fn shared<P: Protocol>(protocol: Arc<P>) -> Arc<Self> {
+        let is_damaged = protocol.damaged_records() > 0;
+        Self::new(protocol, is_damaged)
+    }
+
+    /// The protocol for a liveness check, in which no record is damaged.
+    pub(crate) fn undamaged<P: Protocol>(protocol: Arc<P>) -> Arc<Self> {
+        Self::new(protocol, false)
+    }
+
+    fn new<P: Protocol>(protocol: Arc<P>, is_damaged: bool) -> Arc<Self> {
         let nodes = protocol.nodes().iter();
-        let configs = nodes.map(|node| AnyConfig::new(Arc::clone(&protocol), *node));
+        let configs = nodes.map(|node| AnyConfig::new(Arc::clone(&protocol), *node, is_damaged));
         Arc::new(AnyProtocol {
             configs: configs.collect(),
-            typed: Box::new(protocol),
+            typed: Box::new((protocol, is_damaged)),
         })
     }
 }
@@ -30,14 +42,15 @@ impl AnyProtocol {
 /// Writes each method of [`Protocol`] three times: in an object-safe trait, in its implementation for a typed protocol
 /// with the given body, and in [`AnyProtocol`], which calls that.
 macro_rules! forwarded {
-    ($protocol:ident; $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $body:block)*) => {
+    ($protocol:ident, $is_damaged:ident; $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $body:block)*) => {
         trait Typed: Send + Sync {
             $(fn $name(&self, $($argument: $type),*) -> $result;)*
         }
 
-        impl<M: Machine, P: Protocol<Machine = M>> Typed for Arc<P> {
+        impl<M: Machine, P: Protocol<Machine = M>> Typed for (Arc<P>, bool) {
             $(fn $name(&self, $($argument: $type),*) -> $result {
-                let $protocol = self;
+                #[allow(unused_variables, reason = "most methods are the same with damage")]
+                let ($protocol, $is_damaged) = (&self.0, self.1);
                 $body
             })*
         }
@@ -59,15 +72,25 @@ macro_rules! forwarded {
 }
 
 forwarded! {
-    p;
+    p, is_damaged;
     fn name() -> &str { P::name(p) }
     fn nodes() -> &[NodeId] { P::nodes(p) }
     fn bounds() -> &Bounds { P::bounds(p) }
-    fn lost_disks() -> u8 { P::lost_disks(p) }
+    fn lost_disks() -> u8 { if is_damaged { 0 } else { P::lost_disks(p) } }
+    fn damaged_records() -> u8 { P::damaged_records(p) }
+    fn disk_fault(made: &Request<AnyMachine>) -> Option<DiskFault> {
+        made.command.try_get().map(Change::<M::Record>::fault)
+    }
     fn disk_lost(state: &Any, node: NodeId) -> Option<AnyValue> {
         P::disk_lost(p, &typed(state), node).map(AnyValue::new)
     }
-    fn disk(node: NodeId) -> AnyDurable { AnyDurable::new(P::disk(p, node)) }
+    fn disk(node: NodeId) -> AnyDurable {
+        let disk = P::disk(p, node);
+        let log = is_damaged.then(|| damage::initial_log::<M>(node, P::config(p, node), &disk));
+        let mut durable = AnyDurable::new(disk);
+        durable.log = log;
+        durable
+    }
     fn is_up(node: NodeId) -> bool { P::is_up(p, node) }
     fn is_dead(message: &AnyMessage, receiver: &AnyDurable) -> bool {
         receiver.read(|receiver| P::is_dead(p, message.value.get(), receiver))
@@ -90,8 +113,19 @@ forwarded! {
         for Request { client, node, command } in own {
             out.push(Request { client, node, command: AnyValue::new(command) });
         }
+        if is_damaged {
+            let nodes = P::nodes(p).iter().zip(state.nodes());
+            let stopped = nodes.filter(|(_, node)| node.machine().is_some_and(AnyMachine::is_stopped));
+            for (id, _) in stopped {
+                out.retain(|request| request.node != *id);
+            }
+            damage::requests(&**p, state, out);
+        }
     }
     fn requested(clients: &mut AnyValue, made: &Request<AnyMachine>) -> () {
+        if made.command.try_get::<Change<M::Record>>().is_some() {
+            return;
+        }
         let mut own = clients.cloned();
         P::requested(p, &mut own, &request(made));
         *clients = AnyValue::new(own);
@@ -104,13 +138,18 @@ forwarded! {
     fn stepped(clients: &AnyValue, node: NodeId, before: &AnyMachine, after: &AnyMachine)
         -> Result<Option<AnyValue>, &'static str>
     {
+        if before.is_stopped() || after.is_stopped() {
+            return Ok(None);
+        }
         Ok(P::stepped(p, clients.get(), node, before.0.get(), after.0.get())?.map(AnyValue::new))
     }
     fn step_properties() -> Vec<&'static str> { P::step_properties(p) }
     fn fires(state: &Any, node: NodeId, timer: AnyTimer) -> bool {
         P::fires(p, &typed(state), node, timer.get())
     }
-    fn is_busy(running: &Up<AnyMachine>) -> bool { P::is_busy(p, &up(running)) }
+    fn is_busy(running: &Up<AnyMachine>) -> bool {
+        !running.machine.is_stopped() && P::is_busy(p, &up(running))
+    }
     fn is_node_busy(shared: &Cached<Node<AnyMachine>>) -> bool {
         P::is_node_busy(p, &shared.converted(node))
     }
@@ -119,15 +158,25 @@ forwarded! {
     fn exceeded(state: &Any) -> Option<&'static str> { P::exceeded(p, &typed(state)) }
     fn within(state: &Any) -> bool { P::within(p, &typed(state)) }
     fn omitted() -> Vec<&'static str> { P::omitted(p) }
-    fn symmetry() -> Symmetry<AnyMachine> { P::symmetry(p).erased() }
+    fn symmetry() -> Symmetry<AnyMachine> {
+        if is_damaged { Symmetry::default() } else { P::symmetry(p).erased() }
+    }
     fn properties() -> Vec<Property<AnyProtocol>> {
-        P::properties(p).into_iter().map(|one| one.erased(p)).collect()
+        let mut all = Vec::from_iter(P::properties(p).into_iter().map(|one| one.erased(p)));
+        if is_damaged {
+            all.extend(damage::properties(p));
+        }
+        all
     }
     fn liveness() -> Liveness<AnyProtocol> { P::liveness(p).erased(p) }
-    fn display_machine(machine: &AnyMachine) -> String { P::display_machine(p, machine.0.get()) }
-    fn application(machine: &AnyMachine) -> Option<String> { P::application(p, machine.0.get()) }
+    fn display_machine(machine: &AnyMachine) -> String {
+        let running = machine.0.try_get().map(|machine| P::display_machine(p, machine));
+        running.unwrap_or_else(|| "stopped, with a damaged log".to_owned())
+    }
+    fn application(machine: &AnyMachine) -> Option<String> { P::application(p, machine.0.try_get()?) }
     fn applied(before: &AnyMachine, after: &AnyMachine) -> Vec<String> {
-        P::applied(p, before.0.get(), after.0.get())
+        let both = before.0.try_get().zip(after.0.try_get());
+        both.map_or_else(Vec::new, |(before, after)| P::applied(p, before, after))
     }
     fn answer(clients: &AnyValue, output: &AnyValue) -> Option<String> {
         P::answer(p, clients.get(), output.get())
@@ -135,5 +184,8 @@ forwarded! {
     fn display_clients(clients: &AnyValue) -> String { P::display_clients(p, clients.get()) }
     fn about() -> String { P::about(p) }
     fn notation() -> &'static [(&'static str, &'static str)] { P::notation(p) }
-    fn label(made: &Request<AnyMachine>) -> String { P::label(p, &request(made)) }
+    fn label(made: &Request<AnyMachine>) -> String {
+        let change = made.command.try_get::<Change<M::Record>>();
+        change.map_or_else(|| P::label(p, &request(made)), |change| format!("{change:?}"))
+    }
 }

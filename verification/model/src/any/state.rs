@@ -2,7 +2,7 @@
 //!
 //! States share their parts, and each part keeps its converted form, so only the first use of a part copies it.
 
-use super::machine::AnyDurable;
+use super::machine::{AnyDurable, AnyRecord};
 use super::{AnyMachine, AnyProtocol, AnyValue};
 use crate::{Cached, Envelope, Node, Protocol, Request, State, Up};
 use quorate_machine::Machine;
@@ -43,6 +43,7 @@ fn durable<M: Machine>(durable: &Cached<AnyDurable>) -> Cached<M::Durable> {
 pub(super) fn node<M: Machine>(node: &Node<AnyMachine>) -> Node<M> {
     let durable = durable::<M>(&node.durable_handle());
     match node {
+        Node::Up(running) if running.machine.is_stopped() => Node::Down { durable },
         Node::Up(running) => Node::Up(up(running)),
         Node::Down { .. } => Node::Down { durable },
         Node::Lost {
@@ -61,7 +62,9 @@ pub(super) fn node<M: Machine>(node: &Node<AnyMachine>) -> Node<M> {
 
 pub(super) fn up<M: Machine>(up: &Up<AnyMachine>) -> Up<M> {
     let batches = up.unsynced.iter();
-    let batches = batches.map(|batch| batch.iter().map(|record| record.value.cloned()).collect());
+    // The record that ends a step in a run with damage is not the protocol's.
+    let typed = |record: &AnyRecord| record.value.try_get().cloned();
+    let batches = batches.map(|batch| batch.iter().filter_map(typed).collect());
     Up {
         host: up.host.convert(
             up.machine.0.cloned(),

@@ -33,8 +33,13 @@ impl AnyValue {
 
     /// The value inside. Values never leave the protocol that made them, so the caller knows the type.
     pub(crate) fn get<T: Value>(&self) -> &T {
+        self.try_get().expect("a value of this protocol")
+    }
+
+    /// The value inside, if it has this type.
+    pub(crate) fn try_get<T: Value>(&self) -> Option<&T> {
         let value: &dyn Any = &*self.0;
-        value.downcast_ref().expect("a value of this protocol")
+        value.downcast_ref()
     }
 
     /// A copy of the value inside.

@@ -62,7 +62,7 @@ pub fn check_liveness_covered<P: Protocol>(
 ) -> Result<Covered<LivenessReport>, CheckError> {
     let protocol = Arc::new(protocol);
     match tuning.actors {
-        Some(_) => decide_any(AnyProtocol::shared(protocol), options, tuning),
+        Some(_) => decide_any(AnyProtocol::undamaged(protocol), options, tuning),
         None => decide(protocol, Box::new(|_| ()), options, tuning),
     }
 }
@@ -143,6 +143,9 @@ fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
     assumptions.extend(crate::links::notes(protocol));
     if protocol.lost_disks() > 0 {
         assumptions.push("no disk is lost".to_owned());
+    }
+    if protocol.damaged_records() > 0 {
+        assumptions.push("no record is damaged".to_owned());
     }
     let bounds = tuning
         .applied_to(protocol.bounds())

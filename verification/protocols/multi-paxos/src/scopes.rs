@@ -5,6 +5,7 @@ use crate::properties::{
     AHEAD, CAUGHT_UP, NO_OP, OUT_OF_ORDER, PAGES, RECOVERED, REPAIRED, TWO_LEADERS,
 };
 use crate::{Limits, MultiPaxosModel};
+use quorate_model::Repairs::{FromAnyCopy, FromIntactPeers};
 use quorate_model::Scope;
 use quorate_verify_consensus::Op::{Append, Open, Read};
 use quorate_verify_consensus::{Limits as Shared, Op};
@@ -69,14 +70,16 @@ fn snapshot() -> Shared {
 
 /// The configurations of a scope.
 pub fn scope(scope: Scope) -> Vec<MultiPaxosModel> {
-    match scope {
+    let mut all = match scope {
         Scope::Quick => quick(),
         Scope::Ci => [quick(), ci(), combinations()]
             .into_iter()
             .flatten()
             .collect(),
         Scope::Deep => deep(),
-    }
+    };
+    all.extend(damage(scope));
+    all
 }
 
 fn quick() -> Vec<MultiPaxosModel> {
@@ -173,4 +176,56 @@ fn deep() -> Vec<MultiPaxosModel> {
             after(LAGGING, faults),
         ),
     ])
+}
+
+/// Configurations in which records are damaged. Each such record multiplies the states by the number of steps on all disks.
+fn damage(scope: Scope) -> Vec<MultiPaxosModel> {
+    let command = |ballots| Limits::new(ballots, write().in_flight(1));
+    let rivals = || after(RIVALS, none().in_flight(1));
+    let all = match scope {
+        Scope::Quick | Scope::Ci => vec![
+            (
+                "a command and two damaged records",
+                command(1),
+                2,
+                FromAnyCopy,
+            ),
+            (
+                "votes of two ballots and a damaged record",
+                rivals(),
+                1,
+                FromAnyCopy,
+            ),
+        ],
+        Scope::Deep => vec![
+            (
+                "a command and three damaged records",
+                command(1),
+                3,
+                FromAnyCopy,
+            ),
+            (
+                "two ballots and a damaged record",
+                command(2),
+                1,
+                FromAnyCopy,
+            ),
+            (
+                "votes of two ballots and two damaged records",
+                rivals(),
+                2,
+                FromIntactPeers,
+            ),
+            (
+                "a snapshot and a damaged record",
+                after(LAGGING, snapshot().in_flight(1)),
+                1,
+                FromAnyCopy,
+            ),
+        ],
+    };
+    let models = all.into_iter().map(|(name, limits, records, repairs)| {
+        MultiPaxosModel::new(name, limits).damaging_records(records, repairs)
+    });
+    models.collect()
 }

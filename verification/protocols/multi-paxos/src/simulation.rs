@@ -15,6 +15,13 @@ pub fn simulate(plan: &Plan, mutant: Mutant) -> RunReport {
     run(plan, |random| Group::<Run>::drawn(random, mutant))
 }
 
+/// Executes one run in which records are damaged.
+pub(crate) fn simulate_damage(plan: &Plan) -> RunReport {
+    run(plan, |random| {
+        Group::<Run>::drawn(random, Mutant::None).damaging_records()
+    })
+}
+
 #[derive(Default)]
 struct Run {
     /// The highest promise that each node's disk has had.
@@ -83,7 +90,8 @@ impl Simulate for Run {
         node: usize,
         what: Happened,
     ) -> Result<(), Violation> {
-        if what == Happened::LostDisk {
+        // A repaired member may forget a ballot that no majority has promised.
+        if what == Happened::LostDisk || view.is_damaged(node) {
             self.promised[node] = Ballot(0);
         }
         let Some(member) = view.machine(node) else {

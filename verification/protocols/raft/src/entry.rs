@@ -31,6 +31,17 @@ pub static ENTRY: Entry = Entry {
             },
         },
         Simulated {
+            name: "raft-damage",
+            about: "the same with damaged records, often on several nodes at once",
+            is_mutant: false,
+            run: |plan| {
+                run(plan, |random| {
+                    simulation::RaftGroup::drawn(random, simulation::Mutant::None)
+                        .damaging_records()
+                })
+            },
+        },
+        Simulated {
             name: "raft-amnesia",
             about: "mutant: a node loses its vote at a restart",
             is_mutant: true,

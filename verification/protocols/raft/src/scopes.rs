@@ -1,6 +1,7 @@
 //! The bounds within which Raft is checked.
 
 mod combinations;
+mod damage;
 
 use super::{Limits, Op, RaftModel};
 use quorate_machine::NodeId;
@@ -25,6 +26,7 @@ pub fn scope(scope: Scope) -> Vec<RaftModel> {
     let models = configurations.into_iter();
     models
         .map(|(name, limits)| RaftModel::new(name, limits))
+        .chain(damage::scope(scope))
         .collect()
 }
 

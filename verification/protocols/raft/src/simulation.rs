@@ -16,7 +16,7 @@ use quorate_machine::NodeId;
 use quorate_raft::{Command, Config, Durable, Index, Output, Payload, Raft, Term, invariants};
 use quorate_simulator::{Happened, Random, View, Violation};
 use quorate_verify_consensus::simulation::{Group, Setup, Simulate};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The names of the properties that compare nodes.
 const ELECTION: &str = "election safety";
@@ -41,6 +41,8 @@ pub struct RaftRun {
     before: Vec<Option<Raft<Ledger>>>,
     past: invariants::History<u64>,
     votes: BTreeMap<(usize, Term), NodeId>,
+    /// The nodes whose records have been damaged.
+    damaged: BTreeSet<usize>,
     /// Requests to nodes to hand over.
     hand_overs: u64,
     /// Whether an operator changes the members.
@@ -99,6 +101,10 @@ impl RaftRun {
         else {
             return Ok(());
         };
+        // A repaired node that does not know its vote abstains by voting for itself.
+        if vote == self.ids[node] && self.damaged.contains(&node) {
+            return Ok(());
+        }
         let first = *self.votes.entry((node, disk.term)).or_insert(vote);
         let stands = invariants::vote((disk.term, Some(first)), (disk.term, disk.vote));
         Violation::unless(stands.is_ok(), VOTE, || {
@@ -172,6 +178,7 @@ impl Simulate for RaftRun {
             changes: 0,
             ids,
             votes: BTreeMap::new(),
+            damaged: BTreeSet::new(),
             hand_overs: 0,
         };
         (run, setup)
@@ -188,6 +195,13 @@ impl Simulate for RaftRun {
             Happened::LostDisk => self.votes.retain(|(voter, _), _| *voter != node),
             Happened::Crashed => self.before[node] = None,
             _ => {}
+        }
+        if view.is_damaged(node) {
+            // A damaged candidate and a damaged voter may both forget a term without a leader. The candidate has stopped, so
+            // it cannot count that vote any more.
+            self.votes
+                .retain(|_, vote| !view.is_damaged(vote.0 as usize - 1));
+            self.damaged.insert(node);
         }
         let Some(raft) = view.machine(node) else {
             return Ok(());

@@ -5,7 +5,9 @@ use crate::events::{
 };
 use crate::images::Download;
 use crate::store::{Number, Store, index_of};
-use quorate_machine::{Effects, Event, Machine, NodeId, Promise, Ticks, TimerEffect};
+use quorate_machine::{
+    Effects, Event, Machine, NodeId, Outline, Promise, Remains, Repair, Ticks, TimerEffect,
+};
 use quorate_replicated::{Consensus, Contents, Index, Outcome, Payload, SessionId};
 use quorate_stored::invariants::Mark;
 use quorate_stored::{Applier, Batch, Notes, Ordered, Work};
@@ -148,6 +150,18 @@ impl<M: Ordering> Machine for Member<M> {
     /// A restore copies the log and the marker, but no image.
     fn restore(config: &Config, own: &M::Durable, peer: &M::Durable) -> Option<Vec<M::Record>> {
         M::restore(&config.protocol, own, peer)
+    }
+
+    fn outline(&self) -> Option<Outline> {
+        self.running()?.protocol.outline()
+    }
+
+    fn repair(
+        config: &Config,
+        own: Remains<'_, M::Record>,
+        peers: Vec<Remains<'_, M::Record>>,
+    ) -> Repair<M::Record> {
+        M::repair(&config.protocol, own, peers)
     }
 }
 

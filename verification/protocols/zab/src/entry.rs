@@ -24,6 +24,16 @@ pub static ENTRY: Entry = Entry {
             run: |plan| run(plan, |random| Ensemble::drawn(random, Mutant::None)),
         },
         Simulated {
+            name: "zab-damage",
+            about: "the same with damaged records, often on several nodes at once",
+            is_mutant: false,
+            run: |plan| {
+                run(plan, |random| {
+                    Ensemble::drawn(random, Mutant::None).damaging_records()
+                })
+            },
+        },
+        Simulated {
             name: "zab-amnesia",
             about: "mutant: a node loses its accepted epoch at a restart",
             is_mutant: true,

@@ -2,16 +2,19 @@
 
 use crate::safety::{RIVALS, SYNCHRONIZED, TWO_EPOCHS, TWO_LEADERS};
 use crate::{Disks, ZabLimits};
+use quorate_model::Repairs::{FromAnyCopy, FromIntactPeers};
 use quorate_model::Scope;
 use quorate_verify_consensus::{Limits, Model, Op};
 
 /// The configurations of a scope.
 pub fn scope(scope: Scope) -> Vec<Model<ZabLimits>> {
-    match scope {
+    let mut all = match scope {
         Scope::Quick => quick(),
         Scope::Ci => quick().into_iter().chain(ci()).collect(),
         Scope::Deep => deep(),
-    }
+    };
+    all.extend(damage(scope));
+    all
 }
 
 fn script(operations: &[Op]) -> Limits {
@@ -170,4 +173,59 @@ fn deep() -> Vec<Model<ZabLimits>> {
         ("three leaders after a divergence", third.waiting()),
     ];
     named.map(|(name, own)| Model::new(name, own)).into()
+}
+
+/// Configurations in which records are damaged. Each such record multiplies the states by the number of steps on all disks.
+fn damage(scope: Scope) -> Vec<Model<ZabLimits>> {
+    let new = |shared: Limits| ZabLimits::new(shared.in_flight(1)).waiting();
+    let rivals = || rivals(writes(0).in_flight(1)).waiting();
+    let synchronized = |disks| diverged(disks, writes(0).in_flight(1)).waiting();
+    let all = match scope {
+        Scope::Quick | Scope::Ci => vec![
+            ("rivals and a damaged record", rivals(), 1, FromAnyCopy),
+            (
+                "a command and two damaged records",
+                new(writes(1)),
+                2,
+                FromAnyCopy,
+            ),
+            (
+                "a DIFF and a damaged record",
+                synchronized(Disks::Diverged),
+                1,
+                FromAnyCopy,
+            ),
+        ],
+        Scope::Deep => vec![
+            ("rivals and two damaged records", rivals(), 2, FromAnyCopy),
+            (
+                "a command and three damaged records",
+                new(writes(1)),
+                3,
+                FromAnyCopy,
+            ),
+            (
+                "a DIFF and two damaged records",
+                synchronized(Disks::Diverged),
+                2,
+                FromIntactPeers,
+            ),
+            (
+                "a SNAP and a damaged record",
+                synchronized(Disks::Compacted),
+                1,
+                FromAnyCopy,
+            ),
+            (
+                "a takeover and a damaged record",
+                takeover(new(writes(1))),
+                1,
+                FromAnyCopy,
+            ),
+        ],
+    };
+    let models = all.into_iter().map(|(name, own, records, repairs)| {
+        Model::new(name, own).damaging_records(records, repairs)
+    });
+    models.collect()
 }

@@ -1,0 +1,237 @@
+//! Damaged records and their [repair](Machine::repair), for a subject that [has them](Subject::damages_records).
+//!
+//! A damaged node first tries a repair with some of its peers. Otherwise it asks all of them twice, as after a lost disk.
+//! Each peer answers at another time, and may be damaged or repaired in between.
+
+use super::{Step, World};
+use crate::node::{Repairing, Returning};
+use crate::queue::What;
+use crate::subject::{Happened, Subject, Violation};
+use crate::{Random, Time};
+use quorate_machine::{Machine, Remains, Repair, StepLog};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The property that a repair completes unless a peer is damaged too.
+const REPAIRABLE: &str = "a damaged node can be repaired";
+
+/// The most steps by which a stored outline lags behind its log.
+const OUTLINE_LAG_STEPS: u64 = 4;
+
+type Record<S> = <<S as Subject>::Machine as Machine>::Record;
+
+/// The outcomes of the repairs in one run.
+#[derive(Default)]
+pub(crate) struct Repairs {
+    complete: u64,
+    with_absent_peers: u64,
+    with_damaged_peers: u64,
+    lost: u64,
+}
+
+impl Repairs {
+    pub(crate) fn coverage(&self) -> [(&'static str, u64); 4] {
+        [
+            ("repairs completed", self.complete),
+            ("repairs with an absent peer", self.with_absent_peers),
+            ("repairs with a damaged peer", self.with_damaged_peers),
+            ("repairs that report a loss", self.lost),
+        ]
+    }
+}
+
+/// Draws the damaged steps of a log that has `steps`, at least one, and the number of steps that its outline covers.
+fn draw(random: &mut Random, steps: u64) -> (Range<usize>, usize) {
+    if random.percent(5) {
+        return (0..steps as usize, 0);
+    }
+    // Recent steps are the ones that other nodes may lack.
+    let reach = if random.percent(50) {
+        steps.min(4)
+    } else {
+        steps
+    };
+    let first = steps - 1 - random.below(reach);
+    let length = if random.percent(70) {
+        1
+    } else {
+        random.within(1..=8)
+    };
+    let outlined = match random.below(10) {
+        0 => 0,
+        1..=3 => steps.saturating_sub(random.within(1..=OUTLINE_LAG_STEPS)),
+        _ => steps,
+    };
+    (
+        first as usize..steps.min(first + length) as usize,
+        outlined as usize,
+    )
+}
+
+impl<S: Subject> World<S> {
+    /// Damages `first`, and often other nodes with it.
+    pub(super) fn damage(&mut self, first: usize) -> Step {
+        let others = self.random.disks.pick(&[0, 30, 100]).unwrap_or(0);
+        for node in 0..self.nodes.len() {
+            if let Some(log) = &mut self.nodes[node].disk.log
+                && !log.is_damaged()
+            {
+                // The storage deletes released records by the file, so some may be left.
+                let released = log.released::<S::Machine>() as u64;
+                log.delete(self.random.disks.within(0..=2 * released).min(released) as usize);
+            }
+            if node == first || self.random.disks.percent(others) {
+                self.damage_node(node)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn damage_node(&mut self, node: usize) -> Step {
+        let log = self.nodes[node].disk.log.as_ref();
+        if log.is_none_or(|log| log.steps() == 0) {
+            return Ok(());
+        }
+        let kept = self.random.disks.below(101);
+        self.crash(node, kept)?;
+        let state = &mut self.nodes[node];
+        if let Some(log) = &mut state.disk.log {
+            let (id, all) = (state.id, log.steps());
+            let (steps, outlined) = draw(&mut self.random.disks, all as u64);
+            self.journal.note(self.now, || {
+                let first = log.intact(steps.start).unwrap_or_default();
+                format!("of the {all} steps of {id}, {steps:?} are damaged from {first:?}; the outline covers {outlined}")
+            });
+            log.damage(steps, outlined);
+        }
+        state.repairing.get_or_insert_with(|| Repairing {
+            round: None,
+            answers: BTreeMap::new(),
+        });
+        if state.down == 0 {
+            let delay = Time(self.random.disks.within(0..=500_000));
+            self.queue.push(self.now + delay, What::Learn(node));
+        }
+        self.check(node, Happened::Crashed)
+    }
+
+    /// Continues the repair of `node` with the peers that have nothing to write at the moment.
+    pub(super) fn repair(&mut self, node: usize) -> Step {
+        let Some(mut repairing) = self.nodes[node].repairing.take() else {
+            return Ok(());
+        };
+        let peers = (0..self.nodes.len()).filter(|peer| *peer != node);
+        let mut idle = Vec::from_iter(peers.filter(|peer| self.is_idle(*peer)));
+        let log = |world: &Self, peer: usize| Some((peer, world.nodes[peer].disk.log.clone()?));
+        if repairing.round.is_none() {
+            self.random.disks.shuffle(&mut idle);
+            idle.truncate(self.random.disks.below(self.nodes.len().max(2) as u64 - 1) as usize);
+            let some = BTreeMap::from_iter(idle.drain(..).filter_map(|peer| log(self, peer)));
+            if let Repair::Complete(records) = self.attempt(node, &some) {
+                return self.complete(node, &records, &some);
+            }
+            self.nodes[node].disks += 1;
+        }
+        let round = repairing.round.get_or_insert_default();
+        for peer in idle {
+            if round.answered.insert(peer) && round.learns {
+                repairing.answers.extend(log(self, peer));
+            }
+        }
+        if round.answered.len() + 1 == self.nodes.len() {
+            if round.learns {
+                return self.decide(node, &repairing.answers);
+            }
+            *round = Returning {
+                learns: true,
+                ..Returning::default()
+            };
+        }
+        self.nodes[node].repairing = Some(repairing);
+        self.queue.push(self.now + Time(500), What::Learn(node));
+        Ok(())
+    }
+
+    fn attempt(
+        &self,
+        node: usize,
+        answers: &BTreeMap<usize, StepLog<Record<S>>>,
+    ) -> Repair<Record<S>> {
+        let remains = |at: usize| {
+            let (id, own) = (self.nodes[at].id, self.nodes[at].disk.log.as_ref());
+            let log = if at == node { own } else { answers.get(&at) };
+            log.map_or_else(|| Remains::absent(id), |log| log.remains(id))
+        };
+        let peers = (0..self.nodes.len()).filter(|peer| *peer != node);
+        S::Machine::repair(
+            self.subject.config(node),
+            remains(node),
+            peers.map(remains).collect(),
+        )
+    }
+
+    /// Repairs `node` with the answers of all peers. After a loss the damage is undone, so that the run can go on.
+    fn decide(&mut self, node: usize, answers: &BTreeMap<usize, StepLog<Record<S>>>) -> Step {
+        let id = self.nodes[node].id;
+        let are_peers_intact = !answers.is_empty() && !answers.values().any(StepLog::is_damaged);
+        let what = match self.attempt(node, answers) {
+            Repair::Complete(records) => return self.complete(node, &records, answers),
+            Repair::NeedsAll => {
+                let reason = format!("{id} waits although all have answered");
+                return Err(Violation::new(REPAIRABLE, reason));
+            }
+            Repair::Lost { what, .. } => {
+                let is_due = are_peers_intact && self.subject.repairs_from_intact_peers();
+                Violation::unless(!is_due, REPAIRABLE, || {
+                    format!("{id} reports the loss of {what}")
+                })?;
+                what
+            }
+            _ => "its records".to_owned(),
+        };
+        self.repairs.lost += 1;
+        self.journal.note(self.now, || {
+            format!("{id} reports the loss of {what}, and its damage is undone")
+        });
+        if let Some(log) = &mut self.nodes[node].disk.log {
+            log.undo_damage();
+        }
+        self.resume(node)
+    }
+
+    fn complete(
+        &mut self,
+        node: usize,
+        records: &[Record<S>],
+        answers: &BTreeMap<usize, StepLog<Record<S>>>,
+    ) -> Step {
+        self.repairs.complete += 1;
+        self.repairs.with_absent_peers += u64::from(answers.len() + 1 < self.nodes.len());
+        self.repairs.with_damaged_peers += u64::from(answers.values().any(StepLog::is_damaged));
+        let (id, peers) = (
+            self.nodes[node].id,
+            answers.keys().map(|peer| self.nodes[*peer].id),
+        );
+        self.journal.note(self.now, || {
+            format!(
+                "{id} is repaired from {:?}: {records:?}",
+                Vec::from_iter(peers)
+            )
+        });
+        let disk = &mut self.nodes[node].disk;
+        disk.durable = Default::default();
+        records
+            .iter()
+            .for_each(|record| S::Machine::apply(&mut disk.durable, record));
+        // The outline follows with the node's next write.
+        disk.log = Some(StepLog::repaired(records, None));
+        self.resume(node)
+    }
+
+    fn resume(&mut self, node: usize) -> Step {
+        match self.nodes[node].down == 0 || self.calm.is_some() {
+            true => self.start(node),
+            false => Ok(()),
+        }
+    }
+}
