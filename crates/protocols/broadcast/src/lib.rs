@@ -58,10 +58,11 @@ pub use ledger::Ledger;
 pub use message::{Command, Message, Output, Record, Refusal, Timer};
 
 use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair};
+use std::fmt;
 use std::hash::{Hash, Hasher};
 
 /// One member of a broadcast group. See the [crate's introduction](crate).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Broadcast<P> {
     /// This member.
     id: NodeId,
@@ -78,6 +79,20 @@ pub struct Broadcast<P> {
     asking: bool,
     /// Whether [`Ledger::stable`] or [`Ledger::consumed`] has grown since the last record.
     unrecorded: bool,
+}
+
+/// The member's id is omitted, because traces already name the node.
+impl<P: fmt::Debug> fmt::Debug for Broadcast<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Broadcast")
+            .field("ledger", &self.ledger)
+            .field("rows", &self.rows)
+            .field("outbox", &self.outbox)
+            .field("untold", &self.untold)
+            .field("asking", &self.asking)
+            .field("unrecorded", &self.unrecorded)
+            .finish()
+    }
 }
 
 impl<P: Payload> Broadcast<P> {

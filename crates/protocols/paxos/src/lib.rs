@@ -84,10 +84,11 @@ use digest::Digest;
 use quorate_machine::{Effects, Event, Machine, NodeId, Outline, Remains, Repair, Value};
 use slots::Slots;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::hash::{Hash, Hasher};
 
 /// One node of a group that decides. See the [crate's introduction](crate).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Paxos<K: Ord, V> {
     /// The durable state, including records that are not synced yet.
     state: Durable<K, V>,
@@ -95,6 +96,17 @@ pub struct Paxos<K: Ord, V> {
     slots: Slots<K>,
     /// The digest of `state`.
     digest: Digest,
+}
+
+/// The digest is omitted, because it would only obscure traces.
+impl<K: Ord + fmt::Debug, V: fmt::Debug> fmt::Debug for Paxos<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Paxos")
+            .field("state", &self.state)
+            .field("attempts", &self.attempts)
+            .field("slots", &self.slots)
+            .finish()
+    }
 }
 
 impl<K: Value + Ord, V: Value> Paxos<K, V> {

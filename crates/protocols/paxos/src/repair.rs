@@ -43,9 +43,16 @@ pub(crate) fn repair<K: Value + Ord, V: Value>(
     let have_all_answered = peers.iter().all(|peer| peer.has_answered);
     let answered = peers.into_iter().filter(|peer| peer.has_answered);
     let mut all = Durable::default();
-    let logs = [own].into_iter().chain(answered);
-    let logs = Vec::from_iter(logs.map(|remains| Log::read(remains, &mut all)));
+    let mut logs = vec![Log::read(own, &mut all)];
+    let mut own_open = all.instances.clone();
+    own_open.retain(|_, instance| instance.decided().is_none());
+    logs.extend(answered.map(|remains| Log::read(remains, &mut all)));
     if logs[0].is_recovered_exactly(&logs, &all) {
+        // The node's earlier promises may still be in transit, so it takes over decisions, but no proposals.
+        all.instances.retain(|key, instance| {
+            instance.decided().is_some()
+                || own_open.remove(key).map(|own| *instance = own).is_some()
+        });
         return Repair::Complete(records(&all));
     }
     if !have_all_answered {
