@@ -208,6 +208,14 @@ pub(crate) fn apply<P: Protocol>(
     });
     network.extend(alive.cloned());
     let mut spent = before.spent;
+    if let Action::Request(request) = action {
+        let is_own = |one: &Envelope<_>| one.from == request.node || one.to == request.node;
+        match protocol.disk_fault(request) {
+            Some(DiskFault::Damage) => spent.lost_disks += 1,
+            Some(DiskFault::RepairFromAll) => network.retain(|envelope| !is_own(envelope)),
+            Some(DiskFault::RepairFromSome) | None => {}
+        }
+    }
     match action {
         Action::Deliver(envelope) if !protocol.keeps_delivered() => take(&mut network, envelope),
         Action::Duplicate(_) => spent.duplications += 1,
@@ -218,14 +226,6 @@ pub(crate) fn apply<P: Protocol>(
     if let Action::Readmit { node, by } = action {
         let (node, by) = (node_id(protocol, *node), node_id(protocol, *by));
         network.retain(|envelope| (envelope.from, envelope.to) != (node, by));
-    }
-    if let Action::Request(request) = action {
-        let is_own = |one: &Envelope<_>| one.from == request.node || one.to == request.node;
-        match protocol.disk_fault(request) {
-            Some(DiskFault::Damage) => spent.lost_disks += 1,
-            Some(DiskFault::RepairFromAll) => network.retain(|envelope| !is_own(envelope)),
-            Some(DiskFault::RepairFromSome) | None => {}
-        }
     }
     if let Action::Restore { node, .. } = action
         && !nodes[*node].is_lost()

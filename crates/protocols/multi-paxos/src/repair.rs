@@ -28,7 +28,7 @@ impl<S: StateMachine> MultiPaxos<S> {
 }
 
 /// A set of slots, as ranges that do not touch: the slot before each range, and its last slot.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Ranges(BTreeMap<Index, Index>);
 
 impl Ranges {
@@ -52,9 +52,7 @@ impl Ranges {
 struct Gap {
     /// The highest ballot, if a later record limits it.
     ballot: Option<Ballot>,
-    /// The slots with an intact vote before the gap, and the chosen prefix at that time. The gap cannot change a value that
-    /// is in both.
-    earlier: Ranges,
+    /// The chosen prefix before the gap. The gap cannot change the value of an intact vote in that prefix.
     chosen: Index,
     /// The highest slot.
     reach: Index,
@@ -135,7 +133,6 @@ impl Witness {
     fn add_gap(&mut self, ballot: Option<Ballot>, reach: Index) {
         self.gaps.push(Gap {
             ballot,
-            earlier: self.voted.clone(),
             chosen: self.chosen,
             reach,
             later: Ranges::default(),
@@ -167,8 +164,10 @@ impl Witness {
     fn on_votes<C>(&mut self, run: &Run<C>, chosen: Index) {
         (self.promised, self.is_promise_known) = (run.ballot.max(self.promised), true);
         self.chosen = self.chosen.max(chosen);
-        for gap in &mut self.gaps[self.closed..] {
-            gap.ballot = Some(self.promised);
+        if self.ceiling() != Some(self.promised) {
+            for gap in &mut self.gaps[self.closed..] {
+                gap.ballot = Some(self.promised);
+            }
         }
         self.voted.add(run.after, run.last());
         if let Some(gap) = self.gaps.last_mut() {
@@ -176,12 +175,17 @@ impl Witness {
         }
     }
 
+    /// The highest ballot that any gap can hold, if that is limited.
+    fn ceiling(&self) -> Option<Ballot> {
+        self.gaps.last().map_or(Some(Ballot(0)), |gap| gap.ballot)
+    }
+
     /// The gaps that may hide a higher vote in `slot` than the merged one, whose ballot is `merged`.
     fn doubts(&self, slot: Index, merged: Option<Ballot>) -> impl Iterator<Item = &Gap> {
         let hides = move |gap: &&Gap| {
             slot <= gap.reach
                 && gap.ballot.is_none_or(|highest| merged < Some(highest))
-                && !(slot <= gap.chosen && gap.earlier.contains(slot))
+                && !(slot <= gap.chosen && self.voted.contains(slot))
         };
         let gaps = self.gaps.iter().rev();
         gaps.take_while(move |gap| !gap.later.contains(slot))
@@ -189,7 +193,10 @@ impl Witness {
     }
 
     fn vouches(&self, slot: Index, merged: Option<Ballot>) -> bool {
-        self.doubts(slot, merged).next().is_none()
+        let is_above = self
+            .ceiling()
+            .is_some_and(|ceiling| merged >= Some(ceiling));
+        is_above || self.doubts(slot, merged).next().is_none()
     }
 }
 

@@ -124,11 +124,8 @@ pub(crate) fn repair<S: StateMachine>(
     let mut is_log_safe = false;
     if let Some((end, history)) = rebuilt {
         let voters = voters(config, &history, &all);
-        let holds = |is_witness: &dyn Fn(&Witness) -> bool| {
-            let is_witness = |node| all.iter().any(|of| of.node == node && is_witness(of));
-            let mut sets = voters.iter().flatten();
-            voters.is_some() && sets.all(|set| meets_every_majority(set, is_witness))
-        };
+        let holds =
+            |is_witness: &dyn Fn(&Witness) -> bool| meet_every_quorum(&voters, &all, is_witness);
         let end = end.max(history.log.last());
         is_log_safe = holds(&|of| of.end.is_some_and(|theirs| theirs <= end));
         let is_term_safe = all.iter().all(|of| of.end.is_some()) || holds(&|of| of.is_vote_known);
@@ -137,7 +134,8 @@ pub(crate) fn repair<S: StateMachine>(
         }
     }
     let (history, mut missing) = pool.salvage(config, ends.into_iter());
-    if !is_log_safe && all.iter().filter(|of| of.end.is_none()).count() * 2 > all.len() {
+    let has_end = |of: &Witness| of.end.is_some();
+    if own.end.is_none() && !meet_every_quorum(&voters(config, &history, &all), &all, &has_end) {
         missing.add_tail(history.log.last().index);
     }
     let what = match is_log_safe || missing.is_empty() {
@@ -146,6 +144,17 @@ pub(crate) fn repair<S: StateMachine>(
     };
     let rest = records(config, term, vote, &history);
     Repair::Lost { what, rest }
+}
+
+/// Whether every majority of each set of `voters` includes a member for which `is_witness` holds.
+fn meet_every_quorum(
+    voters: &Option<Vec<Vec<NodeId>>>,
+    all: &[Witness],
+    is_witness: &dyn Fn(&Witness) -> bool,
+) -> bool {
+    let is_witness = |node| all.iter().any(|of| of.node == node && is_witness(of));
+    let mut sets = voters.iter().flatten();
+    voters.is_some() && sets.all(|set| meets_every_majority(set, is_witness))
 }
 
 /// The sets of voters whose majorities may have committed an entry that `history` lacks; `None` if the snapshot cannot be

@@ -162,7 +162,7 @@ pub(crate) fn repair<S: StateMachine>(
     }
     let (history, mut missing) = pool.salvage(config, candidates.iter().map(|of| of.last));
     let last = history.log.last();
-    if all.iter().filter(|of| of.end.is_none()).count() * 2 > all.len() {
+    if own.end.is_none() && !holds(&|of| of.end.is_some()) {
         missing.add_tail(last.index);
     }
     let what = match missing.is_empty() {

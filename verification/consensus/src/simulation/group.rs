@@ -64,11 +64,12 @@ impl<P: Simulate> Group<P> {
         }
     }
 
-    /// The same group with [damaged records](Subject::damages_records) in place of lost disks.
-    #[must_use]
-    pub fn damaging_records(mut self) -> Self {
-        self.damages_records = true;
-        self
+    /// As [`Group::drawn`], but half of the groups without a mutant have [damaged records](Subject::damages_records) in
+    /// place of lost disks.
+    pub fn drawn_with_damage(random: &mut Random, mutant: Mutant) -> Self {
+        let mut group = Self::drawn(random, mutant);
+        group.damages_records = mutant == Mutant::None && random.percent(50);
+        group
     }
 
     /// The operator writes the next part of a snapshot, or now and then requests a new one.

@@ -1,6 +1,6 @@
 //! The protocol's entry in the table of protocols. Its engines are compiled here.
 
-use crate::simulation::{simulate, simulate_damage};
+use crate::simulation::simulate;
 use quorate_check::Entry;
 use quorate_model::boxed;
 use quorate_simulator::Simulated;
@@ -19,12 +19,6 @@ pub static ENTRY: Entry = Entry {
             about: "three to five nodes and clients of a replicated ledger",
             is_mutant: false,
             run: |plan| simulate(plan, Mutant::None),
-        },
-        Simulated {
-            name: "multi-paxos-damage",
-            about: "the same with damaged records, often on several nodes at once",
-            is_mutant: false,
-            run: simulate_damage,
         },
         Simulated {
             name: "multi-paxos-amnesia",

@@ -181,7 +181,8 @@ fn deep() -> Vec<MultiPaxosModel> {
 /// Configurations in which records are damaged. Each such record multiplies the states by the number of steps on all disks.
 fn damage(scope: Scope) -> Vec<MultiPaxosModel> {
     let command = |ballots| Limits::new(ballots, write().in_flight(1));
-    let rivals = || after(RIVALS, none().in_flight(1));
+    let rivals = after(RIVALS, none().in_flight(1));
+    let lagging = after(LAGGING, snapshot().in_flight(1));
     let all = match scope {
         Scope::Quick | Scope::Ci => vec![
             (
@@ -191,10 +192,10 @@ fn damage(scope: Scope) -> Vec<MultiPaxosModel> {
                 FromAnyCopy,
             ),
             (
-                "votes of two ballots and a damaged record",
-                rivals(),
-                1,
-                FromAnyCopy,
+                "votes of two ballots and two damaged records",
+                rivals,
+                2,
+                FromIntactPeers,
             ),
         ],
         Scope::Deep => vec![
@@ -210,18 +211,7 @@ fn damage(scope: Scope) -> Vec<MultiPaxosModel> {
                 1,
                 FromAnyCopy,
             ),
-            (
-                "votes of two ballots and two damaged records",
-                rivals(),
-                2,
-                FromIntactPeers,
-            ),
-            (
-                "a snapshot and a damaged record",
-                after(LAGGING, snapshot().in_flight(1)),
-                1,
-                FromAnyCopy,
-            ),
+            ("a snapshot and a damaged record", lagging, 1, FromAnyCopy),
         ],
     };
     let models = all.into_iter().map(|(name, limits, records, repairs)| {

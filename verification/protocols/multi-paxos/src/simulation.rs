@@ -12,13 +12,8 @@ use quorate_verify_consensus::simulation::{Group, Ledger, Mutant, Setup, Simulat
 
 /// Executes one run.
 pub fn simulate(plan: &Plan, mutant: Mutant) -> RunReport {
-    run(plan, |random| Group::<Run>::drawn(random, mutant))
-}
-
-/// Executes one run in which records are damaged.
-pub(crate) fn simulate_damage(plan: &Plan) -> RunReport {
     run(plan, |random| {
-        Group::<Run>::drawn(random, Mutant::None).damaging_records()
+        Group::<Run>::drawn_with_damage(random, mutant)
     })
 }
 

@@ -26,18 +26,7 @@ pub static ENTRY: Entry = Entry {
             is_mutant: false,
             run: |plan| {
                 run(plan, |random| {
-                    simulation::RaftGroup::drawn(random, simulation::Mutant::None)
-                })
-            },
-        },
-        Simulated {
-            name: "raft-damage",
-            about: "the same with damaged records, often on several nodes at once",
-            is_mutant: false,
-            run: |plan| {
-                run(plan, |random| {
-                    simulation::RaftGroup::drawn(random, simulation::Mutant::None)
-                        .damaging_records()
+                    simulation::RaftGroup::drawn_with_damage(random, simulation::Mutant::None)
                 })
             },
         },

@@ -19,17 +19,11 @@ pub static ENTRY: Entry = Entry {
     simulations: &[
         Simulated {
             name: "zab",
-            about: "three to five nodes and clients of a replicated ledger, with snapshots and lost disks",
-            is_mutant: false,
-            run: |plan| run(plan, |random| Ensemble::drawn(random, Mutant::None)),
-        },
-        Simulated {
-            name: "zab-damage",
-            about: "the same with damaged records, often on several nodes at once",
+            about: "three to five nodes and clients of a replicated ledger, with snapshots, lost disks and damaged records",
             is_mutant: false,
             run: |plan| {
                 run(plan, |random| {
-                    Ensemble::drawn(random, Mutant::None).damaging_records()
+                    Ensemble::drawn_with_damage(random, Mutant::None)
                 })
             },
         },

@@ -180,6 +180,10 @@ fn damage(scope: Scope) -> Vec<Model<ZabLimits>> {
     let new = |shared: Limits| ZabLimits::new(shared.in_flight(1)).waiting();
     let rivals = || rivals(writes(0).in_flight(1)).waiting();
     let synchronized = |disks| diverged(disks, writes(0).in_flight(1)).waiting();
+    let (trunc, snap) = (
+        || synchronized(Disks::Diverged),
+        || synchronized(Disks::Compacted),
+    );
     let all = match scope {
         Scope::Quick | Scope::Ci => vec![
             ("rivals and a damaged record", rivals(), 1, FromAnyCopy),
@@ -189,9 +193,11 @@ fn damage(scope: Scope) -> Vec<Model<ZabLimits>> {
                 2,
                 FromAnyCopy,
             ),
+            ("a DIFF and a damaged record", trunc(), 1, FromAnyCopy),
+            ("a SNAP and a damaged record", snap(), 1, FromAnyCopy),
             (
-                "a DIFF and a damaged record",
-                synchronized(Disks::Diverged),
+                "a takeover and a damaged record",
+                takeover(new(writes(1))),
                 1,
                 FromAnyCopy,
             ),
@@ -206,21 +212,9 @@ fn damage(scope: Scope) -> Vec<Model<ZabLimits>> {
             ),
             (
                 "a DIFF and two damaged records",
-                synchronized(Disks::Diverged),
+                trunc(),
                 2,
                 FromIntactPeers,
-            ),
-            (
-                "a SNAP and a damaged record",
-                synchronized(Disks::Compacted),
-                1,
-                FromAnyCopy,
-            ),
-            (
-                "a takeover and a damaged record",
-                takeover(new(writes(1))),
-                1,
-                FromAnyCopy,
             ),
         ],
     };

@@ -2,7 +2,7 @@
 //!
 //! Each damaged record multiplies the states by the number of steps on all disks, so these have few other choices.
 
-use super::{PART_BYTES, away, base, changing, no_clients};
+use super::{away, base, changing, no_clients};
 use crate::{Limits, RaftModel};
 use quorate_model::Repairs::{FromAnyCopy, FromIntactPeers};
 use quorate_model::Scope;
@@ -27,70 +27,71 @@ pub(super) fn scope(scope: Scope) -> Vec<RaftModel> {
         snapshots: 1,
         candidates: 1,
         in_flight: 1,
-        part_bytes: PART_BYTES,
+        part_bytes: 5,
         ..away(4)
     };
     let change = Limits {
         in_flight: 1,
         ..changing(2, 1, &[1, 3])
     };
-    let quick = [
-        (
-            "rivals and a damaged record",
-            rivals.clone(),
-            1,
-            FromAnyCopy,
-        ),
-        (
-            "a command and two damaged records",
-            one_leader(base()),
-            2,
-            FromAnyCopy,
-        ),
-        (
-            "three damaged records",
-            one_leader(no_clients()),
-            3,
-            FromAnyCopy,
-        ),
-    ];
-    // With two terms, the link between their entries can be lost although each record has a copy.
-    let deep = [
-        ("rivals and two damaged records", rivals, 2, FromAnyCopy),
-        (
-            "a command and three damaged records",
-            one_leader(base()),
-            3,
-            FromAnyCopy,
-        ),
-        (
-            "two leaders and a damaged record",
-            two_leaders.clone(),
-            1,
-            FromAnyCopy,
-        ),
-        (
-            "two leaders and two damaged records",
-            two_leaders,
-            2,
-            FromIntactPeers,
-        ),
-        (
-            "a snapshot and a damaged record",
-            snapshot,
-            1,
-            FromIntactPeers,
-        ),
-        (
-            "a change of members and a damaged record",
-            change,
-            1,
-            FromIntactPeers,
-        ),
-    ];
     let all = match scope {
-        Scope::Quick | Scope::Ci => quick.to_vec(),
-        Scope::Deep => deep.to_vec(),
+        Scope::Quick | Scope::Ci => vec![
+            (
+                "rivals, a crash and a damaged record",
+                Limits {
+                    crashes: 1,
+                    ..rivals
+                },
+                1,
+                FromAnyCopy,
+            ),
+            (
+                "a command and two damaged records",
+                one_leader(base()),
+                2,
+                FromAnyCopy,
+            ),
+            (
+                "three damaged records",
+                one_leader(no_clients()),
+                3,
+                FromAnyCopy,
+            ),
+            (
+                "a snapshot and a damaged record",
+                snapshot,
+                1,
+                FromIntactPeers,
+            ),
+        ],
+        Scope::Deep => vec![
+            ("rivals and two damaged records", rivals, 2, FromAnyCopy),
+            (
+                "a command and three damaged records",
+                one_leader(base()),
+                3,
+                FromAnyCopy,
+            ),
+            (
+                "two leaders and a damaged record",
+                two_leaders.clone(),
+                1,
+                FromAnyCopy,
+            ),
+            // The link between the entries of two terms can be lost although each record has a copy.
+            (
+                "two leaders and two damaged records",
+                two_leaders,
+                2,
+                FromIntactPeers,
+            ),
+            (
+                "a change of members and a damaged record",
+                change,
+                1,
+                FromIntactPeers,
+            ),
+        ],
     };
     let models = all.into_iter().map(|(name, limits, records, repairs)| {
         RaftModel::new(name, limits).damaging_records(records, repairs)
