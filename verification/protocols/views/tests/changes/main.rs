@@ -1,5 +1,7 @@
 //! Members that change, in virtual time.
 
+mod damage;
+
 use quorate_simulator::{Plan, RunReport, run};
 use quorate_verify_views::{feed, registers, transactions};
 
