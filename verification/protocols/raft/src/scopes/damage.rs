@@ -27,7 +27,6 @@ pub(super) fn scope(scope: Scope) -> Vec<RaftModel> {
         snapshots: 1,
         candidates: 1,
         in_flight: 1,
-        part_bytes: 5,
         ..away(4)
     };
     let change = Limits {
