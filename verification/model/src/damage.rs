@@ -8,9 +8,9 @@ pub const REPAIRED: &str = "a damaged node is repaired";
 /// The name in reports of [`Protocol::damaged_records`](crate::Protocol::damaged_records).
 pub const DAMAGED_RECORDS: &str = "damaged records";
 
-/// The kinds of step that damage and repair records, as [`Coverage`](crate::Coverage) lists them.
+/// The kinds of request that damage and repair records, as [`Coverage`](crate::Coverage) lists them.
 #[doc(hidden)]
-pub const DAMAGE_STEPS: [&str; 2] = ["request DamageRecords", "request RepairRecords"];
+pub const DAMAGE_REQUESTS: [&str; 2] = ["DamageRecords", "RepairRecords"];
 
 /// The cases in which [`Machine::repair`](quorate_machine::Machine::repair) must complete once all nodes have answered.
 /// In other cases it may report a loss, and the node then stays out.

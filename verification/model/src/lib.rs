@@ -113,7 +113,7 @@ pub use configuration::{Configuration, Explained, LivenessCheck, boxed, liveness
 pub use counterexample::{Counterexample, NoCounterexample};
 pub use coverage::{Category, Coverage, Covered};
 #[doc(hidden)]
-pub use damage::{DAMAGE_STEPS, DiskFault};
+pub use damage::{DAMAGE_REQUESTS, DiskFault};
 pub use damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
 pub use declared::Declared;
 pub use explore::{Explorable, explore, explore_all};

@@ -113,11 +113,14 @@ fn candidates(
             let Some((run, is_small)) = measure(task, limit)? else {
                 continue;
             };
-            if run
-                .coverage()
+            let coverage = run.coverage();
+            let loses_disks = coverage
                 .of(Category::Step)
-                .any(|(step, _)| step == "lost disk" || quorate_model::DAMAGE_STEPS.contains(&step))
-            {
+                .any(|(step, _)| step == "lost disk");
+            let damages = coverage
+                .of(Category::Request)
+                .any(|(kind, _)| quorate_model::DAMAGE_REQUESTS.contains(&kind));
+            if loses_disks || damages {
                 counts.losing_disks += 1;
             } else if is_small || transitions_max.is_none() {
                 taken.push(Candidate::new(index, &run));

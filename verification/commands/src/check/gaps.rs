@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use quorate_check::{Checks, Run};
-use quorate_model::{Category, DAMAGE_STEPS};
+use quorate_model::{Category, DAMAGE_REQUESTS};
 use quorate_simulator::{Cause, Keep, Plan, RunReport};
 
 use crate::{Failure, Outcome};
@@ -152,7 +152,9 @@ fn gaps(checks: &Checks, runs: &[Run]) -> Vec<String> {
     let simulated = Reached::by_simulations(checks);
     let features = searched.features.union(&simulated.features);
     // Damage and repair are requests to the checker, but they are a fault and no feature.
-    let features = Vec::from_iter(features.filter(|one| !DAMAGE_STEPS.contains(&one.as_str())));
+    let damage = DAMAGE_REQUESTS.map(|kind| Category::Request.step(kind));
+    let features =
+        Vec::from_iter(features.filter(|one| !damage.iter().flatten().any(|step| step == *one)));
     let mut lines = Vec::new();
     for fault in Category::AFTER_FAULTS {
         let has = |reached: &Reached, feature: &str| {

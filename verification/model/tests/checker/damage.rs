@@ -2,8 +2,8 @@
 
 use quorate_machine::{Effects, Event, Machine, NodeId, Remains, Repair, repair_by_restoring};
 use quorate_model::{
-    Bounds, Options, REPAIRABLE, REPAIRED, Repairs, Report, Scenario, Verdict, check,
-    check_liveness,
+    Bounds, Category, DAMAGE_REQUESTS, Options, REPAIRABLE, REPAIRED, Repairs, Report, Scenario,
+    Tuning, Verdict, check, check_covered, check_liveness,
 };
 
 const KEPT: &str = "an acknowledged number is on both disks";
@@ -128,5 +128,17 @@ fn a_liveness_check_says_that_it_has_no_damage() {
     assert!(
         format!("{report:?}").contains("no record is damaged"),
         "{report:?}"
+    );
+}
+
+/// The actor engine and the list of gaps recognise damage by these names.
+#[test]
+fn coverage_lists_damage_and_repair() {
+    let scenario = pair::<false>().damaging_records(1, Repairs::FromIntactPeers);
+    let covered = check_covered(scenario, Options::default(), &Tuning::default()).unwrap();
+    let steps = Vec::from_iter(covered.coverage.of(Category::Request).map(|(step, _)| step));
+    assert!(
+        DAMAGE_REQUESTS.iter().all(|step| steps.contains(step)),
+        "{steps:?}"
     );
 }

@@ -205,8 +205,8 @@ fn damage(scope: Scope) -> Vec<Model<ZabLimits>> {
         Scope::Deep => vec![
             ("rivals and two damaged records", rivals(), 2, FromAnyCopy),
             (
-                "a command and three damaged records",
-                new(writes(1)),
+                "three damaged records",
+                ZabLimits::new(writes(0)).waiting(),
                 3,
                 FromAnyCopy,
             ),

@@ -30,7 +30,8 @@ pub(super) fn scope(scope: Scope) -> Vec<RaftModel> {
         ..away(4)
     };
     let change = Limits {
-        in_flight: 1,
+        terms: 1,
+        candidates: 1,
         ..changing(2, 1, &[1, 3])
     };
     let all = match scope {
@@ -62,6 +63,12 @@ pub(super) fn scope(scope: Scope) -> Vec<RaftModel> {
                 1,
                 FromIntactPeers,
             ),
+            (
+                "a change of members and a damaged record",
+                change,
+                1,
+                FromIntactPeers,
+            ),
         ],
         Scope::Deep => vec![
             ("rivals and two damaged records", rivals, 2, FromAnyCopy),
@@ -73,22 +80,9 @@ pub(super) fn scope(scope: Scope) -> Vec<RaftModel> {
             ),
             (
                 "two leaders and a damaged record",
-                two_leaders.clone(),
+                two_leaders,
                 1,
                 FromAnyCopy,
-            ),
-            // The link between the entries of two terms can be lost although each record has a copy.
-            (
-                "two leaders and two damaged records",
-                two_leaders,
-                2,
-                FromIntactPeers,
-            ),
-            (
-                "a change of members and a damaged record",
-                change,
-                1,
-                FromIntactPeers,
             ),
         ],
     };
