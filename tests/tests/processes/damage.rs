@@ -19,7 +19,7 @@ use tokio::time::sleep;
 const PROTOCOLS: [&str; 3] = ["raft", "multi-paxos", "zab"];
 
 /// The time within which a running member finds damage in a small log, and heals it.
-const HEALING_TIME: Duration = Duration::from_secs(22);
+const HEALING_TIME: Duration = Duration::from_secs(16);
 
 /// The leader and one follower acknowledge a put while the third member is down. The follower's copy is then damaged.
 async fn damage_the_last_write(
@@ -71,8 +71,8 @@ async fn a_last_write_that_is_damaged_directly_after_a_power_failure_is_not_take
 #[simulated]
 async fn different_records_are_repaired_on_two_members_and_on_all_three() {
     for consensus in PROTOCOLS {
-        let mut it = Filled::start(consensus).await;
         for damaged in [&[2, 3][..], &[1, 2, 3]] {
+            let mut it = Filled::start(consensus).await;
             it.stop_members(&[1, 2, 3]).await;
             for id in damaged {
                 for service in ON_DISK {
@@ -225,7 +225,7 @@ async fn interrupt_repairs(consensus: &'static str, step: usize) {
 
 #[simulated]
 async fn power_failures_during_a_repair_lose_nothing() {
-    interrupt_repairs("raft", 37).await;
+    interrupt_repairs("raft", 61).await;
 }
 
 #[simulated]

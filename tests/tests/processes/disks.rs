@@ -65,7 +65,7 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
 }
 
 #[simulated]
-async fn a_flipped_bit_is_refused_by_name_and_nothing_is_changed() {
+async fn a_flipped_bit_is_repaired_under_load_and_its_file_is_named() {
     let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     let leader = cluster.leader().await;
@@ -75,29 +75,20 @@ async fn a_flipped_bit_is_refused_by_name_and_nothing_is_changed() {
     let load = Load::start(&client, "load", 4);
     load.more(300).await;
     cluster.kill_process(follower);
+    crate::damage::flip(&cluster.data(follower), needle);
     let segment = newest_segment(&cluster.data(follower));
-    let whole = fs::read(&segment).unwrap();
-    let mut windows = whole.windows(needle.len());
-    let place = windows.position(|part| part == needle.as_bytes()).unwrap();
-    let mut damaged = whole.clone();
-    damaged[place] ^= 1;
-    fs::write(&segment, &damaged).unwrap();
 
     cluster.start_member(follower);
-    let ended = cluster.ended(follower).await;
-    assert_eq!(ended.code, Some(4));
+    let repaired = "has repaired the damaged records of group 1";
+    cluster.says(follower, repaired).await;
     let log = cluster.log(follower);
-    assert!(log.contains("the record log is damaged at byte"), "{log}");
     assert!(log.contains(segment.to_str().unwrap()), "{log}");
-    assert_eq!(fs::read(&segment).unwrap(), damaged, "nothing was changed");
+    // The repaired member is one of a majority now.
+    cluster.kill(leader.id);
     load.more(100).await;
-
-    // Restored, it takes part again.
-    fs::write(&segment, &whole).unwrap();
-    cluster.start_member(follower);
-    cluster.caught_up(follower, cluster.applied().await).await;
     let acknowledged = load.stop().await;
     all_there(&client, &acknowledged).await;
+    assert_eq!(client.get("needle").await.unwrap().unwrap().value, needle);
     cluster.finish().await;
 }
 

@@ -14,7 +14,7 @@ use quorate_tests::wait::eventually;
 use std::time::Duration;
 
 /// A client that asks only member `id`, and the leader if the member names it.
-fn client_at(cluster: &Cluster, id: u32, timeout: Duration) -> Client {
+pub(super) fn client_at(cluster: &Cluster, id: u32, timeout: Duration) -> Client {
     let options = ClientOptions {
         timeout,
         attempt_timeout: Duration::from_millis(500),

@@ -42,7 +42,7 @@ async fn terminate(cluster: &mut Cluster, id: u32) {
 }
 
 #[simulated]
-async fn a_log_that_was_cut_after_a_clean_stop_is_refused() {
+async fn a_log_that_was_cut_after_a_clean_stop_is_repaired() {
     let mut cluster = Cluster::start(Setup::default());
     put(&cluster, "last key", &[2]).await;
     terminate(&mut cluster, 2).await;
@@ -55,10 +55,9 @@ async fn a_log_that_was_cut_after_a_clean_stop_is_refused() {
     fs::write(&newest, &bytes[..key.unwrap()]).unwrap();
 
     cluster.start_member(2);
-    assert_eq!(cluster.ended(2).await, FAULT);
-    let log = cluster.log(2);
-    assert!(log.contains("the end of the log is missing"), "{log}");
-    assert!(log.contains("quorate member restore"), "{log}");
+    let repaired = "has repaired the damaged records of group 1 from members 1, 3";
+    cluster.says(2, repaired).await;
+    put(&cluster, "after", &[2]).await;
     cluster.finish().await;
 }
 

@@ -1,5 +1,12 @@
 //! The disk keeps the contract of a `Store`, and gives the same results as the table in memory that is model-checked.
 
+// A failed `unwrap` in a helper fails the test, as it should.
+#![allow(clippy::unwrap_used)]
+
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[path = "store/damage.rs"]
+mod damage;
+
 use bytes::Bytes;
 use quorate::GroupId;
 use quorate::stored::{StoreError, StoreOptions, StoredReplica, check_store};

@@ -90,7 +90,8 @@ async fn try_sector(consensus: &'static str, when: While, file: &Path, sector: u
     let end = bytes.len().min(start + SECTOR_BYTES);
     let (offset, bit) = (rand::random_range(start..end), rand::random_range(0..8));
     println!("{when:?}: bit {bit} of byte {offset} of {}", file.display());
-    let group = group_at(&data, &bytes, offset).filter(|_| file == Path::new(LOG));
+    let is_log = file == Path::new(LOG);
+    let group = is_log.then(|| group_at(&data, &bytes, offset)).flatten();
     flip_bit(&data.join(file), offset, bit);
 
     if when == While::Running {

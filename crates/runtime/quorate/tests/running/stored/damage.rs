@@ -56,7 +56,7 @@ async fn running_members_heal_a_record_that_is_damaged_on_all_of_them(protocol: 
     for id in cluster.ids() {
         damage(&cluster, id, 2);
     }
-    sleep(Duration::from_secs(22)).await;
+    sleep(Duration::from_secs(16)).await;
     for id in cluster.ids() {
         assert_eq!(cluster.node(id).damage_stats().local_repairs, 1, "{id}");
         cluster.lose_power(id).await.unwrap();
