@@ -86,6 +86,13 @@ async fn different_records_are_repaired_on_two_members_and_on_all_three() {
                     "member {id} has repaired the damaged records of group 1 from member"
                 ));
             }
+            // The repaired log must not have put all entries under one checksum.
+            it.stop_members(&[1, 2, 3]).await;
+            for id in damaged {
+                flip(&it.cluster.data(*id), &format!("value {}", id % 3 + 1));
+            }
+            it.start_members(&[1, 2, 3]);
+            it.assert_complete().await;
         }
     }
 }

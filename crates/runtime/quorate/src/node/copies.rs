@@ -1,7 +1,7 @@
 //! Second copies of the small files of a data directory, which no other member has.
 //!
 //! `copies/NAME` holds the bytes of `NAME` and their CRC-32. The copy is written first, so it is never the older one. A start
-//! replaces whichever of the two is damaged. A file that is missing is not brought back, because that is not damage.
+//! replaces whichever of the two is damaged or missing, unless the log is missing too.
 
 use quorate_process::disk;
 use std::fs::{self, File};
@@ -46,11 +46,12 @@ pub(super) fn repair(dir: &Path) -> io::Result<Vec<&'static str>> {
     else {
         return Ok(Vec::new());
     };
+    let has_log = fs::read_dir(dir.join("segments")).is_ok_and(|mut files| files.next().is_some());
     let mut repaired = Vec::new();
     for name in WITH_CHECKSUM.into_iter().chain(WITHOUT_CHECKSUM) {
         let path = dir.join(name);
         let copy = fs::read(dir.join(DIR).join(name)).unwrap_or_default();
-        let Some(copy) = content(&copy).filter(|_| path.exists()) else {
+        let Some(copy) = content(&copy).filter(|_| has_log || path.exists()) else {
             continue;
         };
         let is_intact = fs::read(&path).is_ok_and(|bytes| {
@@ -64,6 +65,11 @@ pub(super) fn repair(dir: &Path) -> io::Result<Vec<&'static str>> {
     // A child process shares the lock between its fork and its exec, so closing the file may not be enough.
     lock.unlock()?;
     Ok(repaired)
+}
+
+/// Deletes all copies, before files are deleted on purpose.
+pub(super) fn delete(dir: &Path) -> io::Result<()> {
+    quorate_storage::pieces::remove_dir(&dir.join(DIR))
 }
 
 /// Writes the copies that are missing, damaged or outdated. The caller has locked `dir`, and has checked its files.
@@ -101,5 +107,9 @@ mod tests {
                 assert_eq!(fs::read(dir.join("consensus")).unwrap(), b"1 zab\n");
             }
         }
+        fs::remove_file(dir.join("consensus")).unwrap();
+        assert!(repair(dir).unwrap().is_empty());
+        fs::create_dir_all(dir.join("segments/file")).unwrap();
+        assert_eq!(repair(dir).unwrap(), ["consensus"]);
     }
 }

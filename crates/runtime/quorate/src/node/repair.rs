@@ -6,7 +6,7 @@
 //! damaged members do not wait for each other.
 
 use super::fetched::{self, Decoder};
-use super::restore::{self, Batch};
+use super::restore::{self, Rewrite};
 use super::{Node, members};
 use crate::{GroupError, GroupId, Machine, NodeId, Wire};
 use quorate_driver::{DrivenMachine, StartError};
@@ -365,14 +365,11 @@ impl Node {
             Repair::Complete(records) => {
                 // A crash may have interrupted an earlier attempt.
                 log.discard(group);
-                let mut batch = Batch::new(log, group);
+                let mut rewrite = Rewrite::new(log, group);
                 for record in records {
-                    let mut parts = quorate_driver::encode_record::<M>(&record).into_iter();
-                    parts
-                        .try_for_each(|part| batch.push(part))
-                        .map_err(unread)?;
+                    rewrite.push::<M>(record).map_err(unread)?;
                 }
-                batch.finish().map_err(unread)?;
+                rewrite.finish().map_err(unread)?;
                 log.set_repaired(group, None).map_err(unread)?;
                 self.0.damage.repaired_from(group, from);
                 self.tidy_after_repairs().map_err(unread)

@@ -21,7 +21,10 @@ use std::sync::{Arc, mpsc};
 const LOST: &str = "lost-groups";
 
 /// Bytes of records that are written at once.
-const BATCH_BYTES: usize = 4 << 20;
+const ROUND_BYTES: usize = 2 << 20;
+
+/// The approximate memory of a queued batch besides its record.
+const QUEUED_BATCH_BYTES: usize = 256;
 
 /// Why a member was not restored. Its data directory is as empty as before.
 #[derive(Debug, thiserror::Error)]
@@ -240,7 +243,7 @@ impl Node {
     ) -> Result<(), GroupError> {
         let unread = |error| GroupError::Driver(StartError::Replay(error));
         let mut durable = M::Durable::default();
-        let mut batch = Batch::new(&self.0.log, group);
+        let mut rewrite = Rewrite::new(&self.0.log, group);
         for records in memories {
             let mut peer = M::Durable::default();
             for record in records {
@@ -254,12 +257,10 @@ impl Node {
             };
             for record in learned {
                 M::apply(&mut durable, &record);
-                for bytes in quorate_driver::encode_record::<M>(&record) {
-                    batch.push(bytes).map_err(unread)?;
-                }
+                rewrite.push::<M>(record).map_err(unread)?;
             }
         }
-        batch.finish().map_err(unread)
+        rewrite.finish().map_err(unread)
     }
 
     /// Makes the return final: the data directory belongs to the cluster from now on.
@@ -339,7 +340,8 @@ fn clear(options: &NodeOptions) -> Result<(), RestoreError> {
     // An attempt that was interrupted may have left this file.
     let _ = fs::remove_file(options.data.join(LOST));
     let segments = options.data.join("segments");
-    let removed = fs::remove_file(options.data.join("log-id"))
+    let removed = copies::delete(&options.data)
+        .and_then(|()| fs::remove_file(options.data.join("log-id")))
         .and_then(|()| fs::remove_dir_all(&segments))
         .and_then(|()| pieces::remove_dir(&damaged));
     removed.map_err(|source| {
@@ -504,47 +506,55 @@ pub(super) async fn connect_witness(
     Ok((witness, identity))
 }
 
-/// Records of a group on their way to the log.
-pub(super) struct Batch<'a> {
+/// Records of a group on their way to the log. Damage costs a whole batch, so each batch gets as little as possible.
+pub(super) struct Rewrite<'a> {
     log: &'a RecordLog,
     group: GroupId,
-    records: Vec<Bytes>,
+    /// The latest record, which is appended with the next one.
+    last: Option<Bytes>,
+    /// The bytes since the last wait for the disk.
     bytes: usize,
 }
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
-impl<'a> Batch<'a> {
+impl<'a> Rewrite<'a> {
     pub(super) fn new(log: &'a RecordLog, group: GroupId) -> Self {
-        Batch {
+        Rewrite {
             log,
             group,
-            records: Vec::new(),
+            last: None,
             bytes: 0,
         }
     }
 
-    pub(super) fn push(&mut self, record: Bytes) -> Result<(), AnyError> {
-        if self.bytes + record.len() > BATCH_BYTES {
-            self.write()?;
+    pub(super) fn push<M: DrivenMachine>(&mut self, record: M::Record) -> Result<(), AnyError> {
+        if let Some(halves) = M::split_record(&record) {
+            drop(record);
+            return halves.into_iter().try_for_each(|half| self.push::<M>(half));
         }
-        self.bytes += record.len();
-        self.records.push(record);
+        for bytes in quorate_driver::encode_record::<M>(&record) {
+            let Some(earlier) = self.last.replace(bytes) else {
+                continue;
+            };
+            self.bytes += earlier.len() + QUEUED_BATCH_BYTES;
+            if self.bytes < ROUND_BYTES {
+                self.log
+                    .append_lazily(self.group, vec![earlier], Box::new(|| ()))?;
+            } else {
+                self.bytes = 0;
+                append(self.log, self.group, vec![earlier])?;
+            }
+        }
         Ok(())
     }
 
-    /// Appends what has gathered, and waits until it is durable.
-    fn write(&mut self) -> Result<(), AnyError> {
-        self.bytes = 0;
-        let records = std::mem::take(&mut self.records);
-        if records.is_empty() {
-            return Ok(());
-        }
-        append(self.log, self.group, records).map(drop)
-    }
-
-    pub(super) fn finish(mut self) -> Result<(), AnyError> {
-        self.write()
+    /// Waits until all records are durable.
+    pub(super) fn finish(self) -> Result<(), AnyError> {
+        let last = self
+            .last
+            .map(|last| append(self.log, self.group, vec![last]));
+        last.transpose().map(drop)
     }
 }
 
