@@ -46,6 +46,7 @@ mod findings;
 mod health;
 mod monitoring;
 mod recording;
+mod repairing;
 mod run;
 mod server;
 mod service;

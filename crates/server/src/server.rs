@@ -14,6 +14,7 @@ use tokio::net::TcpListener;
 
 use crate::built_in::{self, BUILT_IN, KV, KV_NAME};
 use crate::data::{AddedMachine, DataTable};
+use crate::repairing::Repairing;
 use crate::{Config, Error, Event, Service, access};
 
 /// The lowest group number for your own machines. Lower ones are reserved for built-in services.
@@ -179,6 +180,8 @@ impl Server {
         if let Some(rate) = config.scrub_bytes_per_second {
             node.limit_scrubbing(rate);
         }
+        let repairing = Repairing::report(&node, monitoring_port.as_ref());
+        let _repairing = repairing.map_err(Error::io("answering health checks"))?;
         let kv = start_store(&node, &config).map_err(Error::replica(KV_NAME));
         let kv = kv.map_err(Error::or_repair(&node))?;
         let data = DataTable::new(access.clone());

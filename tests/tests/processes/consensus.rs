@@ -76,7 +76,9 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
         );
         assert_refused(&cluster, node, 2, &words);
     }
-    fs::remove_file(cluster.data(3).join("consensus")).unwrap();
+    for file in ["consensus", "copies/consensus"] {
+        fs::remove_file(cluster.data(3).join(file)).unwrap();
+    }
     switch(&cluster, 3, "raft");
     assert_refused(
         &cluster,

@@ -311,6 +311,7 @@ async fn members_of_release_0_1_are_bound_to_their_directories_when_all_are_upgr
     for id in cluster.ids() {
         cluster.kill(id);
         fs::remove_file(cluster.data(id).join("identity")).unwrap();
+        fs::remove_dir_all(cluster.data(id).join("copies")).unwrap();
     }
     cluster.start_member(1);
     cluster.start_member(2);

@@ -214,6 +214,12 @@ pub(super) async fn save(
     if member.is_some() {
         eprintln!("quorate: writes that reached only other members are not in the file either");
     }
+    if !losses.is_empty() {
+        eprintln!(
+            "quorate: later writes are applied without the lost ones. So a key may have an older value or return after its \
+             deletion, and a later conditional write may have another result than its client saw"
+        );
+    }
     for lost in losses {
         eprintln!("quorate: the data directory is damaged, so the file lacks {lost}");
         left_out.push(lost);

@@ -294,7 +294,7 @@ impl<P: Payload> Pool<P> {
                 let next = self.after(sender, end).next();
                 let last = next.map_or(needed, |batch| batch.first - 1);
                 losses.push(format!(
-                    "messages {} to {last} of member {}",
+                    "messages {} to {last} of member {} (and so the later ones that depend on them)",
                     end + 1,
                     sender.0
                 ));

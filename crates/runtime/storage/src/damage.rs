@@ -2,10 +2,11 @@
 
 use crate::log::Shared;
 use crate::salvage::{DAMAGED, OLD_SEGMENTS, Remainder, UNKNOWN};
-use crate::{GroupId, ReadError, RecordLog, Refusal, frame, pieces, scan, survey};
+use crate::{GroupId, OpenError, ReadError, RecordLog, Refusal, frame, pieces, scan, survey};
 use bytes::Bytes;
 use quorate_machine::Piece;
 use quorate_process::disk;
+use raft_engine::internals::LogQueue;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -230,6 +231,7 @@ impl RecordLog {
         let progress = |group| queue.retention(|all| all.progress(group));
         let left = pass.left.get_or_insert_with(|| {
             drop_cache(self.shared());
+            find_deleted_files(self.shared());
             let groups = self.groups().into_iter();
             Vec::from_iter(groups.map(|group| (group, 0, progress(group).written)))
         });
@@ -250,6 +252,22 @@ impl RecordLog {
         }
         left.push((group, to, last));
         Some(step)
+    }
+}
+
+/// Counts the batches of deleted files as unreadable. The engine still reads and writes such files through its descriptors.
+fn find_deleted_files(shared: &Shared) {
+    let (_, last) = shared.engine.file_span(LogQueue::Append);
+    let files = match scan::segments(&shared.directory.segments()) {
+        Ok(files) => files,
+        Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(_) => return,
+    };
+    let (first, _) = shared.engine.file_span(LogQueue::Append);
+    for number in (first..=last).filter(|number| files.iter().all(|file| file.0 != *number)) {
+        shared
+            .queue
+            .retention(|all| all.set_deleted(number, number == last));
     }
 }
 

@@ -206,7 +206,11 @@ impl FileSystem for LogFiles {
         let path = path.as_ref();
         let file = File::open(path);
         self.0
-            .attempt("deleting a file", || std::fs::remove_file(path))?;
+            .attempt("deleting a file", || match std::fs::remove_file(path) {
+                // Somebody else has deleted the file, and its groups have healed.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                removed => removed,
+            })?;
         if let Some(faults) = &self.0.faults {
             faults.deleted(path);
         }

@@ -136,8 +136,8 @@ pub(crate) struct Retention {
     outlines: HashMap<u64, (u64, Outline)>,
     /// The last batch of each group that could not be read, until it is released.
     unreadable: BTreeMap<u64, u64>,
-    /// Whether an unreadable batch was released, and no mark says so yet. After a crash it would count as lost again.
-    has_healed: bool,
+    /// Whether an unreadable batch was released and no mark says so yet, or the active file was deleted.
+    needs_new_file: bool,
 }
 
 impl Retention {
@@ -216,7 +216,7 @@ impl Retention {
             .is_some_and(|batch| *batch <= up_to)
         {
             self.unreadable.remove(&group.0);
-            self.has_healed = true;
+            self.needs_new_file = true;
         }
         let Some(oldest) = self.segments.front_mut() else {
             return;
@@ -244,9 +244,9 @@ impl Retention {
         }
     }
 
-    /// Whether all marks should be written and files deleted: enough is dead, or a group has healed.
+    /// Whether all marks should be written and files deleted: enough is dead, or damage calls for it.
     pub(crate) fn is_due(&self) -> bool {
-        self.dead_bytes > self.worthwhile_bytes || self.has_healed
+        self.dead_bytes > self.worthwhile_bytes || self.needs_new_file
     }
 
     /// The releases that no mark on the disk tells of; they are taken to be written next.
@@ -267,7 +267,7 @@ impl Retention {
     /// All there is to know, to be written in `round` before files are deleted.
     pub(crate) fn take_all(&mut self, round: u64) -> Marks {
         self.changed.clear();
-        self.has_healed = false;
+        self.needs_new_file = false;
         // The file that is written to may be needed by nobody, and is deleted if the round takes a new
         // one.
         let needed = self.segments.iter().find(|file| !file.needed.is_empty());
@@ -321,6 +321,15 @@ impl Retention {
             let last = self.unreadable.entry(group.0).or_default();
             *last = batch.max(*last);
         }
+    }
+
+    /// Records that somebody else has deleted the file `number`. If it `is_active`, a new file is due.
+    pub(crate) fn set_deleted(&mut self, number: u64, is_active: bool) {
+        let file = self.segments.iter().find(|file| file.number == number);
+        for (group, last) in file.map(|file| file.needed.clone()).unwrap_or_default() {
+            self.set_unreadable(GroupId(group), last);
+        }
+        self.needs_new_file |= is_active;
     }
 
     pub(crate) fn unreadable(&self) -> Vec<(GroupId, u64)> {

@@ -191,7 +191,7 @@ fn a_message_without_a_copy_is_reported_unless_it_was_consumed() {
     let logs = [(N1, run.stopped_log(N1, &damaged))].into();
     let result = run.repaired(N1, &logs);
     assert!(
-        matches!(&result, Repair::Lost { what, .. } if what == "messages 2 to 2 of member 1"),
+        matches!(&result, Repair::Lost { what, .. } if what.starts_with("messages 2 to 2 of member 1")),
         "{result:?}"
     );
 

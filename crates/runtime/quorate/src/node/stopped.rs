@@ -101,7 +101,7 @@ impl StoppedMember {
                 Ok(Repair::Lost { what, rest }) => {
                     self.losses
                         .lock()
-                        .push(format!("{what} of group {}", group.0));
+                        .push(format!("{what}, in group {}", group.0));
                     rest
                 }
                 Ok(_) => {

@@ -227,7 +227,7 @@ async fn a_set_reports_a_failed_start_a_bad_range_and_its_last_number() {
 #[simulated(flavor = "current_thread")]
 async fn a_group_keeps_its_records_until_its_tombstone_is_durable() {
     let dir = DataDir::new().unwrap();
-    let obstacle = dir.path().join("removed-groups.new");
+    let obstacle = dir.path().join("copies/removed-groups.new");
     let node = alone(dir.path()).await;
     let replica = start(&node, 2).unwrap();
     node.connect();

@@ -185,3 +185,19 @@ fn scrubbing_finds_a_lost_batch_which_holds_back_the_log_until_it_is_released() 
         (vec![], 0)
     );
 }
+
+#[test]
+fn scrubbing_finds_a_deleted_file_and_the_log_continues_in_a_new_one() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut probe = Probe::open(temp.path());
+    probe.append_all(&[batch(1, "old")]);
+    fs::remove_file(newest_segment(temp.path())).unwrap();
+    probe.log.scrub(&mut Scrub::default());
+    assert_eq!(probe.log.unreadable(), [(GroupId(1), 1)]);
+
+    // The new file begins after the next round.
+    probe.append_all(&[batch(1, "early"), batch(1, "restated")]);
+    probe.log.release(GroupId(1), 2);
+    probe.log.close().unwrap();
+    assert_eq!(replay(&salvage(temp.path()), 1), [b"restated"]);
+}
