@@ -71,7 +71,23 @@ pub(crate) enum Kind {
     FailingStore,
     /// Three bits flip anywhere in the data of a running node, most likely in its largest files.
     BitRot,
+    /// A node gets SIGKILL before a write to its log is synced, and loses power at the first write after its restart.
+    KillInWrite,
+    /// Nodes get SIGKILL before a new keyspace of their stores is synced.
+    KillInNewKeyspace,
+    /// One node or all return with a damaged log, and lose power while they repair it.
+    PowerInRepair,
+    /// A node loses power soon after its repair or restore, alone or with all nodes that have its writes.
+    PowerAfterRepair,
 }
+
+/// The kinds that show what single syncs are for. They watch files, which is expensive, so the command line must name them.
+const ON_REQUEST: [Kind; 4] = [
+    Kind::KillInWrite,
+    Kind::KillInNewKeyspace,
+    Kind::PowerInRepair,
+    Kind::PowerAfterRepair,
+];
 
 /// The kinds that are off unless the command line names them, because they find faults that are known and not fixed. Each
 /// has the deployments in which it is off; an empty list stands for all.
@@ -93,12 +109,14 @@ const OFF_BY_DEFAULT: &[(Kind, &[&str])] = &[
 impl Kind {
     pub(crate) fn is_on_by_default(self, deployment: &str) -> bool {
         let applies = |names: &[&str]| names.is_empty() || names.contains(&deployment);
-        !(OFF_BY_DEFAULT.iter()).any(|(kind, names)| *kind == self && applies(names))
+        let is_off = (OFF_BY_DEFAULT.iter()).any(|(kind, names)| *kind == self && applies(names));
+        !is_off && !ON_REQUEST.contains(&self)
     }
 
     pub(crate) fn is_damage(self) -> bool {
         use Kind::*;
-        matches!(self, Damage | DamageRunning | DamageTwo | BitRot)
+        let repairs = matches!(self, PowerInRepair | PowerAfterRepair);
+        repairs || matches!(self, Damage | DamageRunning | DamageTwo | BitRot)
     }
 
     /// Whether the kind is drawn in rounds with a procedure.

@@ -139,7 +139,7 @@ fn draw_fault(
     previous: Option<&Fault>,
 ) -> Fault {
     let start = match (previous, rng.u32(0..8)) {
-        _ if kind == Kind::PowerAfterStep => Duration::ZERO,
+        _ if matches!(kind, Kind::PowerAfterStep | Kind::KillInNewKeyspace) => Duration::ZERO,
         (Some(previous), 0) => previous.start,
         (Some(previous), 1) => previous.start + previous.length.mul_f64(rng.f64()),
         (Some(previous), 2..4) => previous.start + previous.length,

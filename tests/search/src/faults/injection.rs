@@ -4,6 +4,7 @@
 
 mod aimed;
 mod repairable;
+mod restarts;
 
 use super::Kind;
 use super::damage::Files;
@@ -82,6 +83,10 @@ impl Injection<'_> {
             Kind::PowerAtCall => self.power_at_call(),
             Kind::PowerAfterStep => self.power_after_steps(),
             Kind::FailedJournalSync => self.fail_journal_syncs(),
+            Kind::KillInWrite => self.kill_in_write(),
+            Kind::KillInNewKeyspace => self.kill_in_new_keyspace(),
+            Kind::PowerInRepair => self.power_in_repair(),
+            Kind::PowerAfterRepair => self.power_after_repair(),
             Kind::Kill => {
                 let nodes = self.one_or_all(0.25);
                 self.outage(Crash::Kill, nodes);

@@ -12,6 +12,9 @@ use std::time::Duration;
 /// The time for which a node stays down after a failure of its disk.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 
+/// The errors of a start whose log has changed between two readings.
+const LATE_DAMAGE: [&str; 2] = ["are damaged at batch", "other data at each reading"];
+
 impl World {
     /// Takes the deployment, and starts a thread that starts the nodes and judges their exits.
     pub(crate) fn supervise(&'static self, deployment: Box<dyn Deployment>) {
@@ -87,7 +90,11 @@ impl World {
         if status.signal() == Some(Signal::KILL.as_raw()) || (is_terminated && is_stopped) {
             return;
         }
+        // A start that meets damage after it has opened the log fails, and the next start repairs that.
+        let is_overtaken = self.with(node, |it| it.rot == Some(Rot::Unseen))
+            && LATE_DAMAGE.iter().any(|words| exit.log.contains(words));
         let reaction = match status.code() {
+            Some(1..) if is_overtaken => Reaction::Restart,
             Some(_) => self.deployment().judge_exit(node, &exit),
             None => Reaction::Fail,
         };

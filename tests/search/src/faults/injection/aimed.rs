@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The interval at which the journals are watched. Syncs take twice as long meanwhile, so a write is seen before its sync ends.
-const WATCH_INTERVAL: Duration = Duration::from_millis(15);
+/// The interval at which files are watched. Syncs take twice as long meanwhile, so a write is seen before its sync ends.
+pub(super) const WATCH_INTERVAL: Duration = Duration::from_millis(15);
 
-/// The shortest time for which the journals are watched.
-const WATCH_TIME_MIN: Duration = Duration::from_secs(5);
+/// The shortest time for which files are watched.
+pub(super) const WATCH_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// The time within which other nodes store the same data as the first one.
 const SAME_WRITE_TIME: Duration = Duration::from_millis(200);
@@ -81,12 +81,14 @@ impl Injection<'_> {
     }
 }
 
+/// The paths in a directory, which may be missing.
+pub(super) fn list(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path())
+}
+
 /// The journals of the fjall databases in a data directory.
 fn journals(data: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let list = |dir: PathBuf| {
-        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        entries.map(|entry| entry.path())
-    };
     let files = list(data.to_owned()).flat_map(list);
     files.filter(|path| path.extension().is_some_and(|it| it == "jnl"))
 }
