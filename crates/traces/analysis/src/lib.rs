@@ -37,6 +37,8 @@ mod clock;
 mod critical_path;
 mod failures;
 mod faults;
+#[doc(hidden)]
+pub mod go_pattern;
 mod graph;
 mod graph_report;
 mod histogram;

@@ -101,38 +101,41 @@ fn character(first: u8) -> usize {
     }
 }
 
-/// A regular expression; it matches anywhere in a text unless anchored.
+/// A regular expression; it matches anywhere in a text unless anchored. It has the syntax of the `regex` crate, or else Go's.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Expression(regex::Regex);
+pub struct Expression {
+    text: String,
+    compiled: regex::Regex,
+}
 
 impl TryFrom<String> for Expression {
     type Error = InvalidPattern;
 
     fn try_from(text: String) -> Result<Self, InvalidPattern> {
-        let compiled = regex::Regex::new(&text);
-        compiled
-            .map(Expression)
-            .map_err(|error| InvalidPattern::Expression(error.to_string()))
+        let of_go = || regex::Regex::new(&crate::go_pattern::translate(&text, false).ok()?).ok();
+        let compiled = regex::Regex::new(&text).or_else(|error| of_go().ok_or(error));
+        let compiled = compiled.map_err(|error| InvalidPattern::Expression(error.to_string()))?;
+        Ok(Expression { text, compiled })
     }
 }
 
 impl From<Expression> for String {
     fn from(expression: Expression) -> Self {
-        expression.0.as_str().to_owned()
+        expression.text
     }
 }
 
 impl PartialEq for Expression {
     fn eq(&self, other: &Self) -> bool {
-        self.0.as_str() == other.0.as_str()
+        self.text == other.text
     }
 }
 
 impl Expression {
     /// Whether the text contains a match.
     pub fn matches(&self, text: &str) -> bool {
-        self.0.is_match(text)
+        self.compiled.is_match(text)
     }
 }
 
@@ -254,6 +257,23 @@ impl From<Status> for String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn expressions_keep_their_meaning_and_may_have_the_syntax_of_go() {
+        for (pattern, text) in [
+            (r"^\w$", "é"),
+            ("^/users/{id}$", "/users/{id}"),
+            (r"\Qa.b", "xa.b"),
+        ] {
+            let expression = Expression::try_from(pattern.to_owned()).unwrap();
+            assert!(
+                expression.matches(text) && !expression.matches("axb"),
+                "{pattern}"
+            );
+            assert_eq!(String::from(expression), pattern);
+        }
+        assert!(Expression::try_from("(".to_owned()).is_err());
+    }
 
     #[test]
     fn globs() {

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use quorate_analysis::go_pattern::translate;
 use regex::RegexSet;
 
 use crate::limit::{PerSecond, TokenBucket};
@@ -210,12 +211,16 @@ fn texts(name: &str, values: &[String]) -> Result<HashSet<String>, ConfigError> 
     Ok(values.iter().cloned().collect())
 }
 
+/// Patterns have Go's meaning. One that Go refuses has that of the `regex` crate, which earlier releases used for all.
 fn patterns(name: &str, values: &[String]) -> Result<RegexSet, ConfigError> {
     not_empty(name, "values", values)?;
-    RegexSet::new(values).map_err(|source| ConfigError::Pattern {
-        policy: name.to_owned(),
-        source,
-    })
+    let translated = |value: &String| translate(value, false).unwrap_or_else(|_| value.clone());
+    let set = RegexSet::new(values.iter().map(translated));
+    set.or_else(|_| RegexSet::new(values))
+        .map_err(|source| ConfigError::Pattern {
+            policy: name.to_owned(),
+            source,
+        })
 }
 
 fn checked_key(name: &str, key: &str) -> Result<String, ConfigError> {

@@ -141,6 +141,28 @@ fn patterns_match_anywhere_unless_anchored() {
 }
 
 #[test]
+fn patterns_have_the_meaning_of_go_or_else_that_of_earlier_releases() {
+    for (pattern, value, matches) in [
+        (r"^/users/{id}$", "/users/{id}", true),
+        (r"^/api/[\w-.]+/health", "/api/a-1.b/health/x", true),
+        (r"\Q/a.b\E", "/x/a.b", true),
+        (r"\Q/a.b\E", "/axb", false),
+        (r"^\w$", "é", false),
+        (r"a.b", "a\nb", false),
+        // Go has no flag `x`.
+        (r"(?x) a \s b", "a b", true),
+    ] {
+        let options = format!(
+            "type = \"string_attribute\"\nkey = \"k\"\nenabled_regex_matching = true\nvalues = ['{pattern}', '^{{}}$']"
+        );
+        check(
+            &options,
+            &[(value, trace(0).attribute("k", text(value)), matches)],
+        );
+    }
+}
+
+#[test]
 fn numeric_attribute_lies_between_both_included() {
     let int = |value| trace(1).attribute("key1", Value::IntValue(value));
     check(

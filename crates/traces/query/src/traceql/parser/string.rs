@@ -1,6 +1,6 @@
 //! Strings in double quotes, with Go's escape sequences.
 
-use super::pattern::control;
+use quorate_analysis::go_pattern::control;
 
 /// The reason why a string cannot be read.
 #[derive(Debug, thiserror::Error)]
