@@ -43,6 +43,7 @@ mod connections;
 mod pace;
 mod part;
 mod refused;
+mod relay;
 mod sender;
 
 use std::path::Path;
@@ -68,6 +69,7 @@ use crate::split;
 const REFERENCE: u8 = 0;
 
 pub use crate::queue::{Durable, OfferError, QueueError};
+pub use relay::Relay;
 
 /// The protocol used to reach a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -19,13 +19,13 @@ use crate::compression::{Encoding, SUPPORTED};
 use crate::http::ExportResponse;
 use crate::problem::Problem;
 use crate::request::{GRPC_HEADER, Shared};
-use crate::signal::{self, Signal};
+use crate::signal::Signal;
 use crate::{Sink, Transport, health};
 
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
-const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+pub(crate) const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
@@ -42,7 +42,7 @@ enum Call {
     Export(Encoding),
     Health(Encoding),
     /// The export of something else than traces.
-    Drop(Signal),
+    Other(Signal, Encoding),
 }
 
 /// Answers a call.
@@ -61,7 +61,12 @@ where
         health::GRPC_CHECK | health::GRPC_WATCH => Ok(()),
         _ => shared.authorize(&head),
     };
-    match authorized.and_then(|()| check(&head)) {
+    let call = authorized.and_then(|()| check(&head));
+    let call = call.and_then(|call| match call {
+        Call::Export(_) => shared.check_tenant(&head.headers).map(|()| call),
+        _ => Ok(call),
+    });
+    match call {
         Ok(Call::Export(encoding)) => match shared.take(body, encoding, Transport::Grpc).await {
             Ok(accepted) => success(&ExportResponse::new(&accepted)),
             Err(problem) => failure(&problem),
@@ -86,9 +91,12 @@ where
                 Err(problem) => failure(&problem),
             }
         }
-        Ok(Call::Drop(signal)) => {
-            signal::dropped(signal, stats);
-            success(&ExportResponse::default())
+        Ok(Call::Other(signal, encoding)) => {
+            let answer = shared.relay(signal, &head.headers, body, encoding, Transport::Grpc);
+            match answer.await {
+                Ok(message) => response(Reply::with_trailers(framed(&message), ok())),
+                Err(problem) => failure(&problem),
+            }
         }
         Err(problem) => {
             stats.count(Transport::Grpc, problem.outcome());
@@ -109,7 +117,7 @@ fn check(head: &http::request::Parts) -> Result<Call, Problem> {
         EXPORT => encoding().map(Call::Export),
         health::GRPC_CHECK | health::GRPC_WATCH => encoding().map(Call::Health),
         path => match Signal::of_grpc(path) {
-            Some(signal) => Ok(Call::Drop(signal)),
+            Some(signal) => Ok(Call::Other(signal, encoding()?)),
             None => Err(Problem::Path("no such gRPC service or method")),
         },
     }
@@ -117,11 +125,15 @@ fn check(head: &http::request::Parts) -> Result<Call, Problem> {
 
 /// A message with its header.
 pub(crate) fn frame(message: &impl Message) -> Bytes {
-    let length = message.encoded_len();
+    framed(&message.encode_to_vec())
+}
+
+fn framed(message: &[u8]) -> Bytes {
+    let length = message.len();
     let mut data = BytesMut::with_capacity(GRPC_HEADER + length);
     data.put_u8(0);
     data.put_u32(length as u32);
-    data.extend_from_slice(&message.encode_to_vec());
+    data.extend_from_slice(message);
     data.freeze()
 }
 

@@ -12,20 +12,20 @@ use crate::body::Reply;
 use crate::compression::{Encoding, SUPPORTED};
 use crate::problem::Problem;
 use crate::request::{Accepted, Shared};
-use crate::signal::{self, Signal};
+use crate::signal::Signal;
 use crate::{Sink, Transport, health};
 
 const TRACES: &str = "/v1/traces";
 
 /// How a message is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Format {
+pub(crate) enum Format {
     Protobuf,
     Json,
 }
 
 impl Format {
-    fn of(headers: &HeaderMap) -> Option<Self> {
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
         let value = headers.get(CONTENT_TYPE)?.to_str().ok()?;
         let media_type = value.split(';').next().unwrap_or_default().trim();
         let is = |name: &str| media_type.eq_ignore_ascii_case(name);
@@ -38,7 +38,7 @@ impl Format {
         }
     }
 
-    const fn content_type(self) -> HeaderValue {
+    pub(crate) const fn content_type(self) -> HeaderValue {
         HeaderValue::from_static(match self {
             Format::Protobuf => "application/x-protobuf",
             Format::Json => "application/json",
@@ -53,7 +53,7 @@ impl Format {
     }
 }
 
-/// `ExportTraceServiceResponse`.
+/// `ExportTraceServiceResponse`. In protobuf the responses for the other signals have the same form.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ExportResponse {
     #[prost(message, optional, tag = "1")]
@@ -81,11 +81,21 @@ impl ExportResponse {
         ExportResponse { partial_success }
     }
 
-    fn json(&self) -> Bytes {
-        let value = match &self.partial_success {
-            None => serde_json::json!({}),
-            Some(partial) => serde_json::json!({ "partialSuccess": {
-                "rejectedSpans": partial.rejected_spans.to_string(),
+    pub(crate) fn rejecting(items: u64, error_message: String) -> Self {
+        let partial_success = Some(PartialSuccess {
+            rejected_spans: items.cast_signed(),
+            error_message,
+        });
+        ExportResponse { partial_success }
+    }
+
+    /// `rejected` is the name of the count in JSON.
+    pub(crate) fn encoded(&self, format: Format, rejected: &str) -> Bytes {
+        let value = match (format, &self.partial_success) {
+            (Format::Protobuf, _) => return self.encode_to_vec().into(),
+            (Format::Json, None) => serde_json::json!({}),
+            (Format::Json, Some(partial)) => serde_json::json!({ "partialSuccess": {
+                rejected: partial.rejected_spans.to_string(),
                 "errorMessage": partial.error_message,
             }}),
         };
@@ -136,31 +146,43 @@ where
         stats.count(answered_in.transport(), problem.outcome());
         return failure(&problem, answered_in);
     }
-    if head.method == Method::POST
-        && let Some(signal) = Signal::of_http(path)
-    {
-        signal::dropped(signal, stats);
-        return success(&ExportResponse::default(), answered_in);
-    }
-    let (format, encoding) = match check(head, path, format) {
+    let signal = Signal::of_http(path);
+    let checked = check(head, path == TRACES || signal.is_some(), format);
+    let checked = checked.and_then(|checked| match signal {
+        None => shared.check_tenant(&head.headers).map(|()| checked),
+        Some(_) => Ok(checked),
+    });
+    let (format, encoding) = match checked {
         Ok(checked) => checked,
         Err(problem) => {
             stats.count(answered_in.transport(), problem.outcome());
             return failure(&problem, answered_in);
         }
     };
-    match shared.take(body, encoding, format.transport()).await {
-        Ok(accepted) => success(&ExportResponse::new(&accepted), format),
+    let from = format.transport();
+    let answer = match signal {
+        Some(signal) => {
+            shared
+                .relay(signal, &head.headers, body, encoding, from)
+                .await
+        }
+        None => {
+            let taken = shared.take(body, encoding, from).await;
+            taken.map(|accepted| ExportResponse::new(&accepted).encoded(format, "rejectedSpans"))
+        }
+    };
+    match answer {
+        Ok(message) => success(message, format),
         Err(problem) => failure(&problem, format),
     }
 }
 
 fn check(
     head: &http::request::Parts,
-    path: &str,
+    is_known_path: bool,
     format: Option<Format>,
 ) -> Result<(Format, Encoding), Problem> {
-    if path != TRACES {
+    if !is_known_path {
         return Err(Problem::Path("not found; traces go to /v1/traces"));
     }
     if head.method != Method::POST {
@@ -173,11 +195,7 @@ fn check(
     Ok((format, encoding))
 }
 
-fn success(message: &ExportResponse, format: Format) -> Response<Reply> {
-    let body = match format {
-        Format::Protobuf => message.encode_to_vec().into(),
-        Format::Json => message.json(),
-    };
+fn success(body: Bytes, format: Format) -> Response<Reply> {
     let mut response = Response::new(Reply::new(body));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, format.content_type());

@@ -18,8 +18,8 @@
 //!
 //! Every port accepts both protocols: the content type decides. OTLP gives gRPC the port 4317 and HTTP the port 4318,
 //! and sending to the wrong one is the most frequent mistake of new users. Here it works. Health checks of both
-//! protocols are answered there, too, from [`Sink::readiness`]. Metrics, logs and profiles are answered with success
-//! and dropped, because agents that send them by default would report each refusal.
+//! protocols are answered there, too, from [`Sink::readiness`]. Metrics, logs and profiles are passed on to the
+//! sink's [`Destination`] for them. Without one they are dropped, and the response says so in a partial success.
 //!
 //! # Nothing is decoded
 //!
@@ -39,8 +39,10 @@ mod cors;
 mod grpc;
 mod health;
 mod http;
+mod items;
 mod limits;
 mod problem;
+mod relay;
 mod request;
 mod server;
 mod signal;
@@ -55,8 +57,13 @@ use quorate_trace::wire::Batch;
 
 pub use cors::{Cors, InvalidOrigin};
 pub use limits::Limits;
+pub use relay::{Destination, Sending};
 pub use server::{Intake, Options};
+pub use signal::Signal;
 pub use stats::{Outcome, Snapshot, Stats};
+
+/// The header in which clients of Tempo, Mimir and Loki name their tenant.
+pub const TENANT: ::http::HeaderName = ::http::HeaderName::from_static("x-scope-orgid");
 
 /// The destination of received spans.
 pub trait Sink: Send + Sync + 'static {
@@ -82,6 +89,18 @@ pub trait Sink: Send + Sync + 'static {
     /// If no request would be accepted now. The default implementation never fails.
     fn admits(&self) -> Result<(), Refusal> {
         Ok(())
+    }
+
+    /// Whether spans are accepted from a request with this value of [`TENANT`]. By default all are.
+    fn serves_tenant(&self, tenant: &[u8]) -> bool {
+        let _ = tenant;
+        true
+    }
+
+    /// The backend to which requests with another signal than traces are passed on. By default they are dropped.
+    fn destination(&self, signal: Signal) -> Option<&dyn Destination> {
+        let _ = signal;
+        None
     }
 
     /// Whether spans are accepted, for health checks; the error says why not.

@@ -14,7 +14,8 @@ pub struct Limits {
     /// Bytes of a message after decompression.
     pub decompressed_bytes: usize,
     /// Bytes in memory of all requests that have not been answered, before and after decompression. When
-    /// they are used up, requests are refused as busy.
+    /// they are used up, requests are refused as busy. Requests with other signals than traces have a quarter of this in
+    /// addition, so that a slow destination does not hold up spans.
     pub buffered_bytes: usize,
     /// Limits on a span's attributes and on nesting.
     pub wire: wire::Limits,
@@ -47,6 +48,13 @@ impl Default for Limits {
             body_timeout: Duration::from_secs(30),
             drain_timeout: Duration::from_secs(10),
         }
+    }
+}
+
+impl Limits {
+    /// The memory for requests with other signals than traces.
+    pub(crate) fn relayed_bytes(&self) -> usize {
+        self.buffered_bytes / 4
     }
 }
 

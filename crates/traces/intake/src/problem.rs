@@ -40,6 +40,16 @@ pub(crate) enum Problem {
     Path(&'static str),
     #[error(transparent)]
     Denied(quorate_access::Denied),
+    #[error("this collector stores the traces of another tenant than that in X-Scope-OrgID")]
+    Tenant,
+    /// The request was for a destination, which refused it or did not answer.
+    #[error("{message}")]
+    Relayed {
+        code: Code,
+        status: StatusCode,
+        message: String,
+        retry_after: Option<Duration>,
+    },
     #[error("the collector is overloaded; try again")]
     Busy { retry_after: Duration },
     #[error("not available; try again")]
@@ -69,6 +79,8 @@ impl Problem {
             }
             Problem::Path(_) => Code::Unimplemented,
             Problem::Denied(denied) => denied.code(),
+            Problem::Tenant => Code::PermissionDenied,
+            Problem::Relayed { code, .. } => *code,
             Problem::Unavailable { .. } => Code::Unavailable,
         }
     }
@@ -81,6 +93,8 @@ impl Problem {
             Problem::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
             Problem::Path(_) => StatusCode::NOT_FOUND,
             Problem::Denied(denied) => denied.http_status(),
+            Problem::Tenant => StatusCode::FORBIDDEN,
+            Problem::Relayed { status, .. } => *status,
             Problem::Busy { .. } => StatusCode::TOO_MANY_REQUESTS,
             // Not 408, which OTLP clients take for final.
             Problem::Slow { .. } | Problem::Broken | Problem::Unavailable { .. } => {
@@ -93,6 +107,8 @@ impl Problem {
         match self {
             Problem::Busy { .. } => Outcome::Busy,
             Problem::Unavailable { .. } => Outcome::Unavailable,
+            Problem::Relayed { status, .. } if status.as_u16() == 429 => Outcome::Busy,
+            Problem::Relayed { status, .. } if status.is_server_error() => Outcome::Unavailable,
             _ => Outcome::Invalid,
         }
     }
@@ -103,6 +119,7 @@ impl Problem {
             Problem::Busy { retry_after } | Problem::Unavailable { retry_after } => {
                 Some(*retry_after)
             }
+            Problem::Relayed { retry_after, .. } => *retry_after,
             _ => None,
         }
     }
@@ -179,6 +196,25 @@ struct ProtoDuration {
     nanos: i32,
 }
 
+const RETRY_INFO: &str = "type.googleapis.com/google.rpc.RetryInfo";
+
+/// The message of an encoded `google.rpc.Status`.
+pub(crate) fn message_of(status: &[u8]) -> Option<String> {
+    Some(RpcStatus::decode(status).ok()?.message)
+}
+
+/// The delay in the `RetryInfo` of an encoded `google.rpc.Status`.
+pub(crate) fn retry_delay_of(status: &[u8]) -> Option<Duration> {
+    let mut details = RpcStatus::decode(status).ok()?.details.into_iter();
+    let info = details.find(|detail| detail.type_url == RETRY_INFO)?;
+    let delay = RetryInfo::decode(&info.value[..])
+        .ok()?
+        .retry_delay
+        .unwrap_or_default();
+    let nanos = delay.nanos.clamp(0, 999_999_999).unsigned_abs();
+    Some(Duration::new(delay.seconds.try_into().ok()?, nanos))
+}
+
 fn retry_info(delay: Duration) -> Any {
     let info = RetryInfo {
         retry_delay: Some(ProtoDuration {
@@ -187,7 +223,7 @@ fn retry_info(delay: Duration) -> Any {
         }),
     };
     Any {
-        type_url: "type.googleapis.com/google.rpc.RetryInfo".into(),
+        type_url: RETRY_INFO.into(),
         value: info.encode_to_vec(),
     }
 }

@@ -14,7 +14,7 @@ use crate::compression::Encoding;
 use crate::limits::{Budget, Share};
 use crate::problem::Problem;
 use crate::server::Options;
-use crate::{Sink, Transport};
+use crate::{Sink, TENANT, Transport};
 
 /// JSON that is parsed on the spot; more goes to a thread of its own, so as not to hold up others.
 const JSON_INLINE: usize = 256 << 10;
@@ -62,6 +62,7 @@ pub(crate) struct Shared<S> {
     pub(crate) sink: Arc<S>,
     pub(crate) options: Options,
     pub(crate) budget: Arc<Budget>,
+    pub(crate) relay_budget: Arc<Budget>,
     pub(crate) access: Option<Access>,
 }
 
@@ -73,6 +74,15 @@ impl<S: Sink> Shared<S> {
         };
         let caller = Caller::of(access, head);
         caller.require(&Right::SendSpans).map_err(Problem::Denied)
+    }
+
+    /// Checks the tenant of a request with spans.
+    pub(crate) fn check_tenant(&self, headers: &http::HeaderMap) -> Result<(), Problem> {
+        let mut tenants = headers.get_all(TENANT).into_iter();
+        match tenants.all(|tenant| self.sink.serves_tenant(tenant.as_bytes())) {
+            true => Ok(()),
+            false => Err(Problem::Tenant),
+        }
     }
 
     /// Receives a request and hands over its spans.
@@ -108,14 +118,9 @@ impl<S: Sink> Shared<S> {
         self.sink.admits()?;
         let limits = &self.options.limits;
         let mut share = self.budget.share();
-        let received = self.receive(body, from, &mut share).await?;
-        let received_bytes = received.len();
-        let (compressed, encoding) = match from {
-            Transport::Grpc => grpc_message(received, encoding)?,
-            Transport::HttpProtobuf | Transport::HttpJson => (received, encoding),
-        };
-        let message = encoding
-            .decompress(compressed, limits.decompressed_bytes, &mut share)
+        let bytes_max = (limits.message_bytes, limits.decompressed_bytes);
+        let (message, received_bytes) = self
+            .message(body, encoding, from, bytes_max, &mut share)
             .await?;
         let (batch, unread) = match from {
             Transport::Grpc | Transport::HttpProtobuf => {
@@ -159,30 +164,42 @@ impl<S: Sink> Shared<S> {
             .await
     }
 
-    async fn receive<B>(
+    /// Receives and decompresses a message, within a limit for each step. Also returns the bytes that were received.
+    pub(crate) async fn message<B>(
         &self,
         body: B,
+        encoding: Encoding,
         from: Transport,
+        (message_bytes, decompressed_bytes): (usize, usize),
         share: &mut Share,
-    ) -> Result<Bytes, Problem>
+    ) -> Result<(Bytes, usize), Problem>
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let limits = &self.options.limits;
         let limit = match from {
-            Transport::Grpc => limits.message_bytes + GRPC_HEADER,
-            Transport::HttpProtobuf | Transport::HttpJson => limits.message_bytes,
+            Transport::Grpc => message_bytes + GRPC_HEADER,
+            Transport::HttpProtobuf | Transport::HttpJson => message_bytes,
         };
-        let after = limits.body_timeout;
-        match timeout(after, receive(body, limit, share)).await {
-            Ok(received) => received,
-            Err(_) => Err(Problem::Slow { after }),
-        }
+        let after = self.options.limits.body_timeout;
+        let received = timeout(after, receive(body, limit, share)).await;
+        let received = received.map_err(|_| Problem::Slow { after })??;
+        let received_bytes = received.len();
+        let (compressed, encoding) = match from {
+            Transport::Grpc => grpc_message(received, encoding)?,
+            Transport::HttpProtobuf | Transport::HttpJson => (received, encoding),
+        };
+        let message = encoding
+            .decompress(compressed, decompressed_bytes, share)
+            .await?;
+        Ok((message, received_bytes))
     }
 }
 
 /// The one message of a unary call, and how it is compressed.
-fn grpc_message(mut body: Bytes, encoding: Encoding) -> Result<(Bytes, Encoding), Problem> {
+pub(crate) fn grpc_message(
+    mut body: Bytes,
+    encoding: Encoding,
+) -> Result<(Bytes, Encoding), Problem> {
     let malformed = |what: &str| Problem::Malformed(what.into());
     let Some(header) = body.first_chunk::<GRPC_HEADER>() else {
         return Err(malformed("the call has no message"));

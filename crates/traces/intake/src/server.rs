@@ -61,6 +61,7 @@ impl<S: Sink> Intake<S> {
             shared: Arc::new(Shared {
                 sink,
                 budget: Budget::new(options.limits.buffered_bytes),
+                relay_budget: Budget::new(options.limits.relayed_bytes()),
                 options,
                 access,
             }),

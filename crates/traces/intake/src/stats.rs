@@ -51,6 +51,7 @@ struct PerTransport {
 pub struct Stats {
     transports: [PerTransport; Transport::ALL.len()],
     pub(crate) dropped: [AtomicU64; Signal::ALL.len()],
+    pub(crate) relayed: [[AtomicU64; Outcome::ALL.len()]; Signal::ALL.len()],
     pub(crate) connections: AtomicU64,
     pub(crate) open_connections: AtomicU64,
 }
@@ -90,6 +91,11 @@ impl Stats {
             let requests = self.dropped[signal as usize].load(Ordering::Relaxed);
             (signal.name(), requests)
         })
+    }
+
+    /// Requests for a [`Destination`](crate::Destination) that ended with an outcome.
+    pub fn relayed(&self, signal: Signal, outcome: Outcome) -> u64 {
+        self.relayed[signal as usize][outcome as usize].load(Ordering::Relaxed)
     }
 
     /// Connections that were accepted.

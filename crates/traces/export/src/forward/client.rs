@@ -5,7 +5,7 @@
 //! client serves both, bodies are compressed in the same place, and nothing is decoded or copied.
 
 use std::error::Error;
-use std::io::Write;
+use std::io::{self, Write};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -20,8 +20,17 @@ use super::answer::{Failure, Kind, Taken, taken};
 use super::connections::Connections;
 use super::{Config, ForwardError, Protocol};
 
-const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
-const HTTP_PATH: &str = "/v1/traces";
+/// The paths of one signal's export.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Paths {
+    pub(super) grpc: &'static str,
+    pub(super) http: &'static str,
+}
+
+const TRACES: Paths = Paths {
+    grpc: "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+    http: "/v1/traces",
+};
 
 /// An answer is a few bytes; an error page may be some more.
 const ANSWER_BYTES: usize = 256 << 10;
@@ -40,7 +49,11 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(config: &Config) -> Result<Self, ForwardError> {
-        let (uri, headers) = (uri(config)?, headers(config)?);
+        Client::with_paths(config, TRACES)
+    }
+
+    pub(super) fn with_paths(config: &Config, paths: Paths) -> Result<Self, ForwardError> {
+        let (uri, headers) = (uri(config, paths)?, headers(config)?);
         Ok(Client {
             connections: Connections::new(config, &uri)?,
             uri,
@@ -52,15 +65,48 @@ impl Client {
 
     /// Sends one `ExportTraceServiceRequest`, and waits for the answer until `timeout`.
     pub(crate) async fn send(&self, message: Bytes, timeout: Duration) -> Result<Taken, Failure> {
-        let body = self.body(message).await?;
-        let mut request = Request::new(Full::new(body));
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = self.uri.clone();
-        *request.headers_mut() = self.headers.clone();
+        let request = self.request(message).await;
+        let request =
+            request.map_err(|error| Failure::unanswered(format!("compression failed: {error}")))?;
         match tokio::time::timeout(timeout, self.answer(request)).await {
             Ok(answer) => answer,
             Err(_) => Err(Failure::too_long(format!("no answer within {timeout:?}"))),
         }
+    }
+
+    /// Sends a message, and returns the response without interpreting it. Trailers are added to its headers. Of `headers`, only
+    /// the content type replaces one that the client has.
+    pub(super) async fn exchange(
+        &self,
+        message: Bytes,
+        headers: HeaderMap,
+    ) -> io::Result<Response<Bytes>> {
+        let mut request = self.request(message).await?;
+        for (name, value) in &headers {
+            if name == CONTENT_TYPE || !self.headers.contains_key(name) {
+                request.headers_mut().insert(name, value.clone());
+            }
+        }
+        let response = self.connections.request(request).await;
+        let (mut head, body) = response
+            .map_err(|error| io::Error::other(causes(&error)))?
+            .into_parts();
+        let body = match Limited::new(body, ANSWER_BYTES).collect().await {
+            Ok(body) => body,
+            Err(error) if error.is::<http_body_util::LengthLimitError>() => Default::default(),
+            Err(error) => return Err(io::Error::other(causes(&*error))),
+        };
+        head.headers
+            .extend(body.trailers().cloned().unwrap_or_default());
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+
+    async fn request(&self, message: Bytes) -> io::Result<Request<Full<Bytes>>> {
+        let mut request = Request::new(Full::new(self.body(message).await?));
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = self.uri.clone();
+        *request.headers_mut() = self.headers.clone();
+        Ok(request)
     }
 
     async fn answer(&self, request: Request<Full<Bytes>>) -> Result<Taken, Failure> {
@@ -93,7 +139,7 @@ impl Client {
     }
 
     /// The message as the protocol has it, compressed if that is wanted.
-    async fn body(&self, message: Bytes) -> Result<Bytes, Failure> {
+    async fn body(&self, message: Bytes) -> io::Result<Bytes> {
         if !self.gzip {
             return Ok(match self.protocol {
                 Protocol::Http => message,
@@ -110,12 +156,11 @@ impl Client {
             })
         };
         let compressed = tokio::task::spawn_blocking(compress).await;
-        let compressed = compressed.map_err(std::io::Error::other).flatten();
-        compressed.map_err(|error| Failure::unanswered(format!("compression failed: {error}")))
+        compressed.map_err(io::Error::other).flatten()
     }
 }
 
-fn gzip(message: &[u8]) -> std::io::Result<Bytes> {
+fn gzip(message: &[u8]) -> io::Result<Bytes> {
     let mut encoder = GzEncoder::new(Vec::with_capacity(message.len() / 4), Compression::fast());
     encoder.write_all(message)?;
     Ok(encoder.finish()?.into())
@@ -166,7 +211,7 @@ fn is_grpc(headers: &HeaderMap) -> bool {
     content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
 }
 
-fn uri(config: &Config) -> Result<Uri, ForwardError> {
+fn uri(config: &Config, paths: Paths) -> Result<Uri, ForwardError> {
     let problem = |problem: String| ForwardError::Endpoint {
         endpoint: config.public_endpoint(),
         problem,
@@ -180,8 +225,8 @@ fn uri(config: &Config) -> Result<Uri, ForwardError> {
         _ => return Err(problem("it must begin with http:// or https://".to_owned())),
     }
     let path = match (config.protocol, uri.path()) {
-        (Protocol::Grpc, _) => GRPC_PATH,
-        (Protocol::Http, "" | "/") => HTTP_PATH,
+        (Protocol::Grpc, _) => paths.grpc,
+        (Protocol::Http, "" | "/") => paths.http,
         (Protocol::Http, _) => return Ok(uri),
     };
     let mut parts = uri.into_parts();

@@ -95,28 +95,47 @@ async fn a_health_watch_reports_each_change_and_ends_with_the_server() {
 }
 
 #[tokio::test]
-async fn metrics_and_logs_are_dropped_without_an_error() {
+async fn metrics_and_logs_without_a_destination_get_a_partial_success() {
     let server = Server::start(Limits::default()).await;
-    let body = vec![1; LONG];
-    for path in ["/v1/metrics", "/v1/logs", "/v1development/profiles"] {
-        let answer = send_all(&server, &format!("POST {path}"), PROTOBUF, &body).await;
-        assert_eq!((answer.status, &answer.body[..]), (200, &b""[..]), "{path}");
-        assert_eq!(answer.header("content-type"), "application/x-protobuf");
-        let answer = send_all(&server, &format!("POST {path}"), JSON, b"{}").await;
+    let field =
+        |number: u8, content: &[u8]| [&[number << 3 | 2, content.len() as u8], content].concat();
+    let three = |number| field(number, b"\x08\x96\x01").repeat(3);
+    let in_scope = |items: &[u8]| field(1, &[field(1, b""), field(2, items)].concat());
+    let metric = |kind| field(2, &[field(1, b"name"), field(kind, &three(1))].concat());
+    let metrics = in_scope(&[metric(7), metric(9)].concat());
+    let logs = in_scope(&three(2));
+    for (name, service, body, items) in [
+        ("metrics", "Metrics", metrics, 6),
+        ("logs", "Logs", logs, 3),
+    ] {
+        let answer = send_all(&server, &format!("POST /v1/{name}"), PROTOBUF, &body).await;
         assert_eq!(
-            (answer.status, &answer.body[..]),
-            (200, &b"{}"[..]),
-            "{path}"
+            (answer.status, crate::support::rejected(&answer.body)),
+            (200, items)
         );
+        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        assert!(text.contains(&format!("[relay.{name}]")), "{text}");
+        let path = format!("/opentelemetry.proto.collector.{name}.v1.{service}Service/Export");
+        let answer = server.call(&path, &[], &framed(&body)).await;
+        assert_eq!((answer.code, answer.rejected()), (0, items), "{path}");
     }
-    for service in ["metrics.v1.MetricsService", "logs.v1.LogsService"] {
-        let path = format!("/opentelemetry.proto.collector.{service}/Export");
-        let answer = server.call(&path, &[], &framed(b"any")).await;
-        assert_eq!((answer.code, &answer.data[..]), (0, &[0; 5][..]), "{path}");
-    }
+    let json = br#"{"resourceMetrics": [{"resource": {}, "scopeMetrics": [{"metrics": [
+        {"name": "a", "gauge": {"dataPoints": [{"asInt": "1"}, {}]}}, {"sum": null}]}]}]}"#;
+    let answer = send_all(&server, "POST /v1/metrics", JSON, json).await;
+    assert_eq!(answer.json()["partialSuccess"]["rejectedDataPoints"], "2");
+    // A request that cannot be read is dropped like the others.
+    let answer = send_all(
+        &server,
+        "POST /v1development/profiles",
+        PROTOBUF,
+        &vec![1; LONG],
+    )
+    .await;
+    assert_eq!(answer.status, 200);
+    assert!(String::from_utf8_lossy(&answer.body).contains("profiles are dropped"));
     assert_eq!(
         server.stats.dropped(),
-        [("metrics", 3), ("logs", 3), ("profiles", 2)]
+        [("metrics", 3), ("logs", 2), ("profiles", 1)]
     );
     assert_eq!(counted(&server), 0);
     server.assert_serves().await;
