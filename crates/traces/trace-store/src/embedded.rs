@@ -9,6 +9,7 @@
 //!                         i, block number           → its entry: counts, and bounds of its traces
 //!                         j, ...                    → the search index
 //!                         g, ...                    → marks that the table of names lacks some of its names
+//!                         u, ...                    → marks of traces that were lost to damage
 //!                         b                         → when the partition was begun
 //!                         l                         → marks the lowest partition number ever used
 //!                         p                         → the store's position when the partition was begun
@@ -31,12 +32,19 @@
 //!
 //! A revision goes into the partition of its trace's first one, so that a trace expires whole. What a late span costs does
 //! not depend on the size of its trace: see `members.rs` and `merge.rs`.
+//!
+//! # Damage
+//!
+//! A damaged part of a block is cut out while the store runs: see `damage.rs`. Damage to the tree's own structures needs a new
+//! tree, which `rebuild.rs` fills with everything that is intact.
 
 mod audit;
 mod block;
 mod changes;
+mod damage;
 mod encoding;
 mod expiry;
+mod files;
 mod handle;
 mod head;
 mod index;
@@ -48,6 +56,7 @@ mod names;
 mod partition;
 mod put;
 mod reader;
+mod rebuild;
 mod room;
 mod row;
 mod scan;
@@ -63,7 +72,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::plain::parse;
@@ -104,8 +113,8 @@ const FLUSH_POLL: Duration = Duration::from_millis(5);
 
 /// The store as it is open. Once a write has failed it takes no more of them.
 struct Tree {
-    /// Differs for each time that this process opens a store.
-    id: u64,
+    /// Differs for each time that this process opens a store, or deletes a part of its index.
+    id: AtomicU64,
     db: Database,
     heads: Keyspace,
     names_keyspace: Keyspace,
@@ -122,6 +131,13 @@ struct Tree {
     position: AtomicU64,
     /// Blocks that could not be read for the index since the store was opened.
     unreadable_blocks: Mutex<HashSet<u64>>,
+    /// Whether the head of a trace could not be read because of damage.
+    has_damaged_head: AtomicBool,
+}
+
+fn new_id() -> u64 {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    LAST.fetch_add(1, Ordering::Relaxed)
 }
 
 /// The state that a writer locks.
@@ -138,6 +154,7 @@ struct Writer {
 
 impl Tree {
     fn open(dir: &Path) -> Result<Tree, StoreError> {
+        journals::check_contents(dir)?;
         open_fjall(dir, || Tree::open_once(dir))?
     }
 
@@ -161,6 +178,11 @@ impl Tree {
             fjall::Error::Locked => StoreError::InUse {
                 dir: dir.to_owned(),
             },
+            fjall::Error::Io(source) | fjall::Error::Storage(fjall::LsmError::Io(source))
+                if source.kind() == std::io::ErrorKind::NotFound =>
+            {
+                StoreError::damaged("a file of the store is missing")
+            }
             error => error.into(),
         })?;
         write_journal_anew(dir)?;
@@ -179,9 +201,8 @@ impl Tree {
         let numbered = partitions
             .into_iter()
             .map(|part| (part.number, Arc::new(part)));
-        static OPENED: AtomicU64 = AtomicU64::new(0);
         Ok(Tree {
-            id: OPENED.fetch_add(1, Ordering::Relaxed),
+            id: AtomicU64::new(new_id()),
             heads,
             names_keyspace,
             partitions: RwLock::new(numbered.collect()),
@@ -198,6 +219,7 @@ impl Tree {
             partition_bytes: AtomicU64::new(u64::MAX),
             position: AtomicU64::new(position),
             unreadable_blocks: Mutex::default(),
+            has_damaged_head: AtomicBool::new(false),
             db,
         })
     }
@@ -228,7 +250,11 @@ impl Tree {
 
     /// The revisions of a trace that has not expired.
     fn head(&self, trace: TraceId) -> Result<Option<Head>, StoreError> {
-        let Some(bytes) = self.heads.get(trace.bytes())? else {
+        let found = self.heads.get(trace.bytes()).map_err(StoreError::from);
+        if found.as_ref().is_err_and(StoreError::is_damage_in_tree) {
+            self.has_damaged_head.store(true, Ordering::Relaxed);
+        }
+        let Some(bytes) = found? else {
             return Ok(None);
         };
         let head = Head::decode(&bytes)?;

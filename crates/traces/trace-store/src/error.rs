@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 const REMEDY: &str = "move the directory away to begin with an empty store";
 
+/// Part of every report of damage that the tree has found in its own files.
+const IN_TREE: &str = "under keyspaces/";
+
 /// A fault of the store or of the disk under it.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -65,6 +68,10 @@ impl StoreError {
         ))
     }
 
+    pub(crate) fn is_damage_in_tree(&self) -> bool {
+        matches!(self, StoreError::Damaged { problem } if problem.contains(IN_TREE))
+    }
+
     /// Whether the disk has no room left.
     pub fn is_full(&self) -> bool {
         use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
@@ -89,14 +96,19 @@ impl From<fjall::Error> for StoreError {
     fn from(error: fjall::Error) -> Self {
         match error {
             fjall::Error::Io(source) | fjall::Error::Storage(fjall::LsmError::Io(source)) => {
-                source.into()
+                use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
+                // A damaged length or offset makes the tree read outside its file.
+                match matches!(source.kind(), InvalidData | InvalidInput | UnexpectedEof) {
+                    true => StoreError::damaged(format!("a file {IN_TREE} is cut off")),
+                    false => source.into(),
+                }
             }
             fjall::Error::Poisoned => StoreError::Stopped,
             fjall::Error::Storage(fjall::LsmError::ChecksumMismatch { .. }) => {
-                StoreError::damaged("a checksum does not match in a file under keyspaces/")
+                StoreError::damaged(format!("a checksum does not match in a file {IN_TREE}"))
             }
             fjall::Error::Storage(_) => {
-                StoreError::damaged("a file under keyspaces/ is missing or cannot be decoded")
+                StoreError::damaged(format!("a file {IN_TREE} is missing or cannot be decoded"))
             }
             fjall::Error::JournalRecovery(_) => {
                 StoreError::damaged("a journal (*.jnl) cannot be decoded")

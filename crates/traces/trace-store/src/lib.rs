@@ -40,7 +40,7 @@ mod summarise;
 mod summary;
 
 pub use attributes::is_shown_as;
-pub use audit::{Bookmark, Reach};
+pub use audit::{Bookmark, Damage, Lost, Reach};
 pub use columns::{ColumnTrace, Columns, SpanClass};
 pub use condition::{Condition, Scopes, Test, Text};
 pub use copy::{Changes, Listed};

@@ -2,15 +2,19 @@
 
 use std::ops::RangeInclusive;
 
+use quorate_trace::TraceId;
+
 /// Identifies a segment among those of all stores that this process has opened.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SegmentId {
     pub(crate) store: u64,
     pub(crate) first_block: u64,
+    /// Whether the traces whose times are far from those of the others are left out.
+    pub(crate) is_core: bool,
 }
 
-/// A segment whose traces are all within the time range of a scan.
+/// A segment, or its core, whose traces are all within the time range of a scan.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -28,6 +32,18 @@ pub trait SegmentReuse: Sync {
     /// A [position](crate::TraceStore::position) from before the scan began. Segments that were written or amended since
     /// then are not reported.
     fn position(&self) -> u64;
+
+    /// Stored traces that the filter of this scan rejects, although that of other scans accepts them. Their segments are
+    /// not reported.
+    fn excluded(&self) -> &[TraceId] {
+        &[]
+    }
+
+    /// Whether the caller can keep a result for a segment with this time range.
+    fn accepts(&self, segment: &WholeSegment) -> bool {
+        let _ = segment;
+        true
+    }
 
     /// Returns `true` to skip the segment. Otherwise its traces are visited next, and then [`SegmentReuse::end`] is called.
     fn skips(&self, segment: &WholeSegment) -> bool;

@@ -81,13 +81,28 @@ impl fmt::Debug for Scan<'_> {
 /// A trace that may meet the condition of a scan.
 pub struct Candidate<'a> {
     summary: Summary,
+    size_bytes: usize,
     read: &'a mut dyn FnMut() -> Result<Bytes, StoreError>,
 }
 
 impl<'a> Candidate<'a> {
     /// Creates a candidate whose spans `read` returns. This is for implementations of a store.
     pub fn new(summary: Summary, read: &'a mut dyn FnMut() -> Result<Bytes, StoreError>) -> Self {
-        Candidate { summary, read }
+        Candidate {
+            summary,
+            size_bytes: 0,
+            read,
+        }
+    }
+
+    pub(crate) fn with_size(self, size_bytes: usize) -> Self {
+        Candidate { size_bytes, ..self }
+    }
+
+    /// The bytes of the spans, without reading them. Zero if the store cannot tell.
+    #[doc(hidden)]
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
     }
 
     /// The summary of the latest revision.
@@ -147,6 +162,8 @@ pub enum Partial {
     Memory,
     /// A store that does not implement scans could not list all traces through its search.
     Store,
+    /// The store is damaged, and has lost traces that the scan might have selected.
+    Damaged,
 }
 
 impl fmt::Display for Partial {
@@ -155,6 +172,7 @@ impl fmt::Display for Partial {
             Partial::Time => "the time limit was reached before all traces were examined",
             Partial::Memory => "a trace is too large to be examined completely",
             Partial::Store => "the store could not list all traces",
+            Partial::Damaged => "stored traces of this time are damaged and cannot be read",
         })
     }
 }

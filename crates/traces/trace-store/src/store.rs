@@ -9,8 +9,9 @@ use quorate_trace::{SpanId, SpanKey, TraceId};
 use serde::Serialize;
 
 use crate::{
-    Base, Bookmark, Changes, Columns, Found, Fragment, Known, Listed, Next, Prepared, Query, Reach,
-    Scan, Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceVisitor, plain,
+    Base, Bookmark, Changes, Columns, Damage, Found, Fragment, Known, Listed, Lost, Next, Prepared,
+    Query, Reach, Scan, Scanned, Scopes, StoreError, Stored, TagKeys, TraceFilter, TraceVisitor,
+    plain,
 };
 
 /// Keeps sealed traces.
@@ -219,15 +220,61 @@ pub trait TraceStore: Send + Sync + 'static {
         Ok(Reach::default())
     }
 
-    /// Reads about a megabyte of stored data to check it. Returns where to continue, or `None` at the end. The default
-    /// implementation checks nothing.
+    /// Reads about a megabyte of stored data to check it. Returns where to continue, or `None` at the end. Damaged
+    /// traces are added to [`damage`](TraceStore::damage). The default implementation checks nothing.
     ///
     /// # Errors
     ///
-    /// If the disk fails, or the stored data is corrupt.
+    /// If the disk fails, or the store cannot continue behind the damage.
     fn verify(&self, from: &Bookmark) -> Result<Option<Bookmark>, StoreError> {
         let _ = from;
         Ok(None)
+    }
+
+    /// The traces that reads and [verifications](TraceStore::verify) have found to be damaged. The store has given up their
+    /// damaged revisions, and scans that might have selected them are [partial](crate::Partial::Damaged).
+    fn damage(&self) -> Damage {
+        Damage::default()
+    }
+
+    /// Whether spans of this trace may have been lost to [damage](TraceStore::damage).
+    fn may_lack(&self, trace: TraceId) -> bool {
+        let _ = trace;
+        false
+    }
+
+    /// Records that these traces could not be copied whole, because their source has lost them.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails or is full. The default implementation returns [`StoreError::Unsupported`].
+    fn note_lost(&self, traces: &[Lost]) -> Result<(), StoreError> {
+        let _ = traces;
+        let operation = "recording lost traces";
+        Err(StoreError::Unsupported { operation })
+    }
+
+    /// Sets [`Damage::has_unnamed`].
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails or is full. The default implementation returns [`StoreError::Unsupported`].
+    fn set_unnamed_loss(&self, has_unnamed: bool) -> Result<(), StoreError> {
+        let _ = has_unnamed;
+        let operation = "recording lost traces";
+        Err(StoreError::Unsupported { operation })
+    }
+
+    /// Overwrites lost traces with whole [copies](TraceStore::copy), and keeps the spans that only this store has. The traces
+    /// keep their age, and are no longer lost. Copies of other traces are ignored.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails or is full. The default implementation returns [`StoreError::Unsupported`].
+    fn restore(&self, copies: &[Vec<Fragment>]) -> Result<(), StoreError> {
+        let _ = copies;
+        let operation = "restoring traces";
+        Err(StoreError::Unsupported { operation })
     }
 
     /// The latest revision of a trace, and the [position](TraceStore::position) at which it was put. This reads no spans.

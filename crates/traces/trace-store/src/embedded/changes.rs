@@ -72,16 +72,24 @@ impl Tree {
         let Some(partition) = self.partition(head.partition) else {
             return Ok(None);
         };
-        // A partition ends when the next one begins, and its age is counted from then.
-        let next = self.partition(head.partition + 1);
         Ok(Some(Listed {
-            stored_at: next.map_or_else(SystemTime::now, |next| next.begun),
+            stored_at: self.stored_at(head.partition),
             fragments: self.fragments(&partition, &head)?,
         }))
     }
 
+    /// A partition ends when the next one begins, and the age of its traces is counted from then.
+    pub(super) fn stored_at(&self, partition: u32) -> SystemTime {
+        let next = self.partition(partition + 1);
+        next.map_or_else(SystemTime::now, |next| next.begun)
+    }
+
     /// All revisions of a trace, as one fragment for each outcome of sampling.
-    fn fragments(&self, partition: &Partition, head: &Head) -> Result<Vec<Fragment>, StoreError> {
+    pub(super) fn fragments(
+        &self,
+        partition: &Partition,
+        head: &Head,
+    ) -> Result<Vec<Fragment>, StoreError> {
         let mut locations = head.revisions.clone();
         locations.sort_by_key(|location| location.revision);
         let mut fragments: Vec<Fragment> = Vec::new();

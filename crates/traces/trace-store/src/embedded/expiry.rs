@@ -26,6 +26,30 @@ fn partition_bytes(max_bytes: u64) -> u64 {
     PARTITION_BYTES.clamp(max_bytes / PARTITIONS.end(), max_bytes / PARTITIONS.start())
 }
 
+/// The times at which the partitions after the one of `begun` begin.
+///
+/// The age of a partition is counted from the beginning of the next one. After a stop, that is the time at which it would have
+/// ended, and not the present. Empty partitions fill the rest of the stop, for copies of the traces of that time.
+fn successors(
+    begun: SystemTime,
+    written: SystemTime,
+    now: SystemTime,
+    max_age: Duration,
+) -> Vec<SystemTime> {
+    let step = max_age / AGES;
+    let Some(due) = begun.checked_add(step).filter(|due| *due <= now) else {
+        return Vec::new();
+    };
+    let (mut times, mut next) = (Vec::new(), due.max(written));
+    let step = step.max(Duration::from_secs(1));
+    while now.duration_since(next).is_ok_and(|missed| missed >= step) {
+        times.push(next);
+        next = (next + step).max(now.checked_sub(max_age).unwrap_or(next));
+    }
+    times.push(now);
+    times
+}
+
 impl Tree {
     pub(super) fn remove_expired(&self, retention: &Retention) -> Result<Expired, StoreError> {
         let mut writer = self.writer.lock();
@@ -33,7 +57,8 @@ impl Tree {
         let partition_bytes = partition_bytes(retention.max_bytes);
         self.partition_bytes
             .store(partition_bytes, Ordering::Relaxed);
-        self.roll(retention.max_age / AGES)?;
+        self.roll_if_old(retention.max_age, writer.mark.written())?;
+        self.roll_if_large()?;
         let partitions = self.take_expired(retention);
         if partitions.is_empty() {
             return Ok(Expired::default());
@@ -61,18 +86,42 @@ impl Tree {
         Ok(expired)
     }
 
-    /// Begins a new partition if the last is large or old enough. The caller has the writer.
-    pub(super) fn roll(&self, max_age: Duration) -> Result<(), StoreError> {
+    /// The last partition, unless it has nothing that could expire.
+    fn last_used(&self) -> Option<Arc<Partition>> {
         let last = self.partitions.read().values().next_back().cloned();
-        let Some(last) = last.filter(|last| !last.is_empty()) else {
+        last.filter(|last| !last.is_empty() || !last.losses.read().is_empty())
+    }
+
+    /// Begins a new partition if the last is large enough. The caller has the writer.
+    pub(super) fn roll_if_large(&self) -> Result<(), StoreError> {
+        let most = self.partition_bytes.load(Ordering::Relaxed);
+        match self.last_used().filter(|last| last.stored_bytes() >= most) {
+            Some(last) => self.roll(&last, [SystemTime::now()]),
+            None => Ok(()),
+        }
+    }
+
+    /// Ends the last partition if it is old enough. `written` is the time of the last put. The caller has the writer.
+    fn roll_if_old(&self, max_age: Duration, written: SystemTime) -> Result<(), StoreError> {
+        let Some(last) = self.last_used() else {
             return Ok(());
         };
-        let age = SystemTime::now().duration_since(last.begun);
-        let is_old = age.unwrap_or_default() >= max_age;
-        if is_old || last.stored_bytes() >= self.partition_bytes.load(Ordering::Relaxed) {
-            let next = last.create_next(&self.db, self.position.load(Ordering::Acquire))?;
-            self.partitions.write().insert(next.number, Arc::new(next));
-            last.flush()?;
+        let times = successors(last.begun, written, SystemTime::now(), max_age);
+        self.roll(&last, times)
+    }
+
+    fn roll(
+        &self,
+        last: &Arc<Partition>,
+        times: impl IntoIterator<Item = SystemTime>,
+    ) -> Result<(), StoreError> {
+        let (mut previous, position) = (Arc::clone(last), self.position.load(Ordering::Acquire));
+        for begun in times {
+            let next = Arc::new(previous.create_next(&self.db, begun, position, false)?);
+            self.partitions
+                .write()
+                .insert(next.number, Arc::clone(&next));
+            std::mem::replace(&mut previous, next).flush()?;
         }
         Ok(())
     }
@@ -143,6 +192,18 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stop_does_not_extend_the_last_partition() {
+        let at = |secs| SystemTime::UNIX_EPOCH + Duration::from_secs(secs);
+        let after =
+            |written, now| successors(at(100), at(written), at(now), Duration::from_secs(80));
+        assert_eq!(after(105, 109), []);
+        assert_eq!(after(105, 111), [at(111)]);
+        assert_eq!(after(105, 135), [110, 120, 135].map(at));
+        assert_eq!(after(105, 1000)[..3], [110, 920, 930].map(at));
+        assert_eq!(after(995, 1000), [at(1000)], "the retention was longer");
+    }
 
     #[test]
     fn partitions_are_small_and_not_too_many() {

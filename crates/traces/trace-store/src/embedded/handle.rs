@@ -10,7 +10,7 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
@@ -18,12 +18,12 @@ use parking_lot::{Mutex, RwLock};
 use quorate_trace::wire::{SpanKind, Value};
 use quorate_trace::{SpanId, SpanKey, TraceId};
 
-use super::Tree;
 use super::scan::Visitor;
+use super::{Tree, rebuild};
 use crate::{
-    Base, Bookmark, Changes, Columns, Expired, Figures, Found, Fragment, IndexStatus, Known,
-    Listed, Next, Prepared, Query, Reach, Retention, Scan, Scanned, Scopes, StoreError, Stored,
-    TagKeys, TraceFilter, TraceStore, TraceVisitor,
+    Base, Bookmark, Changes, Columns, Damage, Expired, Figures, Found, Fragment, IndexStatus,
+    Known, Listed, Lost, Next, Prepared, Query, Reach, Retention, Scan, Scanned, Scopes,
+    StoreError, Stored, TagKeys, TraceFilter, TraceStore, TraceVisitor,
 };
 
 /// How long it waits before it tries once more to open the tree.
@@ -38,6 +38,7 @@ pub struct EmbeddedStore {
     trouble: Mutex<Trouble>,
     /// The latest position that was reported, for the time in which the tree is closed.
     position: AtomicU64,
+    needs_rebuild: AtomicBool,
 }
 
 /// The state of failures.
@@ -63,43 +64,114 @@ impl Trouble {
 }
 
 impl EmbeddedStore {
-    /// Opens the store in `dir`, creating it if it is missing.
+    /// Opens the store in `dir`, creating it if it is missing. If the directory has a file `rebuild`, the store is
+    /// [rebuilt](EmbeddedStore::rebuild) first.
     ///
     /// # Errors
     ///
     /// If another process has it open, or if it cannot be read or written.
     pub fn open(dir: &Path) -> Result<EmbeddedStore, StoreError> {
-        Ok(EmbeddedStore {
+        if rebuild::is_requested(dir) {
+            return EmbeddedStore::rebuild(dir);
+        }
+        rebuild::clean_up(dir)?;
+        let tree = Tree::open(dir).map_err(|error| error.located(dir))?;
+        Ok(EmbeddedStore::with(dir, tree))
+    }
+
+    /// Replaces the store in `dir` by a new one with all its intact data, and opens that. This works even if the store cannot
+    /// be opened. [`TraceStore::damage`] names what is lost. If the rebuild is interrupted, the next opening completes it.
+    ///
+    /// # Errors
+    ///
+    /// If another process has it open, or if the disk fails or is full.
+    pub fn rebuild(dir: &Path) -> Result<EmbeddedStore, StoreError> {
+        let tree = rebuild::rebuild(dir).map_err(|error| error.located(dir))?;
+        Ok(EmbeddedStore::with(dir, tree))
+    }
+
+    fn with(dir: &Path, tree: Tree) -> EmbeddedStore {
+        EmbeddedStore {
             dir: dir.to_owned(),
-            tree: RwLock::new(Some(Tree::open(dir).map_err(|error| error.located(dir))?)),
+            tree: RwLock::new(Some(tree)),
             trouble: Mutex::default(),
             position: AtomicU64::new(0),
+            needs_rebuild: AtomicBool::new(false),
+        }
+    }
+
+    /// Runs `ask`, and again after the damage that it has met is cut out.
+    fn read<T>(&self, ask: impl Fn(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
+        self.read_once(|tree| {
+            // Another thread may have cut the damage out, so one attempt without a change proves nothing.
+            let mut is_last = false;
+            loop {
+                let error = match ask(tree) {
+                    Err(error @ StoreError::Damaged { .. }) => error,
+                    answer => return answer,
+                };
+                let has_changed = self.excise(tree)?;
+                if is_last && !has_changed {
+                    self.request_rebuild_for(&error);
+                    return Err(error);
+                }
+                is_last = !has_changed;
+            }
         })
     }
 
-    fn read<T>(&self, ask: impl FnOnce(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let answer = ask(self
-            .tree
-            .read_recursive()
-            .as_ref()
-            .ok_or(StoreError::Stopped)?);
+    /// Runs `ask`, and then cuts out the damage that it has skipped.
+    fn read_once<T>(
+        &self,
+        ask: impl FnOnce(&Tree) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let tree = self.tree.read_recursive();
+        let tree = tree.as_ref().ok_or(StoreError::Stopped)?;
+        let answer = ask(tree);
+        if tree.reader.has_failed()
+            && let Err(error) = self.excise(tree)
+        {
+            tracing::warn!(%error, "cannot cut damaged data out of the store");
+        }
+        if tree.has_damaged_head.load(Ordering::Relaxed) {
+            self.request_rebuild(&"the list of traces is damaged");
+        }
         answer.map_err(|error| error.located(&self.dir))
+    }
+
+    fn excise(&self, tree: &Tree) -> Result<bool, StoreError> {
+        let excised = tree.excise();
+        excised.inspect_err(|error| self.request_rebuild_for(error))
+    }
+
+    fn request_rebuild_for(&self, error: &StoreError) {
+        if error.is_damage_in_tree() {
+            self.request_rebuild(error);
+        }
+    }
+
+    /// If the request cannot be written, the next read that meets the damage tries again.
+    fn request_rebuild(&self, reason: &dyn std::fmt::Display) {
+        if !self.needs_rebuild.load(Ordering::Relaxed) && rebuild::request(&self.dir).is_ok() {
+            self.needs_rebuild.store(true, Ordering::Relaxed);
+            tracing::error!(dir = %self.dir.display(), %reason, "the store must be rebuilt");
+        }
     }
 
     fn scan(&self, scan: &Scan<'_>, visitor: Visitor<'_>) -> Result<Scanned, StoreError> {
         self.read_long(|tree| tree.scan(scan, visitor))
     }
 
-    /// As `read`, but waits while the tree is being reopened. Otherwise overlapping scans could delay that indefinitely.
+    /// As `read_once`, but waits while the tree is being reopened. Otherwise overlapping scans could delay that indefinitely.
     fn read_long<T>(
         &self,
         ask: impl FnOnce(&Tree) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         drop(self.trouble.lock());
-        self.read(ask)
+        self.read_once(ask)
     }
 
-    fn write<T>(&self, act: impl FnOnce(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
+    fn write<T>(&self, act: impl Fn(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
         self.recover()?;
         let result = self.read(act);
         if let Err(error) = &result {
@@ -118,6 +190,9 @@ impl EmbeddedStore {
             return Err(StoreError::Stopped);
         }
         let opened = self.open_again();
+        if let Err(error @ StoreError::Damaged { .. }) = &opened {
+            self.request_rebuild(error);
+        }
         trouble.tried = Some(Instant::now());
         trouble.has_stopped = opened.is_err();
         opened
@@ -152,7 +227,7 @@ impl TraceStore for EmbeddedStore {
     }
 
     fn changes(&self, range: Range<u64>, filter: TraceFilter<'_>) -> Result<Changes, StoreError> {
-        self.read(|tree| tree.changes(range, filter))
+        self.read(|tree| tree.changes(range.clone(), filter))
     }
 
     fn changes_since(
@@ -161,7 +236,7 @@ impl TraceStore for EmbeddedStore {
         range: Range<u64>,
         filter: TraceFilter<'_>,
     ) -> Result<Changes, StoreError> {
-        self.read(|tree| tree.read_changes(since, range, filter))
+        self.read(|tree| tree.read_changes(since, range.clone(), filter))
     }
 
     fn reach(&self) -> Result<Reach, StoreError> {
@@ -170,6 +245,31 @@ impl TraceStore for EmbeddedStore {
 
     fn verify(&self, from: &Bookmark) -> Result<Option<Bookmark>, StoreError> {
         self.read(|tree| tree.verify_page(from))
+    }
+
+    fn damage(&self) -> Damage {
+        let tree = self.tree.read_recursive();
+        Damage {
+            needs_rebuild: self.needs_rebuild.load(Ordering::Relaxed),
+            ..tree.as_ref().map(Tree::read_damage).unwrap_or_default()
+        }
+    }
+
+    fn may_lack(&self, trace: TraceId) -> bool {
+        let tree = self.tree.read_recursive();
+        tree.as_ref().is_none_or(|tree| tree.lacks(trace))
+    }
+
+    fn note_lost(&self, traces: &[Lost]) -> Result<(), StoreError> {
+        self.write(|tree| tree.mark_lost(traces))
+    }
+
+    fn set_unnamed_loss(&self, has_unnamed: bool) -> Result<(), StoreError> {
+        self.write(|tree| tree.set_unnamed(has_unnamed))
+    }
+
+    fn restore(&self, copies: &[Vec<Fragment>]) -> Result<(), StoreError> {
+        self.write(|tree| tree.put_back(copies))
     }
 
     fn latest(&self, trace: TraceId) -> Result<Option<(u32, u64)>, StoreError> {

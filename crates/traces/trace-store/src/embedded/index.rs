@@ -47,6 +47,15 @@ pub(crate) enum Section {
     Notes = b'n',
 }
 
+impl Section {
+    pub(super) const ALL: [Section; 4] = [
+        Section::Header,
+        Section::Filter,
+        Section::Table,
+        Section::Notes,
+    ];
+}
+
 pub(super) fn key(section: Section, first_block: u64) -> [u8; 11] {
     let mut key = [b'j', VERSION, section as u8, 0, 0, 0, 0, 0, 0, 0, 0];
     key[3..].copy_from_slice(&first_block.to_be_bytes());

@@ -1,19 +1,21 @@
-//! The tree's journals, checked before the tree is opened.
+//! The tree's journals and lists of files, checked before the tree is opened.
 //!
 //! The latest writes are in a journal and in no other file. The tree treats a directory without journals as one with no
 //! such writes: it would open, and the traces would be lost silently.
 
 use std::fs;
-use std::io::ErrorKind;
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 
+use super::block::Kind;
+use super::{files, mark};
 use crate::StoreError;
 
 /// Written when the tree has been created completely, its first journal included.
-const CREATED: &str = "version";
+pub(super) const CREATED: &str = "version";
 const JOURNAL: &str = "jnl";
 /// The folder of everything but the journals. Empty until the tree has been created.
-const KEYSPACES: &str = "keyspaces";
+pub(super) const KEYSPACES: &str = "keyspaces";
 
 /// Refuses a directory in which a journal is missing.
 ///
@@ -23,16 +25,7 @@ pub(super) fn check(dir: &Path) -> Result<(), StoreError> {
     if !is_created(dir)? {
         return check_is_new(dir);
     }
-    let mut numbers = Vec::<u64>::new();
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        let is_journal = path.extension().is_some_and(|name| name == JOURNAL);
-        let number: Option<u64> = path
-            .file_stem()
-            .and_then(|name| name.to_str()?.parse().ok());
-        numbers.extend(number.filter(|_| is_journal));
-    }
-    numbers.sort_unstable();
+    let numbers = Vec::from_iter(list(dir)?.into_iter().map(|(number, _)| number));
     let gap = numbers.windows(2).find(|pair| pair[0] + 1 < pair[1]);
     let missing = match (numbers.is_empty(), gap) {
         (true, _) => format!("no journal (*.{JOURNAL})"),
@@ -44,6 +37,49 @@ pub(super) fn check(dir: &Path) -> Result<(), StoreError> {
          away to begin with an empty store",
         dir.display()
     )))
+}
+
+/// The journals in a directory with their numbers, oldest first.
+pub(super) fn list(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+    let numbered = |path: PathBuf| {
+        let name = path.file_name()?.to_str()?.strip_suffix(JOURNAL)?;
+        Some((name.strip_suffix('.')?.parse().ok()?, path))
+    };
+    let mut journals = Vec::from_iter(files::list(dir)?.into_iter().filter_map(numbered));
+    journals.sort_unstable();
+    Ok(journals)
+}
+
+/// Refuses damage to which the tree would react by deleting intact data.
+pub(super) fn check_contents(dir: &Path) -> Result<(), StoreError> {
+    let damaged = |path: &Path| {
+        let problem = format!("a checksum does not match in {}", path.display());
+        Err(StoreError::damaged(problem))
+    };
+    let keyspaces = files::list(&dir.join(KEYSPACES))?;
+    if let Some(keyspace) = keyspaces.iter().find(|it| files::has_damaged_list(it)) {
+        return damaged(keyspace);
+    }
+    let (journals, marked) = (list(dir)?, mark::read(dir)?.map_or(0, |last| last.block));
+    for (at, (_, path)) in journals.iter().enumerate() {
+        // A power failure can tear the writes after the last sync in any order, and each put ends with a sync. So a bad batch is
+        // damage if a later put has ended: the mark names that put, or another write follows it.
+        let (mut has_put, mut was_synced) = (false, false);
+        let is_torn = files::each_batch(&files::read_journal(path)?, |items, follows_damage| {
+            let entries = items.iter().filter_map(|item| match item.key[..] {
+                [kind, ref block @ ..] if kind == Kind::Entry as u8 => block.try_into().ok(),
+                _ => None,
+            });
+            let block = entries.map(u64::from_be_bytes).max();
+            let block = block.filter(|_| follows_damage);
+            was_synced |= has_put || block.is_some_and(|block| block <= marked);
+            has_put |= block.is_some();
+        });
+        if was_synced || is_torn && at + 1 < journals.len() {
+            return damaged(path);
+        }
+    }
+    Ok(())
 }
 
 fn is_created(dir: &Path) -> Result<bool, StoreError> {

@@ -4,62 +4,96 @@
 //! lost silently.
 //!
 //! The file is written after each put and never synced. After a power failure it may name an earlier block than the last
-//! one, never one that is not there.
+//! one, never one that is not there. A damaged file is ignored.
 
-use std::fs::File;
-use std::io::ErrorKind;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::partition::Partition;
 use crate::StoreError;
 
-const FILE: &str = "last-block";
+pub(super) const FILE: &str = "last-block";
 
-/// The number of a partition (4 bytes) and of a block in it (8 bytes), both little-endian.
-const BYTES: usize = 12;
+/// The number of a partition (4 bytes) and of a block in it, the seconds since 1970, and a checksum (8 bytes each), all
+/// little-endian. Releases up to 0.4 write only the first two.
+const BYTES: usize = 28;
+const CHECKED_BYTES: usize = 20;
+
+/// The contents of the file.
+pub(super) struct Last {
+    partition: u32,
+    pub(super) block: u64,
+    written: SystemTime,
+}
+
+/// `None` for a new store, one of release 0.1, or a damaged file.
+pub(super) fn read(dir: &Path) -> io::Result<Option<Last>> {
+    let bytes = match fs::read(dir.join(FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        bytes => bytes?,
+    };
+    let word = |at: usize| Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
+    let written = match (word(12), word(CHECKED_BYTES)) {
+        (None, _) => fs::metadata(dir.join(FILE))?.modified()?,
+        (Some(secs), Some(checksum)) if checksum == xxh3_64(&bytes[..CHECKED_BYTES]) => {
+            UNIX_EPOCH + Duration::from_secs(secs)
+        }
+        _ => return Ok(None),
+    };
+    let partition = bytes.first_chunk().copied().map(u32::from_le_bytes);
+    Ok(partition.zip(word(4)).map(|(partition, block)| Last {
+        partition,
+        block,
+        written,
+    }))
+}
 
 /// The file with the last block that was stored.
 pub(super) struct Mark {
     dir: PathBuf,
     file: Option<File>,
+    written: SystemTime,
 }
 
 impl Mark {
     /// Opens the file in `dir`, and refuses `partitions`, oldest first, that lack its block.
     pub(super) fn open(dir: &Path, partitions: &[Partition]) -> Result<Mark, StoreError> {
-        let file = match File::options().read(true).write(true).open(dir.join(FILE)) {
-            Ok(file) => Some(file),
-            // A new store, or one of release 0.1.
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(error.into()),
-        };
-        let mut bytes = [0; BYTES];
-        let is_read = file
-            .as_ref()
-            .is_some_and(|file| file.read_exact_at(&mut bytes, 0).is_ok());
-        if is_read {
-            let [partition @ .., _, _, _, _, _, _, _, _] = bytes;
-            let [_, _, _, _, block @ ..] = bytes;
-            check(
-                dir,
-                partitions,
-                u32::from_le_bytes(partition),
-                u64::from_le_bytes(block),
-            )?;
+        let last = read(dir)?;
+        if let Some(last) = &last {
+            check(dir, partitions, last.partition, last.block)?;
         }
-        let dir = dir.to_owned();
-        Ok(Mark { dir, file })
+        Ok(Mark {
+            dir: dir.to_owned(),
+            file: None,
+            written: last.map_or_else(SystemTime::now, |last| last.written),
+        })
+    }
+
+    /// The time of the last put, or a later one if that is unknown.
+    pub(super) fn written(&self) -> SystemTime {
+        self.written
     }
 
     /// A put is durable whose last block is `block`. Without space for the file there is none.
     pub(super) fn set(&mut self, partition: u32, block: u64) {
         if self.file.is_none() {
-            self.file = File::create(self.dir.join(FILE)).ok();
+            let mut options = File::options();
+            let options = options.write(true).create(true).truncate(false);
+            self.file = options.open(self.dir.join(FILE)).ok();
         }
+        self.written = SystemTime::now();
+        let since_1970 = self.written.duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut bytes = [0; BYTES];
         bytes[..4].copy_from_slice(&partition.to_le_bytes());
-        bytes[4..].copy_from_slice(&block.to_le_bytes());
+        bytes[4..12].copy_from_slice(&block.to_le_bytes());
+        bytes[12..CHECKED_BYTES].copy_from_slice(&(since_1970.as_secs() + 1).to_le_bytes());
+        let checksum = xxh3_64(&bytes[..CHECKED_BYTES]);
+        bytes[CHECKED_BYTES..].copy_from_slice(&checksum.to_le_bytes());
         let written = self.file.as_ref().map(|file| file.write_all_at(&bytes, 0));
         if let Some(Err(_)) = written {
             self.file = None;

@@ -124,6 +124,11 @@ impl<'k> Members<'k> {
         Ok(())
     }
 
+    /// Has the keys written again when they are next needed.
+    pub(super) fn forget(&self, batch: &mut OwnedWriteBatch) {
+        batch.remove(self.keyspace, self.key(INDEXED, &[]));
+    }
+
     fn key(&self, kind: u8, rest: &[&[u8]]) -> Vec<u8> {
         [&[&[kind][..], self.trace.bytes()], rest].concat().concat()
     }

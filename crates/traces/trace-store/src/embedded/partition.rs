@@ -12,17 +12,18 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::block::{Entry, Kind, key};
+use super::damage::Losses;
 use super::index::Segment;
 use super::room::MEMTABLE_BYTES;
 use crate::{Figures, StoreError};
 
 const NAME_PREFIX: &str = "partition-";
 /// The key of the time at which the partition was begun.
-const BEGUN: [u8; 1] = [b'b'];
+pub(super) const BEGUN: [u8; 1] = [b'b'];
 /// The key of the store's position when the partition was begun. It outlasts the expiry of all blocks.
 const POSITION: [u8; 1] = [b'p'];
 /// The key that marks the lowest partition number that the store has ever used.
-const LOWEST: [u8; 1] = [b'l'];
+pub(super) const LOWEST: [u8; 1] = [b'l'];
 /// The number of a new store's first partition. Lower numbers are left for copies of older traces.
 const FIRST_NUMBER: u32 = 64;
 /// Longer values are written once and never by a compaction: spans and summaries.
@@ -41,6 +42,7 @@ pub(crate) struct Partition {
     pub(crate) segments: RwLock<Vec<Segment>>,
     /// For each block whose traces were amended since the store was opened, the block of the latest such amendment.
     pub(crate) amended_by: RwLock<BTreeMap<u64, u64>>,
+    pub(super) losses: RwLock<Losses>,
 }
 
 impl Partition {
@@ -53,9 +55,14 @@ impl Partition {
     pub(crate) fn create_next(
         &self,
         db: &Database,
+        begun: SystemTime,
         position: u64,
+        is_lowest: bool,
     ) -> Result<Partition, StoreError> {
-        let next = Partition::create(db, self.number + 1, SystemTime::now(), |batch, new| {
+        let next = Partition::create(db, self.number + 1, begun, |batch, new| {
+            if is_lowest {
+                mark_lowest(batch, new);
+            }
             batch.insert(new, POSITION, position.to_be_bytes());
         })?;
         Ok(Partition {
@@ -103,6 +110,7 @@ impl Partition {
             begun,
             first_position: 0,
             amended_by: RwLock::default(),
+            losses: RwLock::default(),
             entries: RwLock::default(),
             segments: RwLock::default(),
         })
@@ -136,6 +144,7 @@ impl Partition {
             number,
             first_position: position.unwrap_or(0),
             amended_by: RwLock::default(),
+            losses: RwLock::new(Losses::open(&keyspace)?),
             segments: RwLock::new(Segment::open_all(&keyspace)?),
             keyspace,
             // A crash between creation and the first write leaves none.
@@ -249,6 +258,8 @@ fn name(number: u32) -> String {
 
 fn options() -> KeyspaceCreateOptions {
     let separation = KvSeparationOptions::default().separation_threshold(SEPARATED_BYTES);
+    // A compaction that moved the values out of a file would stop the tree at a damaged one.
+    let separation = separation.age_cutoff(0.0);
     KeyspaceCreateOptions::default()
         .max_memtable_size(MEMTABLE_BYTES)
         .data_block_compression_policy(CompressionPolicy::disabled())

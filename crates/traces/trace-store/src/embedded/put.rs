@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use super::block::{Builder, Chunk, Compressor, Entry, FRAGMENT_BYTES_MAX};
 use super::head::{Head, Location};
@@ -55,17 +55,25 @@ impl Tree {
         stored_at: Option<SystemTime>,
         add: impl FnOnce(&mut Put<'_, 'f>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let mut writer = self.writer.lock();
-        self.roll(Duration::MAX)?;
-        let partition = self.partition_for(&writer, stored_at)?;
-        let mut put = Put::new(self, &mut writer, partition);
+        self.write_locked(&mut self.writer.lock(), stored_at, add)
+    }
+
+    pub(super) fn write_locked<'f>(
+        &self,
+        writer: &mut Writer,
+        stored_at: Option<SystemTime>,
+        add: impl FnOnce(&mut Put<'_, 'f>) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        self.roll_if_large()?;
+        let partition = self.partition_for(writer, stored_at)?;
+        let mut put = Put::new(self, writer, partition);
         add(&mut put)?;
         put.commit()
     }
 }
 
 /// A put on its way: nothing of it is in memory before it is durable.
-struct Put<'s, 'f> {
+pub(super) struct Put<'s, 'f> {
     store: &'s Tree,
     writer: &'s mut Writer,
     current: Arc<Partition>,
@@ -80,7 +88,7 @@ struct Put<'s, 'f> {
     /// For each amendment, the block of the row that it supersedes, and its own block.
     amendments: Vec<(Arc<Partition>, u64, u64)>,
     names: names::News,
-    batch: fjall::OwnedWriteBatch,
+    pub(super) batch: fjall::OwnedWriteBatch,
 }
 
 impl<'s, 'f> Put<'s, 'f> {
@@ -156,6 +164,24 @@ impl<'s, 'f> Put<'s, 'f> {
         mut positions: Range<usize>,
     ) -> Result<(), StoreError> {
         positions.try_for_each(|at| self.add(&prepared.fragments[at], prepared.parsed(at)))
+    }
+
+    /// Adds a whole trace in place of its stored revisions. `is_new` says that there are none.
+    pub(super) fn replace(
+        &mut self,
+        partition: &Arc<Partition>,
+        fragments: &'f [Fragment],
+        is_new: bool,
+    ) -> Result<(), StoreError> {
+        self.current = Arc::clone(partition);
+        if let Some(first) = fragments.first().filter(|_| !is_new) {
+            let head = Head {
+                partition: partition.number,
+                revisions: Vec::new(),
+            };
+            self.heads.insert(first.trace_id, head);
+        }
+        fragments.iter().try_for_each(|one| self.add(one, None))
     }
 
     fn note_names(&mut self, fragment: &Fragment, partition: &Partition) {

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use fjall::Keyspace;
+use fjall::{Keyspace, UserKey};
 use parking_lot::Mutex;
 use zstd::bulk::Decompressor;
 
@@ -21,6 +21,9 @@ const PART_BYTES_MAX: usize = RECENT_BYTES / 8;
 /// Decompressors that wait to be used again; each has tables of 160 KiB.
 const IDLE_MAX: usize = 4;
 
+/// Damaged parts that wait to be cut out. A further one is reported when it is read again.
+const FAILED_MAX: usize = 1024;
+
 /// A part of a block. Blocks are numbered through all partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
@@ -32,11 +35,38 @@ pub(crate) enum Part {
     Index { section: Section, block: u64 },
 }
 
+impl Part {
+    /// The part that has this key in a partition.
+    pub(crate) fn of(key: &[u8]) -> Option<Part> {
+        let number = |at: usize| Some(u64::from_be_bytes(*key.get(at..)?.first_chunk()?));
+        let (block, chunk) = (number(1)?, u32::from_be_bytes(*key.last_chunk()?));
+        let indexes =
+            Section::ALL.map(|section| number(3).map(|block| Part::Index { section, block }));
+        let parts = [Part::Rows { block }, Part::Chunk { block, chunk }];
+        let mut parts = parts.into_iter().chain(indexes.into_iter().flatten());
+        parts.find(|part| part.key() == key)
+    }
+
+    pub(crate) fn block(self) -> u64 {
+        let (Part::Rows { block } | Part::Chunk { block, .. } | Part::Index { block, .. }) = self;
+        block
+    }
+
+    pub(crate) fn key(self) -> UserKey {
+        match self {
+            Part::Rows { block } => key(Kind::Rows, block).into(),
+            Part::Chunk { block, chunk } => chunk_key(block, chunk).into(),
+            Part::Index { section, block } => index::key(section, block).into(),
+        }
+    }
+}
+
 /// Reads parts. What is written of a block never changes, so what is in memory stays true.
 #[derive(Default)]
 pub(crate) struct Reader {
     idle: Mutex<Vec<Decompressor<'static>>>,
     recent: Mutex<Recent>,
+    failed: Mutex<Vec<Part>>,
 }
 
 #[derive(Default)]
@@ -61,11 +91,37 @@ impl Reader {
 
     /// A part, decompressed, by one who passes over many of them.
     pub(crate) fn read_once(&self, keyspace: &Keyspace, part: Part) -> Result<Bytes, StoreError> {
-        let value = match part {
-            Part::Rows { block } => keyspace.get(key(Kind::Rows, block))?,
-            Part::Chunk { block, chunk } => keyspace.get(chunk_key(block, chunk))?,
-            Part::Index { section, block } => keyspace.get(index::key(section, block))?,
-        };
+        let read = self.read_unreported(keyspace, part);
+        if matches!(read, Err(StoreError::Damaged { .. })) {
+            self.report(part);
+        }
+        read
+    }
+
+    /// Notes that a part is damaged.
+    pub(crate) fn report(&self, part: Part) {
+        let mut failed = self.failed.lock();
+        if failed.len() < FAILED_MAX && !failed.contains(&part) {
+            failed.push(part);
+        }
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.failed.lock().is_empty()
+    }
+
+    /// Returns the damaged parts. Cached copies of them are forgotten, so that all readers see the same.
+    pub(crate) fn take_failed(&self) -> Vec<Part> {
+        *self.recent.lock() = Recent::default();
+        std::mem::take(&mut self.failed.lock())
+    }
+
+    pub(crate) fn read_unreported(
+        &self,
+        keyspace: &Keyspace,
+        part: Part,
+    ) -> Result<Bytes, StoreError> {
+        let value = keyspace.get(part.key())?;
         let value = value.ok_or_else(|| StoreError::damaged("a part of a block is missing"))?;
         let mut decompressor = match self.idle.lock().pop() {
             Some(decompressor) => decompressor,

@@ -8,9 +8,12 @@
 //! it is working on.
 
 mod prune;
+mod reuse;
 mod snapshot;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use quorate_trace::TraceId;
@@ -22,8 +25,8 @@ use super::partition::Partition;
 use super::reader::{Part, part};
 use super::{Tree, block};
 use crate::{
-    Candidate, Columns, Next, Partial, Scan, Scanned, Scopes, SegmentId, StoreError, Summary,
-    TraceVisitor, WholeSegment, plain,
+    Candidate, Columns, Next, Partial, Scan, Scanned, Scopes, StoreError, Summary, TraceVisitor,
+    WholeSegment, plain,
 };
 use prune::{Plan, Subject};
 use snapshot::{PartitionView, Role, Snapshot};
@@ -73,6 +76,10 @@ struct Walk<'a, 'v> {
     /// Traces that start earlier are no longer wanted.
     not_before: u64,
     has_ended: bool,
+    /// [`Tree::id`] before the scan has looked at the index.
+    store: u64,
+    /// The blocks with a revision of one of [`SegmentReuse::excluded`](crate::SegmentReuse::excluded).
+    excluded_blocks: BTreeSet<u64>,
 }
 
 /// Reads spans, and keeps the latest chunk, because neighbouring traces share it.
@@ -86,6 +93,19 @@ struct Chunks<'a> {
 enum Spans<'h> {
     One(Location),
     All(&'h Head),
+}
+
+impl Spans<'_> {
+    fn locations(&self) -> &[Location] {
+        match self {
+            Spans::One(location) => std::slice::from_ref(location),
+            Spans::All(head) => &head.revisions,
+        }
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.locations().iter().map(|one| one.length as usize).sum()
+    }
 }
 
 impl Tree {
@@ -105,10 +125,17 @@ impl Tree {
             scanned: Scanned::default(),
             not_before: 0,
             has_ended: false,
+            store: self.id.load(Ordering::Acquire),
+            excluded_blocks: self.excluded_blocks(scan)?,
         };
         match prune::named_traces(&scan.condition) {
             Some(traces) => walk.named(traces)?,
-            None => walk.all()?,
+            None => {
+                walk.all()?;
+                if self.lacks_some_of(scan) {
+                    walk.scanned.partial.get_or_insert(Partial::Damaged);
+                }
+            }
         }
         Ok(walk.scanned)
     }
@@ -121,7 +148,11 @@ impl Walk<'_, '_> {
         for trace in traces {
             self.scanned.examined += 1;
             let visited = self.look_up(trace).map(Some);
-            self.tree.unless_expired(trace, visited)?;
+            let visited = self.tree.unless_expired(trace, visited);
+            self.skip_damage(visited)?;
+            if self.scan.filter.is_none_or(|filter| filter(trace)) && self.tree.lacks(trace) {
+                self.scanned.partial.get_or_insert(Partial::Damaged);
+            }
         }
         Ok(())
     }
@@ -141,10 +172,31 @@ impl Walk<'_, '_> {
             view.finish_unit();
             // Reads fail if the partition expires during the scan.
             if result.is_err() && self.tree.partition(view.partition.number).is_some() {
-                return result;
+                self.skip_damage(result)?;
             }
         }
         Ok(())
+    }
+
+    /// Lets the scan continue behind damage, as a partial one.
+    fn skip_damage<T>(&mut self, result: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+        if let Err(StoreError::Damaged { .. }) = result {
+            self.scanned.partial.get_or_insert(Partial::Damaged);
+            return Ok(None);
+        }
+        result.map(Some)
+    }
+
+    /// As [`Walk::skip_damage`], for one trace. Errors of a partition that has expired are left to [`Walk::all`].
+    fn skip_trace(
+        &mut self,
+        partition: &Partition,
+        result: Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        match result.is_err() && self.tree.partition(partition.number).is_some() {
+            true => self.skip_damage(result).map(drop),
+            false => result,
+        }
     }
 
     /// Checks the budget. Call it only if there is work left, because it marks an overdue scan as partial.
@@ -188,12 +240,17 @@ impl Walk<'_, '_> {
             let Some(head) = self.tree.head(trace)? else {
                 continue;
             };
-            match head.latest() {
-                Some(latest) if latest.revision == row.revision => {
-                    self.offer(&partition, summary, Spans::All(&head))?;
+            // The row of a trace that was cut out stays in its block, even if the trace is stored again.
+            let is_replaced = head.partition != partition.number
+                || role == Role::Only && !head.revisions.iter().any(|it| it.block == block);
+            let visited = match head.latest() {
+                _ if is_replaced => Ok(()),
+                Some(latest) if latest.revision == row.revision && latest.block == block => {
+                    self.offer(&partition, summary, Spans::All(&head))
                 }
-                _ => self.look_up(trace)?,
-            }
+                _ => self.look_up(trace),
+            };
+            self.skip_trace(&partition, visited)?;
         }
         Ok(())
     }
@@ -238,9 +295,8 @@ impl Walk<'_, '_> {
             self.scanned.span_bytes += bytes.len() as u64;
             Ok(bytes)
         };
-        let next = self
-            .visitor
-            .trace(&mut Candidate::new(summary, &mut read))?;
+        let mut candidate = Candidate::new(summary, &mut read).with_size(spans.size_bytes());
+        let next = self.visitor.trace(&mut candidate)?;
         self.follow(next);
         Ok(())
     }
@@ -266,48 +322,21 @@ impl Walk<'_, '_> {
         if self.has_ended || !prune::header_may_meet(segment, condition) {
             return Ok(());
         }
-        let Some((reuse, whole)) = self.scan.reuse.zip(self.whole(&partition, segment)) else {
-            return self.indexed_traces(view, segment, columns);
-        };
-        if reuse.skips(&whole) {
-            return Ok(());
+        let whole = self.describe(&partition, segment);
+        match whole.as_ref().filter(|whole| self.may_reuse(whole)) {
+            Some(whole) => self.unless_skipped(view, whole, |walk, view| {
+                walk.indexed_traces(view, segment, None, columns)
+            }),
+            None => self.indexed_traces(view, segment, whole, columns),
         }
-        let (earlier_limit, unindexed_rows) = (self.scanned.partial.take(), view.unindexed_rows);
-        let result = self.indexed_traces(view, segment, columns);
-        let is_complete = result.is_ok()
-            && self.scanned.partial.is_none()
-            && !self.has_ended
-            && !self.scan.is_overdue();
-        reuse.end(is_complete && self.not_before == 0 && view.unindexed_rows == unindexed_rows);
-        self.scanned.partial = self.scanned.partial.or(earlier_limit);
-        result
     }
 
-    /// Describes a segment, unless it reaches beyond the time range or has changed since the caller's position.
-    fn whole(&self, partition: &Partition, segment: &Segment) -> Option<WholeSegment> {
-        let position = self.scan.reuse?.position();
-        let amended_by = partition.amended_by.read();
-        let amendments = amended_by.range(segment.first_block..=segment.last_block);
-        let version = amendments
-            .map(|(_, block)| *block)
-            .fold(segment.last_block, u64::max);
-        let is_within =
-            self.scan.start_ns <= segment.min_start && segment.max_end <= self.scan.end_ns;
-        (is_within && version < position).then_some(WholeSegment {
-            id: SegmentId {
-                store: self.tree.id,
-                first_block: segment.first_block,
-            },
-            version,
-            range_ns: segment.min_start..=segment.max_end,
-        })
-    }
-
-    /// Visits the traces in the table of a segment.
+    /// Visits the traces in the table of a segment. With `divisible`, the caller may skip all of them but the outliers.
     fn indexed_traces(
         &mut self,
         view: &mut PartitionView,
         segment: &Segment,
+        divisible: Option<WholeSegment>,
         columns: &mut Columns,
     ) -> Result<(), StoreError> {
         let (reader, condition) = (&self.tree.reader, &self.scan.condition);
@@ -329,14 +358,35 @@ impl Walk<'_, '_> {
         let bytes = read(Section::Table)?;
         let table = index::table(&bytes, columns)?;
         let plan = Plan::new(condition, filter.as_ref(), columns);
-        let selected = self.select(view, &table, &plan, columns)?;
+        let core = divisible.and_then(|whole| reuse::core(whole, &table.traces));
+        let Some(core) = core.filter(|core| self.may_reuse(core)) else {
+            return self.some_traces(view, &table, &|_| true, &plan, columns);
+        };
+        let is_core = |trace: &TableTrace| reuse::is_within(trace, &core.range_ns);
+        self.unless_skipped(view, &core, |walk, view| {
+            walk.some_traces(view, &table, &is_core, &plan, columns)
+        })?;
+        columns.truncate(0);
+        self.some_traces(view, &table, &|trace| !is_core(trace), &plan, columns)
+    }
+
+    /// Visits the traces of a table for which `is_included` holds.
+    fn some_traces(
+        &mut self,
+        view: &mut PartitionView,
+        table: &Table<'_>,
+        is_included: &dyn Fn(&TableTrace) -> bool,
+        plan: &Plan<'_>,
+        columns: &mut Columns,
+    ) -> Result<(), StoreError> {
+        let selected = self.select(view, table, is_included, plan, columns)?;
         match &mut self.visitor {
             _ if self.has_ended || selected.is_empty() => {}
             Visitor::Columns(visit) => {
                 let next = visit(columns);
                 self.follow(next);
             }
-            _ => self.read_selected(&partition, &selected, &plan, columns)?,
+            _ => self.read_selected(&view.partition, &selected, plan, columns)?,
         }
         Ok(())
     }
@@ -346,12 +396,13 @@ impl Walk<'_, '_> {
         &mut self,
         view: &mut PartitionView,
         table: &'t Table<'_>,
+        is_included: &dyn Fn(&TableTrace) -> bool,
         plan: &Plan<'_>,
         columns: &mut Columns,
     ) -> Result<Vec<(&'t TableTrace, Role)>, StoreError> {
         let mut selected = Vec::with_capacity(table.traces.len());
-        self.scanned.examined += table.traces.len() as u64;
-        for trace in &table.traces {
+        for trace in table.traces.iter().filter(|trace| is_included(trace)) {
+            self.scanned.examined += 1;
             if !self.wants(trace.trace_id, trace.start_ns, trace.duration_ns) {
                 continue;
             }
@@ -383,20 +434,23 @@ impl Walk<'_, '_> {
             if trace.start_ns < self.not_before || !self.may_continue() {
                 continue;
             }
-            if *role == Role::Last {
-                self.look_up(trace.trace_id)?;
-                continue;
-            }
-            let location = trace.location;
-            if needs_encoded && location.length as usize <= self.scan.max_trace_bytes {
-                let encoded = self.chunks.fragment(partition, location)?;
-                if !plan.may_meet(&subject(trace, columns, at, Some(&encoded))) {
-                    self.scanned.span_bytes += encoded.len() as u64;
-                    continue;
+            let mut visit = || {
+                if *role == Role::Last {
+                    return self.look_up(trace.trace_id);
                 }
-            }
-            let summary = rows.summary(&self.tree.reader, &partition.keyspace, location)?;
-            self.offer(partition, summary, Spans::One(location))?;
+                let location = trace.location;
+                if needs_encoded && location.length as usize <= self.scan.max_trace_bytes {
+                    let encoded = self.chunks.fragment(partition, location)?;
+                    if !plan.may_meet(&subject(trace, columns, at, Some(&encoded))) {
+                        self.scanned.span_bytes += encoded.len() as u64;
+                        return Ok(());
+                    }
+                }
+                let summary = rows.summary(&self.tree.reader, &partition.keyspace, location)?;
+                self.offer(partition, summary, Spans::One(location))
+            };
+            let visited = visit();
+            self.skip_trace(partition, visited)?;
         }
         Ok(())
     }
@@ -426,12 +480,8 @@ impl Chunks<'_> {
         spans: Spans<'_>,
         max_bytes: usize,
     ) -> Result<(Bytes, bool), StoreError> {
-        let locations = match &spans {
-            Spans::One(location) => std::slice::from_ref(location),
-            Spans::All(head) => &head.revisions,
-        };
-        let length: usize = locations.iter().map(|one| one.length as usize).sum();
-        let bytes = match locations {
+        let length = spans.size_bytes();
+        let bytes = match spans.locations() {
             [one] if (1..=max_bytes).contains(&length) => self.fragment(partition, *one)?,
             several => self.tree.spans(partition, several, max_bytes)?,
         };

@@ -3,6 +3,7 @@
 
 mod copying;
 mod crashes;
+mod damage;
 mod equivalence;
 mod expiring;
 mod indexing;

@@ -1,0 +1,230 @@
+//! Damage costs the damaged traces, which the store names and takes back.
+
+use crate::support::{Trace, build_index, trace_id};
+use quorate_trace::TraceId;
+use quorate_trace_store::{
+    Bookmark, EmbeddedStore, Fragment, Next, Partial, Retention, Scan, StoreError, TraceStore,
+};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// The large puts have their values in a file of their own, and the small one has them in a table.
+const PUTS: [std::ops::Range<u64>; 4] = [1..41, 41..81, 81..121, 121..122];
+const AMENDED: std::ops::Range<u64> = 30..50;
+const TRACES: usize = 121;
+
+fn put(store: &EmbeddedStore) {
+    for numbers in PUTS {
+        let fragments = numbers.map(|n| Trace::new(n, 2, n).fragment(1));
+        store.put(&Vec::from_iter(fragments)).unwrap();
+    }
+    let late = AMENDED.map(|n| {
+        let mut late = Trace::new(n, 3, n).without_first(2).fragment(2);
+        (late.completeness.spans, late.summary.completeness.spans) = (3, 3);
+        late
+    });
+    store.put(&Vec::from_iter(late)).unwrap();
+}
+
+fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let mut files = Vec::from_iter(paths.flat_map(|path| match path.is_dir() {
+        true => files_in(&path),
+        false => vec![path],
+    }));
+    files.sort();
+    files
+}
+
+/// Fills a store, and returns its file of values. The journal no longer matters for these traces.
+fn fill(dir: &Path) -> PathBuf {
+    let store = EmbeddedStore::open(dir).unwrap();
+    put(&store);
+    drop(store);
+    let store = EmbeddedStore::open(dir).unwrap();
+    build_index(&store);
+    let retention = Retention {
+        max_age: Duration::from_secs(1 << 30),
+        max_bytes: store.figures().stored_bytes,
+    };
+    store.expire(&retention).unwrap();
+    let begun = Instant::now();
+    while store.figures().buffered_bytes > 50_000 {
+        assert!(begun.elapsed().as_secs() < 60, "nothing is flushed");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    drop(store);
+    let mut values = files_in(dir);
+    values.retain(|path| path.parent().unwrap().ends_with("blobs"));
+    values.remove(0)
+}
+
+fn flip(path: &Path, at: impl FnOnce(&[u8]) -> usize) {
+    let mut bytes = fs::read(path).unwrap();
+    let at = at(&bytes);
+    bytes[at] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+/// A position within the first value whose key begins with `prefix`.
+fn value_of(prefix: &'static [u8]) -> impl FnOnce(&[u8]) -> usize {
+    const HEADER_BYTES: usize = 38;
+    move |bytes| {
+        let is_wanted =
+            |it: &[u8]| it.starts_with(b"BLOB") && it[HEADER_BYTES..].starts_with(prefix);
+        bytes.windows(64).position(is_wanted).unwrap() + 100
+    }
+}
+
+fn verify(store: &EmbeddedStore) -> Result<(), StoreError> {
+    let mut next = Some(Bookmark::default());
+    while let Some(from) = next {
+        next = store.verify(&from)?;
+    }
+    Ok(())
+}
+
+/// The bytes of each trace that a scan visits, and why it is partial.
+fn scan(store: &EmbeddedStore) -> (BTreeMap<TraceId, usize>, Option<Partial>) {
+    let mut found = BTreeMap::new();
+    let scanned = store.scan_traces(&Scan::default(), &mut |candidate| {
+        let bytes = candidate.spans()?.len();
+        assert_eq!(found.insert(candidate.summary().trace_id, bytes), None);
+        Ok(Next::Continue)
+    });
+    (found, scanned.unwrap().partial)
+}
+
+fn whole_store(dir: &Path) -> EmbeddedStore {
+    let store = EmbeddedStore::open(dir).unwrap();
+    put(&store);
+    store
+}
+
+fn restore(store: &EmbeddedStore, whole: &EmbeddedStore) {
+    let lost = store.damage().traces.into_iter();
+    let copies = lost.map(|it| whole.copy(it.trace).unwrap().unwrap().fragments);
+    store
+        .restore(&Vec::<Vec<Fragment>>::from_iter(copies))
+        .unwrap();
+}
+
+#[test]
+fn a_damaged_part_names_its_traces_and_is_overwritten() {
+    let other = tempfile::tempdir().unwrap();
+    let whole = whole_store(other.path());
+    let expected = scan(&whole);
+    for (key, lost) in [(&b"c"[..], 40), (b"s", 40), (b"j", 0)] {
+        let temp = tempfile::tempdir().unwrap();
+        flip(&fill(temp.path()), value_of(key));
+        let store = EmbeddedStore::open(temp.path()).unwrap();
+        if key == b"c" {
+            let (found, partial) = scan(&store);
+            assert_eq!(
+                (found.len(), partial),
+                (TRACES - lost, Some(Partial::Damaged))
+            );
+        } else {
+            verify(&store).unwrap();
+        }
+        drop(store);
+
+        let store = EmbeddedStore::open(temp.path()).unwrap();
+        assert_eq!(store.damage().traces.len(), lost);
+        assert_eq!(store.may_lack(trace_id(1)), lost > 0);
+        assert!(!store.may_lack(trace_id(41)));
+        for _ in ["without an index", "with one"] {
+            // The traces 30 to 40 keep their second revisions.
+            let (found, partial) = scan(&store);
+            assert_eq!(found.len(), if lost > 0 { TRACES - 29 } else { TRACES });
+            assert_eq!(partial.is_some(), lost > 0);
+            build_index(&store);
+        }
+        restore(&store, &whole);
+        assert_eq!(scan(&store), expected);
+        drop(store);
+
+        let store = EmbeddedStore::open(temp.path()).unwrap();
+        build_index(&store);
+        verify(&store).unwrap();
+        assert!(store.damage().is_none());
+        assert_eq!(scan(&store), expected);
+        assert_eq!(store.figures().traces, TRACES as u64);
+    }
+}
+
+#[test]
+fn a_damaged_trace_takes_late_spans_and_keeps_them_when_it_is_restored() {
+    let (temp, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    flip(&fill(temp.path()), value_of(b"c"));
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    let late = Trace::new(1, 3, 1).without_first(2).fragment(1);
+    assert!(store.known(late.trace_id, &late.ids).unwrap().is_none());
+    store.put(&[late]).unwrap();
+    restore(&store, &whole_store(other.path()));
+    assert_eq!(store.base(trace_id(1)).unwrap().unwrap().ids.len(), 3);
+    let (found, partial) = scan(&store);
+    assert_eq!((found.len(), partial), (TRACES, None));
+}
+
+#[test]
+fn a_bit_in_any_file_costs_at_most_one_put_and_is_reported() {
+    let (original, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (expected, _) = scan(&whole_store(other.path()));
+    fill(original.path());
+    let files = files_in(original.path());
+    // The journal is long, and ends with zeros.
+    let mut contents = Vec::from_iter(files.iter().map(|path| fs::read(path).unwrap()));
+    contents
+        .iter_mut()
+        .for_each(|bytes| bytes.truncate(1 << 20));
+    let mut rebuilds = 0;
+    for (damaged, bytes) in files.iter().zip(&contents) {
+        let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else {
+            continue;
+        };
+        let temp = tempfile::tempdir().unwrap();
+        let copy = |path: &Path| {
+            temp.path()
+                .join(path.strip_prefix(original.path()).unwrap())
+        };
+        for (path, bytes) in files.iter().zip(&contents) {
+            fs::create_dir_all(copy(path).parent().unwrap()).unwrap();
+            fs::write(copy(path), bytes).unwrap();
+        }
+        flip(&copy(damaged), |_| last / 8);
+        let opened = EmbeddedStore::open(temp.path()).ok();
+        let store = opened.filter(|it| verify(it).is_ok()).unwrap_or_else(|| {
+            rebuilds += 1;
+            EmbeddedStore::rebuild(temp.path()).unwrap()
+        });
+        let (found, partial) = scan(&store);
+        let is_whole = |(trace, bytes): &(_, &usize)| found.get(*trace) == Some(*bytes);
+        let intact = expected.iter().filter(is_whole).count();
+        let name = damaged.display();
+        assert!(intact >= TRACES - 40, "{name}: {intact}");
+        assert!(intact == TRACES || partial.is_some(), "{name}");
+        assert!(!temp.path().join("damaged").exists(), "{name}");
+    }
+    assert!(rebuilds >= 10, "{rebuilds}");
+}
+
+#[test]
+fn a_rebuild_continues_behind_damage_in_the_journal() {
+    let temp = tempfile::tempdir().unwrap();
+    let position = whole_store(temp.path()).position();
+    // The tree would cut the journal at this tag of an item.
+    let key = |it: &[u8]| it == b"c\0\0\0\0\0\0\0\x02\0\0\0\0";
+    let tag = |bytes: &[u8]| bytes.windows(13).position(key).unwrap() - 21;
+    flip(&temp.path().join("0.jnl"), tag);
+    assert!(EmbeddedStore::open(temp.path()).is_err());
+    fs::write(temp.path().join("rebuild"), "").unwrap();
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    let damage = store.damage();
+    // The second revisions of the traces 41 to 49 show that their first ones are missing.
+    assert_eq!((damage.traces.len(), damage.has_unnamed), (9, true));
+    assert_eq!(scan(&store).0.len(), TRACES - 40 + 9);
+    assert!(store.position() > position);
+}
