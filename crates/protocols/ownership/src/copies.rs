@@ -31,8 +31,11 @@ pub struct Stock {
     pub max_age_secs: u64,
     /// Whether some stored data cannot be read.
     pub is_damaged: bool,
-    /// The slots in which a comparison has found traces missing that are not copied yet.
+    /// The slots in which a comparison has found traces missing that are not copied yet. Includes `holes`.
     pub missing: Slots,
+    /// The slots in which the store has lost traces to damage, and has [neither got them back nor given them up](crate::repair).
+    /// A member that copies such a slot takes the holes over.
+    pub holes: Slots,
 }
 
 impl Stock {
@@ -75,33 +78,52 @@ impl Stock {
 
 /// For each member, the slots in which its store has less than the table believes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Shortfall(BTreeMap<NodeId, Slots>);
+pub struct Shortfall {
+    short: BTreeMap<NodeId, Slots>,
+    holes: BTreeMap<NodeId, Slots>,
+    /// The slots in which a member is short only because of holes.
+    only_holes: BTreeMap<NodeId, Slots>,
+}
 
 impl Shortfall {
     /// Compares the reports. A member without one, which runs release 0.3, is taken to have what the table says.
     pub fn new(table: &Table, stocks: &BTreeMap<NodeId, Stock>) -> Shortfall {
-        let of_member = |(node, own): (&NodeId, &Stock)| {
+        let mut shortfall = Shortfall::default();
+        for (node, own) in stocks {
             let mut slots = if own.is_damaged {
                 Slots::ALL
             } else {
-                own.missing
+                own.missing - own.holes
             };
             for (other, theirs) in stocks {
                 if other != node && own.is_behind(theirs) {
                     slots = slots | table.may_have(*other);
                 }
             }
-            if !slots.is_empty() {
-                slots = slots & table.stored_at(*node);
+            if !(slots | own.holes).is_empty() {
+                let stored = table.stored_at(*node);
+                shortfall.short.insert(*node, (slots | own.holes) & stored);
+                shortfall.holes.insert(*node, own.holes & stored);
+                shortfall.only_holes.insert(*node, own.holes - slots);
             }
-            (*node, slots)
-        };
-        Shortfall(stocks.iter().map(of_member).collect())
+        }
+        shortfall
+    }
+
+    fn has_only_holes(&self, node: NodeId, slot: Slot) -> bool {
+        let slots = self.only_holes.get(&node);
+        slots.is_some_and(|slots| slots.contains(slot))
+    }
+
+    /// The slots in which other members wait for an answer of `node`.
+    fn awaiting(&self, node: NodeId) -> Slots {
+        let others = self.holes.iter().filter(|(other, _)| **other != node);
+        others.fold(Slots::default(), |all, (_, slots)| all | *slots)
     }
 
     /// The slots in which the store of `node` is short.
     pub fn of(&self, node: NodeId) -> Slots {
-        self.0.get(&node).copied().unwrap_or_default()
+        self.short.get(&node).copied().unwrap_or_default()
     }
 
     /// Whether the copy of `node` counts for a slot.
@@ -182,6 +204,9 @@ impl Table {
 
     /// As [`Table::backfill`], but a gap is filled from a member that is short only if all its holders are. Otherwise the
     /// histories would forget the holder that has everything, perhaps only because it is down.
+    ///
+    /// A member with holes may stand in for a holder that is down, so that one damaged trace does not leave all others with one
+    /// copy. The holes stay open until that holder has answered.
     pub fn measured_backfill(
         &self,
         node: NodeId,
@@ -192,7 +217,11 @@ impl Table {
         for (gap, holders) in self.gaps(node) {
             let counts = |holder: &NodeId| shortfall.counts(*holder, gap.slot);
             let are_all_short = !holders.iter().any(counts);
-            let sources = holders.iter().filter(|it| are_all_short || counts(it));
+            let is_needed = !holders.iter().any(|it| counts(it) && is_usable(*it));
+            let stands_in =
+                |holder: &NodeId| is_needed && shortfall.has_only_holes(*holder, gap.slot);
+            let is_source = |holder: &&NodeId| are_all_short || counts(holder) || stands_in(holder);
+            let sources = holders.iter().filter(is_source);
             for source in sources.filter(|source| is_usable(**source)) {
                 by_source.entry(*source).or_default().push(gap);
             }
@@ -213,7 +242,7 @@ impl Table {
             !self.history(*slot).iter().all(has_spare)
         };
         let endangered: Slots = self.may_have(node).iter().filter(relies_on_node).collect();
-        let slots = endangered | self.only_copies(node);
+        let slots = endangered | self.only_copies(node) | shortfall.awaiting(node);
         match slots.is_empty() {
             true => may_have_outbox.then_some(Obstacle::Outbox),
             false => Some(Obstacle::OnlyCopy(slots)),

@@ -35,6 +35,8 @@ pub mod founding;
 mod history;
 mod invariants;
 mod plan;
+#[doc(hidden)]
+pub mod repair;
 mod table;
 mod zones;
 

@@ -1,6 +1,6 @@
 //! The protocol's entry in the table of protocols. Its engines are compiled here.
 
-use crate::operations::{Addresses, Founders, Stores, configurations};
+use crate::operations::{Addresses, Founders, Logs, Repairs, Stores, configurations};
 use crate::simulation;
 use quorate_check::Entry;
 use quorate_model::boxed;
@@ -16,6 +16,8 @@ pub static ENTRY: Entry = Entry {
         all.extend(boxed(configurations::<Addresses>()));
         all.extend(boxed(configurations::<Founders>()));
         all.extend(boxed(configurations::<Stores>()));
+        all.extend(boxed(configurations::<Repairs>()));
+        all.extend(boxed(configurations::<Logs>()));
         all
     },
     liveness: crate::liveness,

@@ -1,14 +1,16 @@
-//! Small models of the decisions around the table that can lose data: founding, replacing and removing.
+//! Small models of the decisions around the table that can lose data: founding, replacing, repairing and removing.
 //!
 //! Each [`Scenario`] runs the production decision against the fault that could mislead it. Its faults are counted in its
 //! state, so it is finite without a bound that cuts runs off.
 
 mod addresses;
 mod founding;
+mod repairs;
 mod stores;
 
 pub use addresses::Addresses;
 pub use founding::Founders;
+pub use repairs::{Logs, Repairs};
 pub use stores::Stores;
 
 use quorate_machine::{Effects, Event, Machine, NodeId};
