@@ -160,6 +160,15 @@ fn a_failed_sync_loses_its_writes_although_the_next_one_succeeds() {
 }
 
 #[test]
+fn a_write_repairs_a_failed_sync_only_when_it_is_durable() {
+    assert_outcomes(&["f=aa", "f=ba"], || {
+        Host::named("a").fail_next_sync(true);
+        write_at(0, "b").sync_data().unwrap_err();
+        write_at(0, "b");
+    });
+}
+
+#[test]
 fn a_synchronous_write_repairs_a_failed_sync() {
     assert_outcomes(&["f=ca"], || {
         Host::named("a").fail_next_sync(true);

@@ -35,6 +35,8 @@ pub(super) struct Contents {
     changes: Vec<Change>,
     /// The disk's real contents of the pages that a failed sync has marked as clean, by their offset.
     stale_pages: BTreeMap<u64, Vec<u8>>,
+    /// The stale pages that have been written again, with the first such write. They stay stale until that write is durable.
+    rewritten_pages: BTreeMap<u64, Stamp>,
 }
 
 /// The unsynced changes of a file that survive a power failure.
@@ -76,6 +78,7 @@ impl Contents {
             file,
             changes: Vec::new(),
             stale_pages: BTreeMap::new(),
+            rewritten_pages: BTreeMap::new(),
         }
     }
 
@@ -86,6 +89,7 @@ impl Contents {
             file,
             changes: self.changes.clone(),
             stale_pages: self.stale_pages.clone(),
+            rewritten_pages: self.rewritten_pages.clone(),
         }
     }
 
@@ -100,7 +104,9 @@ impl Contents {
         }
         let old_size = self.file.metadata()?.len();
         for (page, _) in split(range.clone(), PAGE_BYTES) {
-            self.stale_pages.remove(&page);
+            if self.stale_pages.contains_key(&page) {
+                self.rewritten_pages.entry(page).or_insert(stamp);
+            }
         }
         self.changes.push(Change {
             stamp,
@@ -125,6 +131,7 @@ impl Contents {
         }
         let freed = old_bytes.len() as u64;
         self.stale_pages.retain(|page, _| page + PAGE_BYTES <= size);
+        (self.rewritten_pages).retain(|page, _| self.stale_pages.contains_key(page));
         self.changes.push(Change {
             stamp,
             range: size..size,
@@ -137,6 +144,9 @@ impl Contents {
     /// Forgets the changes that have become durable. Returns whether anything is left to lose.
     pub(super) fn settle(&mut self, is_durable: impl Fn(Stamp) -> bool) -> bool {
         self.changes.retain(|change| !is_durable(change.stamp));
+        for (page, _) in (self.rewritten_pages).extract_if(.., |_, stamp| is_durable(*stamp)) {
+            self.stale_pages.remove(&page);
+        }
         !self.changes.is_empty() || !self.stale_pages.is_empty()
     }
 
@@ -144,8 +154,11 @@ impl Contents {
     /// Recover from fsync Failures?", USENIX ATC 2020).
     pub(super) fn fail_sync(&mut self) -> Result<()> {
         let size = self.file.metadata()?.len();
+        // The disk's real contents of these pages are known already, and differ from the bytes that the writes have replaced.
+        let known = std::mem::take(&mut self.rewritten_pages);
         while let Some(change) = self.changes.pop() {
-            for (page, part) in split(change.range.clone(), PAGE_BYTES) {
+            let parts = split(change.range.clone(), PAGE_BYTES);
+            for (page, part) in parts.filter(|(page, _)| !known.contains_key(page)) {
                 if !self.stale_pages.contains_key(&page) {
                     let mut bytes = read(&self.file, page..size.min(page + PAGE_BYTES))?;
                     bytes.resize(PAGE_BYTES as usize, 0);
@@ -190,6 +203,9 @@ impl Contents {
         }
         let size = file.metadata()?.len();
         for (page, bytes) in self.stale_pages.range(..size) {
+            if self.rewritten_pages.contains_key(page) && dice.bool() {
+                continue;
+            }
             file.write_all_at(&bytes[..PAGE_BYTES.min(size - page) as usize], *page)?;
         }
         Ok(lost + self.stale_pages.len() as u64)
