@@ -20,6 +20,7 @@
 mod columns;
 mod metrics;
 mod names;
+mod open;
 mod partial;
 mod pushdown;
 mod scan;
@@ -27,7 +28,7 @@ mod search;
 mod tags;
 mod trace;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_trace::TraceId;
 use quorate_trace_store::{StoreError, TraceFilter};
@@ -45,6 +46,7 @@ pub(crate) use tags::{Listed, Lists, Tags};
 pub(crate) use trace::{Fetch, Fetched};
 
 use crate::error::Error;
+use crate::memory::{Allowance, QueryMemory};
 use crate::source::Source;
 use partial::Data;
 use scan::Node;
@@ -57,6 +59,9 @@ const FORMAT: u8 = 1;
 pub struct Request {
     kind: Kind,
     time_limit: Duration,
+    /// Encoded after the other fields, where releases before 0.5 ignore it. Their requests have none.
+    #[serde(skip)]
+    allowance: Option<Allowance>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -161,9 +166,50 @@ impl Request {
         Request { time_limit, ..self }
     }
 
+    /// The request for one of `nodes` whose results are in memory together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_one_of(mut self, nodes: usize) -> Self {
+        if let Some(allowance) = &mut self.allowance {
+            allowance.result_bytes /= nodes.max(1);
+        }
+        self
+    }
+
+    /// Waits until this node has memory for its share of a cluster's query, and calls `answer` with a request that fits.
+    ///
+    /// # Errors
+    ///
+    /// [`EngineError::Unavailable`] if there is no memory within half of the time limit, and the errors of `answer`.
+    #[doc(hidden)]
+    pub fn as_share<T>(
+        mut self,
+        memory: &QueryMemory,
+        answer: impl FnOnce(&Request) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let asked = self.allowance(memory);
+        self.allowance = Some(memory.for_share(asked));
+        let is_large = match &self.kind {
+            Kind::Trace(fetch) => fetch.cut,
+            Kind::Services | Kind::Operations(..) => false,
+            Kind::Search(_) | Kind::Metrics(_) | Kind::Tags(_) => !asked.is_trial,
+        };
+        let began = Instant::now();
+        let turn = is_large.then(|| memory.large_share(self.time_limit / 2));
+        let busy =
+            |_| EngineError::Unavailable("its memory is in use by other large queries".to_owned());
+        let _turn = turn.transpose().map_err(busy)?;
+        self.time_limit = self.time_limit.saturating_sub(began.elapsed());
+        answer(&self)
+    }
+
+    fn allowance(&self, memory: &QueryMemory) -> Allowance {
+        self.allowance.unwrap_or_else(|| memory.allowance(false))
+    }
+
     /// Encodes the request for another node.
     pub fn to_bytes(&self) -> Vec<u8> {
-        encode(self)
+        encode(&(self, self.allowance))
     }
 
     /// Decodes the result of [`Request::to_bytes`].
@@ -172,7 +218,13 @@ impl Request {
     ///
     /// [`EngineError::Format`] if the bytes are not a request of this release.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EngineError> {
-        decode(bytes)
+        match decode::<(Request, _)>(bytes) {
+            Ok((request, allowance)) => Ok(Request {
+                allowance,
+                ..request
+            }),
+            Err(_) => decode(bytes),
+        }
     }
 }
 
@@ -200,11 +252,15 @@ pub fn evaluate<S: Source + ?Sized>(
     request: &Request,
     share: Share<'_>,
 ) -> Result<Partial, EngineError> {
-    Node::new(&source, share, request.time_limit).evaluate(&request.kind)
+    let allowance = request.allowance(source.query_memory());
+    Node::new(&source, share, request.time_limit, allowance).evaluate(&request.kind)
 }
 
 impl Node<'_> {
     fn evaluate(mut self, kind: &Kind) -> Result<Partial, EngineError> {
+        if let Some(reason) = self.source.missing_spans() {
+            self.report.warn(reason);
+        }
         let data = match kind {
             Kind::Search(search) => Data::Hits(search.evaluate(&mut self)?),
             Kind::Metrics(metrics) => Data::Tables(metrics.evaluate(&mut self)?),
@@ -213,10 +269,20 @@ impl Node<'_> {
             Kind::Operations(service, kind) => {
                 Data::Names(names::local_operations(&mut self, service, *kind)?)
             }
-            Kind::Trace(fetch) => Data::Trace(Box::new(fetch.evaluate(&self)?)),
+            Kind::Trace(fetch) => {
+                let fetched = fetch.evaluate(&self)?;
+                if self.share.has_stored(fetch.trace) && self.source.store().may_lack(fetch.trace) {
+                    self.report.warn("Spans of this trace may be missing, because stored data is damaged.");
+                }
+                Data::Trace(Box::new(fetched))
+            }
         };
         Ok(Partial {
-            data,
+            data: if self.report.needs_memory() {
+                Data::Nothing
+            } else {
+                data
+            },
             report: self.report,
         })
     }
@@ -224,6 +290,47 @@ impl Node<'_> {
 
 /// Passes a request to the source, which may be a cluster.
 fn ask(source: &dyn Source, kind: Kind) -> Result<Partial, Error> {
-    let time_limit = source.time_limit();
-    Ok(source.evaluate(&Request { kind, time_limit })?)
+    ask_within(source, kind, source.time_limit())
+}
+
+/// Asks as a small query, and again as the large one if the result does not fit.
+fn ask_within(source: &dyn Source, kind: Kind, time_limit: Duration) -> Result<Partial, Error> {
+    let (memory, began) = (source.query_memory(), Instant::now());
+    let mut request = Request {
+        kind,
+        time_limit,
+        allowance: Some(memory.allowance(true)),
+    };
+    let trial = source.evaluate(&request)?;
+    if !trial.report.needs_memory() {
+        return Ok(trial);
+    }
+    drop(trial);
+    memory.enlarge((time_limit / 2).saturating_sub(began.elapsed()))?;
+    request.allowance = Some(memory.allowance(false));
+    request.time_limit = time_limit
+        .saturating_sub(began.elapsed())
+        .max(time_limit / 4);
+    Ok(source.evaluate(&request)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_understood_with_and_without_an_allowance() {
+        let request = Request {
+            kind: Kind::Services,
+            time_limit: Duration::from_secs(1),
+            allowance: Some(QueryMemory::new(192_000).allowance(true)),
+        };
+        let (released, current) = (encode(&request), request.for_one_of(2).to_bytes());
+        assert_eq!(released, [FORMAT, 3, 1, 0]);
+        assert!(Request::from_bytes(&released).unwrap().allowance.is_none());
+        // This is how release 0.4 decodes.
+        assert!(decode::<Request>(&current).is_ok());
+        let allowance = Request::from_bytes(&current).unwrap().allowance.unwrap();
+        assert_eq!((allowance.result_bytes, allowance.is_trial), (500, true));
+    }
 }

@@ -20,6 +20,9 @@ pub(crate) enum Error {
     /// Too many questions at once.
     #[error("too many queries at once, try again")]
     Busy,
+    /// Other queries kept the memory that this one needs for too long.
+    #[error("the memory for queries is in use by other large queries, try again")]
+    NoMemory,
     /// The answer is partial, and the API has no way to say so but an error.
     #[error("no complete answer: {0}")]
     Incomplete(String),
@@ -42,7 +45,7 @@ impl Error {
         match self {
             Error::Parameter { .. } | Error::Missing(_) => StatusCode::BAD_REQUEST,
             Error::NotFound => StatusCode::NOT_FOUND,
-            Error::Busy | Error::Incomplete(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Error::Busy | Error::NoMemory | Error::Incomplete(_) => StatusCode::SERVICE_UNAVAILABLE,
             Error::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Error::Store(_) | Error::Unreadable(_) | Error::Internal(_) => {
                 StatusCode::INTERNAL_SERVER_ERROR

@@ -31,7 +31,9 @@ impl From<Error> for Status {
         match error {
             Error::Parameter { .. } | Error::Missing(_) => Status::invalid_argument(message),
             Error::NotFound => Status::not_found(message),
-            Error::Busy | Error::TooLarge { .. } => Status::resource_exhausted(message),
+            Error::Busy | Error::NoMemory | Error::TooLarge { .. } => {
+                Status::resource_exhausted(message)
+            }
             Error::Store(_) | Error::Incomplete(_) => Status::unavailable(message),
             Error::Unreadable(_) => Status::data_loss(message),
             Error::Internal(_) => Status::internal(message),
@@ -56,7 +58,8 @@ impl proto::query_server::Query for Service {
                 phase: loaded.phase.to_owned(),
                 summary: loaded.summary.as_ref().map(summary),
             };
-            Ok((info, encode(&loaded.spans()), loaded.warnings))
+            let otlp = source.query_memory().hold(encode(&loaded.spans()))?;
+            Ok((info, otlp, loaded.warnings))
         });
         let (info, otlp, warnings) = answer.await?;
         let mut info = Some(info);

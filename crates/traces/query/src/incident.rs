@@ -17,8 +17,10 @@ use crate::source::{Limits, Source};
 
 /// The default number of traces that are compared on each side.
 const TRACES: usize = 2_000;
-/// Maximum number of spans on each side; they take about 100 bytes each.
+/// Maximum number of spans on each side.
 const SPANS_MAX: usize = 500_000;
+/// The memory of a span on one side and of one on the other.
+const SPAN_PAIR_BYTES: usize = 200;
 /// The time for reading each side.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// A range with too many traces is divided into this many intervals, and the newest traces of each are taken.
@@ -178,9 +180,13 @@ fn read(
 ) -> Result<Read, Error> {
     let mut read = Read::default();
     let mut spans = 0;
+    let memory = source.query_memory();
+    // The other half is for the trace that is being read.
+    let spans_max = SPANS_MAX.min(memory.large_bytes() / 2 / SPAN_PAIR_BYTES);
     for id in traces {
-        if spans >= SPANS_MAX {
-            read.limit = Some(format!("{SPANS_MAX} spans"));
+        memory.claim(spans * SPAN_PAIR_BYTES, limits.wait)?;
+        if spans >= spans_max {
+            read.limit = Some(format!("{spans_max} spans"));
             break;
         }
         if Instant::now() >= deadline {
@@ -206,7 +212,7 @@ fn read(
             }
             // Sampling or retention has removed the spans.
             Err(Error::NotFound) => continue,
-            Err(error @ Error::Busy) => return Err(error),
+            Err(error @ Error::NoMemory) => return Err(error),
             Err(error) => error.to_string(),
         };
         read.unreadable += 1;

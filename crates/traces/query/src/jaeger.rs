@@ -36,6 +36,7 @@ use crate::engine::{self, Report, Search};
 use crate::error::Error;
 use crate::examine::warnings;
 use crate::load::{Loaded, load_spans};
+use crate::memory::ANSWER_FACTOR;
 use crate::own::as_json;
 use crate::parameters::{Parameters, duration_ns, now_ns, scaled_ns, trace_id};
 use crate::source::{Asker, Limits, Source};
@@ -256,6 +257,8 @@ impl Traces {
                 }
                 Ok(loaded) => {
                     bytes += loaded.size();
+                    let memory = source.query_memory();
+                    memory.claim(bytes * ANSWER_FACTOR, limits.wait)?;
                     traces.push(*id, loaded);
                 }
                 Err(Error::NotFound) => traces.not_found.push(*id),

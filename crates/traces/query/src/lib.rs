@@ -28,6 +28,7 @@ mod grpc;
 mod incident;
 mod jaeger;
 mod load;
+mod memory;
 mod metrics;
 mod otlp;
 mod own;
@@ -63,16 +64,18 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
+use axum::body::{Body, HttpBody, to_bytes};
+use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
-use axum::middleware::{from_fn, map_response};
+use axum::middleware::{from_fn, map_response, map_response_with_state};
 use axum::response::{IntoResponse, Response};
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 
 pub use file::{FORMATS, FileError, TraceFile};
 pub use jaeger::{ImportError, from_json as jaeger_from_json, to_json as jaeger_to_json};
+pub use memory::QueryMemory;
 pub use metrics::{
     GraphEdge, GraphNode, Link, OTHER, OperationMetrics, SavedServiceGraph, ServiceGraph,
     ServiceGraphReport, SpanMetrics, SpanMetricsSnapshot,
@@ -102,6 +105,7 @@ pub fn router(source: Arc<dyn Source>, limits: Limits) -> Router {
         .nest("/jaeger/api", jaeger::router().fallback(jaeger::nothing))
         .nest("/tempo", tempo::router())
         .layer(from_fn(parameters::track))
+        .layer(map_response_with_state(asker.clone(), count_until_sent))
         .layer(map_response(as_data));
     let app = Router::new()
         .merge(answers)
@@ -121,6 +125,20 @@ where
     S::Future: Send + 'static,
 {
     app.route_service(&format!("/{}/{{*method}}", S::NAME), service)
+}
+
+/// Counts a response against the memory budget, because a client that reads slowly keeps it in memory after the query's turn.
+async fn count_until_sent(State(asker): State<Asker>, response: Response) -> Response {
+    if response.body().size_hint().exact().is_none() {
+        return response;
+    }
+    let (head, body) = response.into_parts();
+    let body = to_bytes(body, usize::MAX).await;
+    let body = body.map_err(|error| Error::Internal(error.to_string()));
+    match body.and_then(|body| asker.memory().hold(body)) {
+        Ok(body) => Response::from_parts(head, Body::from(body)),
+        Err(error) => (error.status(), error.to_string()).into_response(),
+    }
 }
 
 /// An answer holds for the moment only, and is nothing to be run.

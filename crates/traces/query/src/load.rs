@@ -2,21 +2,17 @@
 
 use std::collections::HashSet;
 
-use parking_lot::{ReentrantMutex, ReentrantMutexGuard};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, Span};
 use quorate_trace_store::Summary;
 
 use crate::engine::{Fetch, Fetched, parse_spans};
 use crate::error::Error;
+use crate::memory::ANSWER_FACTOR;
 use crate::parameters::now_ns;
 use crate::source::{Limits, Source};
 
-/// Held by the one query of the process that works on large traces. An answer takes about six times the bytes of its spans
-/// while it is made, so a few at once would exceed the memory of a container.
-static LARGE: ReentrantMutex<()> = ReentrantMutex::new(());
-
-/// A trace is large above this fraction of [`Limits::answer_bytes`].
+/// A trace is large above this fraction of [`Limits::answer_bytes`], or if a small query has no memory for it.
 const LARGE_SHARE: usize = 16;
 
 /// A trace as it is now.
@@ -30,7 +26,6 @@ pub(crate) struct Loaded {
     /// The reasons why spans may be missing: the trace is too large, or a node did not answer.
     pub(crate) warnings: Vec<String>,
     batch: Batch,
-    _large: Option<ReentrantMutexGuard<'static, ()>>,
 }
 
 impl Loaded {
@@ -69,10 +64,11 @@ pub(crate) fn load(source: &dyn Source, limits: &Limits, id: TraceId) -> Result<
         max_bytes,
         cut,
     };
-    let mut answer = fetch(limits.answer_bytes / LARGE_SHARE, false).run(source)?;
-    let mut large = None;
+    let memory = source.query_memory();
+    let small_bytes = (limits.answer_bytes / LARGE_SHARE).min(memory.small_bytes() / ANSWER_FACTOR);
+    let mut answer = fetch(small_bytes, false).run(source)?;
     if answer.value.is_large {
-        large = Some(LARGE.try_lock_for(limits.wait).ok_or(Error::Busy)?);
+        memory.enlarge(limits.wait)?;
         answer = fetch(limits.answer_bytes, true).run(source)?;
     }
     let (fetched, mut report): (Fetched, _) = (answer.value, answer.report);
@@ -102,7 +98,6 @@ pub(crate) fn load(source: &dyn Source, limits: &Limits, id: TraceId) -> Result<
         age_ms: fetched.open.map(|(_, age_ms)| age_ms),
         warnings: report.warnings,
         batch,
-        _large: large,
     })
 }
 

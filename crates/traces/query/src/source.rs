@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 
 use crate::engine::{self, EngineError, MetricsCache, Partial, Request, Share};
 use crate::error::Error;
+use crate::memory::{self, QueryMemory};
 use crate::metrics::{SavedServiceGraph, ServiceGraph, SpanMetrics, SpanMetricsSnapshot};
 
 /// The data source of queries. Its methods may block on disk I/O.
@@ -52,6 +53,17 @@ pub trait Source: Send + Sync + 'static {
     /// The cache in which metrics queries keep their results for parts of the store. By default there is none.
     #[doc(hidden)]
     fn metrics_cache(&self) -> Option<&MetricsCache> {
+        None
+    }
+
+    /// The memory budget of queries. By default, all sources of the process share one of 3 GiB.
+    #[doc(hidden)]
+    fn query_memory(&self) -> &QueryMemory {
+        &memory::DEFAULT
+    }
+
+    /// If acknowledged spans are neither open nor stored at the moment: a sentence that says why. Every answer is then partial.
+    fn missing_spans(&self) -> Option<String> {
         None
     }
 
@@ -194,6 +206,10 @@ impl Asker {
         }
     }
 
+    pub(crate) fn memory(&self) -> &QueryMemory {
+        self.source.query_memory()
+    }
+
     /// Runs `work` when its turn comes. A client that has gone does not free the turn: the work goes on
     /// until it is done, and is counted as long.
     pub(crate) async fn ask<T: Send + 'static>(
@@ -207,6 +223,7 @@ impl Asker {
         let (source, limits) = (self.source.clone(), self.limits);
         let worked = tokio::task::spawn_blocking(move || {
             let _turn = turn;
+            let _running = source.query_memory().running();
             work(&*source, &limits)
         });
         worked

@@ -24,8 +24,10 @@ use crate::parameters::now_ns;
 use crate::source::Source;
 use crate::traceql::{self, Body, Hints, Metrics};
 
-/// The memory for the tables of one query on one node.
+/// The memory for the tables of one query on one node, if the query's allowance is no less.
 const TABLE_BYTES_MAX: usize = 64 << 20;
+/// The memory of a sample while the response is written: as a number, as a message and as JSON.
+const SAMPLE_BYTES: usize = 96;
 /// The maximum number of exemplars in an answer.
 const EXEMPLARS_MAX: usize = 1_000;
 
@@ -85,14 +87,16 @@ impl MetricsRequest {
         let mut report = partial.report;
         let intervals = self.intervals.elapsed(now_ns());
         let mut value = finish::series(&metrics, &mut tables.into_iter(), intervals);
-        if value.len() > self.series_max {
+        let (memory, series_bytes) = (source.query_memory(), intervals.count * SAMPLE_BYTES);
+        let series_max = self.series_max.min(memory.large_bytes() / series_bytes);
+        if value.len() > series_max {
             report.warn(format!(
-                "The result has {} series; only the {} with the largest values are returned.",
-                value.len(),
-                self.series_max
+                "The result has {} series; only the {series_max} with the largest values are returned.",
+                value.len()
             ));
-            finish::keep_largest(&mut value, self.series_max);
+            finish::keep_largest(&mut value, series_max);
         }
+        memory.claim(value.len() * series_bytes, source.time_limit() / 4)?;
         finish::limit_exemplars(&mut value, self.exemplars(hints));
         Ok(Answer { value, report })
     }
@@ -121,13 +125,17 @@ impl MetricsRequest {
         }
         let (metrics, hints) = self.parse()?;
         let aggregations = metrics.aggregations();
-        let max_bytes = TABLE_BYTES_MAX / aggregations.len().max(1);
+        let max_bytes =
+            node.allowance.result_bytes.min(TABLE_BYTES_MAX) / aggregations.len().max(1);
         let tables = aggregations
             .into_iter()
             .enumerate()
             .map(|(at, aggregation)| {
                 let (function, exemplars) = (&aggregation.function, self.exemplars(hints));
                 let builder = table::Builder::new(function, self.intervals, exemplars, max_bytes);
+                if node.report.needs_memory() {
+                    return Ok(builder.build());
+                }
                 let Share {
                     stored,
                     stored_name,

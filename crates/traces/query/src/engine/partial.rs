@@ -12,6 +12,9 @@ use super::{EngineError, decode, encode};
 /// The maximum number of warnings in an answer.
 const WARNINGS_MAX: usize = 32;
 
+/// The warning by which a node ends a trial. The query is then repeated, so users never see it.
+pub(super) const NEEDS_MEMORY: &str = "The query needs more memory.";
+
 /// The result of a [`Request`](super::Request) for some of the traces. The default is the result for no traces.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Partial {
@@ -58,9 +61,14 @@ impl Report {
 
     pub(crate) fn warn(&mut self, warning: impl Into<String>) {
         let warning = warning.into();
-        if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
+        let has_room = self.warnings.len() < WARNINGS_MAX || warning == NEEDS_MEMORY;
+        if has_room && !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
+    }
+
+    pub(super) fn needs_memory(&self) -> bool {
+        self.warnings.iter().any(|warning| warning == NEEDS_MEMORY)
     }
 
     /// All warnings as one text.

@@ -1,34 +1,29 @@
-//! Visits to the open and the stored traces of one node, within the time limit.
+//! Visits to the stored traces of one node, within the limits on time and memory.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_analysis::{Graph, GraphReport, times};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{self, Batch, Span};
 use quorate_trace_store::{
-    Condition, Next, Partial as Limit, Scan, Scanned, StoreError, Summary, TraceStore,
+    Candidate, Condition, Next, Partial as Limit, Scan, Scanned, StoreError, Summary, TraceStore,
 };
 
+use super::partial::NEEDS_MEMORY;
 use super::{EngineError, MetricsCache, Report, Share};
-use crate::parameters::now_ns;
+use crate::memory::{Allowance, QueryMemory};
 use crate::source::{OpenTrace, Source};
 use crate::summary::of_open;
 use crate::traceql::Trace;
-
-/// An open trace that misses nothing is normally sealed or dropped in a moment, and is not listed before. One that is
-/// older than this is still receiving spans, or waits for a long quiet window.
-const LONG_RUNNING_MS: u64 = 10_000;
-
-/// The maximum size of a trace that a scan reads whole.
-const TRACE_BYTES_MAX: usize = 64 << 20;
 
 /// The methods of [`Source`] that the engine uses. A `Source` of unknown size cannot become a trait object itself.
 pub(super) trait Local {
     fn store(&self) -> &dyn TraceStore;
     fn metrics_cache(&self) -> Option<&MetricsCache>;
+    fn memory(&self) -> &QueryMemory;
+    fn missing_spans(&self) -> Option<String>;
     fn open(&self, trace: TraceId) -> Option<OpenTrace>;
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool;
     fn each_open_if_all_are_kept(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool;
@@ -42,6 +37,14 @@ impl<S: Source + ?Sized> Local for &S {
 
     fn metrics_cache(&self) -> Option<&MetricsCache> {
         S::metrics_cache(self)
+    }
+
+    fn memory(&self) -> &QueryMemory {
+        S::query_memory(self)
+    }
+
+    fn missing_spans(&self) -> Option<String> {
+        S::missing_spans(self)
     }
 
     fn open(&self, trace: TraceId) -> Option<OpenTrace> {
@@ -68,98 +71,38 @@ pub(super) struct Node<'a> {
     pub(super) report: Report,
     pub(super) deadline: Option<Instant>,
     time_limit: Duration,
+    pub(super) allowance: Allowance,
     /// The open traces that were visited. A scan of the store skips them, in case they were sealed in between.
-    visited: HashSet<TraceId, ahash::RandomState>,
-}
-
-/// Receives open traces. Checking whether a trace may be listed is expensive, so the visitor selects first.
-pub(super) trait OpenVisitor {
-    /// Whether the visitor also gets the traces that are about to be sealed, provided that they will be stored.
-    fn wants_newest(&self) -> bool {
-        false
-    }
-
-    fn wants(&mut self, id: TraceId, trace: &Trace<'_>) -> bool;
-    fn add(&mut self, id: TraceId, trace: &Trace<'_>);
+    pub(super) visited: HashSet<TraceId, ahash::RandomState>,
+    /// Those of them that have a stored part.
+    pub(super) amended: Vec<TraceId>,
 }
 
 impl<'a> Node<'a> {
-    pub(super) fn new(source: &'a dyn Local, share: Share<'a>, time_limit: Duration) -> Self {
+    pub(super) fn new(
+        source: &'a dyn Local,
+        share: Share<'a>,
+        time_limit: Duration,
+        allowance: Allowance,
+    ) -> Self {
         Node {
             source,
             share,
             report: Report::default(),
             deadline: Instant::now().checked_add(time_limit),
             time_limit,
+            allowance,
             visited: HashSet::default(),
+            amended: Vec::new(),
         }
     }
 
-    /// Calls `each` with the spans of all open traces of the share.
-    pub(super) fn each_open(&mut self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) {
-        self.each_open_with(false, &mut |id, spans, _| each(id, spans));
-    }
-
-    /// As [`Node::each_open`], with the newest traces if they are wanted and sampling drops none. The last argument of `each`
-    /// says whether that is the case.
-    fn each_open_with(
-        &mut self,
-        wants_newest: bool,
-        each: &mut dyn FnMut(TraceId, &[Span<'_>], bool),
-    ) {
-        let mut is_overdue = false;
-        let mut visit = |id: TraceId, spans: &[Span<'_>], has_newest: bool| {
-            is_overdue = is_overdue || self.is_overdue();
-            if !is_overdue && self.share.has_open(id) {
-                each(id, spans, has_newest);
-            }
-        };
-        let source = self.source;
-        let is_complete = (wants_newest
-            && source.each_open_if_all_are_kept(&mut |id, spans| visit(id, spans, true)))
-            || source.each_open(&mut |id, spans| visit(id, spans, false));
-        if is_overdue {
-            self.warn_of(Limit::Time);
-        }
-        if !is_complete {
-            let warning = "There are too many open traces; some of them were not examined.";
-            self.report.warn(warning);
-        }
-    }
-
-    /// Visits the open traces that overlap the time range. Call this before the scan of the store: a trace that is sealed
-    /// in between is then seen once.
-    ///
-    /// A trace of which a part is stored is represented by that part, until the rest amends it.
-    pub(super) fn visit_open(
-        &mut self,
-        range_ns: &RangeInclusive<u64>,
-        visitor: &mut dyn OpenVisitor,
-    ) -> Result<(), EngineError> {
-        let (source, deadline) = (self.source, self.deadline);
-        let (mut visited, mut examined, mut result) = (HashSet::default(), 0, Ok(()));
-        self.each_open_with(visitor.wants_newest(), &mut |id, spans, has_newest| {
-            examined += 1;
-            // A trace without any time begins now, as far as is known.
-            let (start, duration) = times::extent(spans).unwrap_or_else(|| (now_ns(), 0));
-            if start > *range_ns.end() || start.saturating_add(duration) < *range_ns.start() {
-                return;
-            }
-            let trace = Trace::new(spans, deadline);
-            if result.is_ok() && visitor.wants(id, &trace) {
-                match is_listed(source, id, spans, has_newest) {
-                    Ok(false) => {}
-                    Ok(true) => {
-                        visited.insert(id);
-                        visitor.add(id, &trace);
-                    }
-                    Err(error) => result = Err(error),
-                }
-            }
+    /// Reports that the result has outgrown its allowance. A trial asks for more memory instead.
+    pub(super) fn warn_of_memory(&mut self, warning: &str) {
+        self.report.warn(match self.allowance.is_trial {
+            true => NEEDS_MEMORY,
+            false => warning,
         });
-        self.visited = visited;
-        self.report.examined += examined;
-        Ok(result?)
     }
 
     /// Runs one of the store's scans over the stored traces of the share that overlap the time range.
@@ -175,7 +118,7 @@ impl<'a> Node<'a> {
         (scan.start_ns, scan.end_ns) = (*range_ns.start(), *range_ns.end());
         scan.condition = condition;
         scan.deadline = self.deadline;
-        scan.max_trace_bytes = TRACE_BYTES_MAX;
+        scan.max_trace_bytes = self.source.memory().trace_bytes();
         if share.stored.is_some() || !visited.is_empty() {
             scan.filter = Some(&filter);
         }
@@ -199,20 +142,20 @@ impl<'a> Node<'a> {
         condition: Condition,
         visit: &mut dyn FnMut(TraceId, &Trace<'_>) -> Next,
     ) -> Result<(), EngineError> {
+        let memory = self.source.memory();
         self.scan(range_ns, condition, |store, scan| {
             store.scan_traces(scan, &mut |candidate| {
-                let spans = candidate.spans()?;
-                let summary = candidate.summary();
-                with_trace(spans, summary, scan, |trace| visit(summary.trace_id, trace))
+                let visit = |summary: &Summary, trace: &Trace<'_>| visit(summary.trace_id, trace);
+                Ok(with_trace(memory, candidate, scan, visit)?.unwrap_or(Next::Stop))
             })
         })
     }
 
-    fn is_overdue(&self) -> bool {
+    pub(super) fn is_overdue(&self) -> bool {
         self.deadline.is_some_and(|end| Instant::now() >= end)
     }
 
-    fn warn_of(&mut self, limit: Limit) {
+    pub(super) fn warn_of(&mut self, limit: Limit) {
         self.report.warn(match limit {
             Limit::Time => format!(
                 "The time limit of {:?} was reached before all traces were examined. Choose a shorter time range or more selective conditions.",
@@ -220,44 +163,30 @@ impl<'a> Node<'a> {
             ),
             Limit::Memory => format!(
                 "A trace is larger than {} MiB; only its first spans were examined.",
-                TRACE_BYTES_MAX >> 20
+                self.source.memory().trace_bytes() >> 20
             ),
             other => format!("The answer is partial, because {other}."),
         });
     }
 }
 
-fn is_listed(
-    source: &dyn Local,
-    id: TraceId,
-    spans: &[Span<'_>],
-    has_newest: bool,
-) -> Result<bool, StoreError> {
-    if source.store().get_part(id, 0)?.is_some() {
-        return Ok(false);
-    }
-    if has_newest {
-        return Ok(true);
-    }
-    let graph = GraphReport::new(&Graph::new(spans));
-    let is_long_running = |open: OpenTrace| open.age_ms >= LONG_RUNNING_MS;
-    Ok(graph.root_count == 0
-        || graph.missing_count > 0
-        || source.open(id).is_some_and(is_long_running))
-}
-
-/// Parses the spans of a stored trace for evaluation.
+/// Reads and parses the spans of a stored trace for evaluation. Returns `None` if the scan's deadline passes while it waits for
+/// memory.
 pub(super) fn with_trace<T>(
-    spans: Bytes,
-    summary: &Summary,
+    memory: &QueryMemory,
+    candidate: &mut Candidate<'_>,
     scan: &Scan<'_>,
-    work: impl FnOnce(&Trace<'_>) -> T,
-) -> Result<T, StoreError> {
-    let batch = parse(spans).map_err(std::io::Error::other)?;
-    let spans: Vec<_> = batch.spans().collect();
-    Ok(work(
-        &Trace::new(&spans, scan.deadline).with_summary(summary),
-    ))
+    work: impl FnOnce(&Summary, &Trace<'_>) -> T,
+) -> Result<Option<T>, StoreError> {
+    let examined = memory.with_trace(candidate.size_bytes(), scan.deadline, || {
+        let batch = parse(candidate.spans()?).map_err(std::io::Error::other)?;
+        let (summary, spans) = (candidate.summary(), Vec::from_iter(batch.spans()));
+        Ok(work(
+            summary,
+            &Trace::new(&spans, scan.deadline).with_summary(summary),
+        ))
+    });
+    examined.transpose()
 }
 
 /// Parses spans that intake has accepted. They are not refused because of limits that have changed since.

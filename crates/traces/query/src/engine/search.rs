@@ -9,10 +9,12 @@ use quorate_trace::{SpanId, TraceId, Verdict};
 use quorate_trace_store::{Condition, Next, Query, Summary};
 use serde::{Deserialize, Serialize};
 
+use super::open::{Earlier, OpenVisitor};
 use super::partial::{Data, as_json};
-use super::scan::{Local, Node, OpenVisitor, with_trace};
+use super::scan::{Local, Node, with_trace};
 use super::{Answer, EngineError, Kind, ask, pushdown};
 use crate::error::Error;
+use crate::memory::Allowance;
 use crate::parameters::now_ns;
 use crate::source::{Limits, Source};
 use crate::traceql::{
@@ -21,8 +23,10 @@ use crate::traceql::{
 
 /// The maximum number of span sets that are listed for one trace.
 const SETS_MAX: usize = 100;
-/// The memory for the listed spans of all hits.
+/// The memory for the listed spans of all hits, if the query's allowance is no less.
 const LISTED_BYTES_MAX: usize = 32 << 20;
+/// The usual memory of a hit without its listed spans.
+const HIT_BYTES: usize = 1 << 10;
 
 /// The attributes that Tempo's search by tags compares by substring, because it stores them in columns of their own.
 const SUBSTRING_KEYS: [&str; 11] = [
@@ -265,12 +269,14 @@ impl Search {
                 limit: self.limit,
             },
             listed_bytes: 0,
+            peak_bytes: 0,
+            allowance: node.allowance,
             is_shortened: false,
         };
         if self.verdict.is_none() && !self.only_sealed {
             node.visit_open(&self.range_ns(), &mut finder)?;
         }
-        let mut candidates = node.report.examined;
+        let (mut candidates, memory) = (node.report.examined, node.source.memory());
         if !self.only_open {
             node.scan(&self.range_ns(), self.condition(&spans), |store, scan| {
                 store.scan_traces(scan, &mut |candidate| {
@@ -280,17 +286,23 @@ impl Search {
                         if self.is_proven_by(summary) {
                             finder.insert(summary.clone(), Vec::new());
                         } else {
-                            let (spans, summary) = (candidate.spans()?, candidate.summary());
-                            with_trace(spans, summary, scan, |trace| finder.check(summary, trace))?;
+                            with_trace(memory, candidate, scan, |summary, trace| {
+                                finder.check(summary, trace)
+                            })?;
                         }
                     }
-                    Ok(finder.found.next())
+                    Ok(match finder.ends_trial() {
+                        true => Next::Stop,
+                        false => finder.found.next(),
+                    })
                 })
             })?;
         }
         node.report.candidates = candidates;
-        if finder.is_shortened {
-            let warning = "Some matching spans are not listed, because there are too many.";
+        let warning = "Some matching spans are not listed, because there are too many.";
+        if finder.ends_trial() {
+            node.warn_of_memory(warning);
+        } else if finder.is_shortened {
             node.report.warn(warning);
         }
         Ok(finder.found)
@@ -320,7 +332,9 @@ impl Hits {
     pub(super) fn merge(&mut self, other: Hits) {
         let hits = &mut self.hits;
         hits.extend(other.hits);
-        hits.sort_by_key(|hit| (hit.summary.trace_id, Reverse(hit.summary.revision)));
+        hits.sort_by_key(|Hit { summary, .. }| {
+            (summary.trace_id, Reverse((summary.revision, summary.spans)))
+        });
         hits.dedup_by_key(|hit| hit.summary.trace_id);
         hits.sort_by_key(|hit| Reverse(order(&hit.summary)));
         hits.truncate(self.limit);
@@ -336,11 +350,19 @@ struct Finder<'a> {
     source: &'a dyn Local,
     found: Hits,
     listed_bytes: usize,
+    /// The most memory that the hits have had.
+    peak_bytes: usize,
+    allowance: Allowance,
     /// Whether spans or span sets were left out of a hit.
     is_shortened: bool,
 }
 
 impl Finder<'_> {
+    /// Whether the search must be repeated with more memory.
+    fn ends_trial(&self) -> bool {
+        self.allowance.is_trial && self.peak_bytes > self.allowance.result_bytes
+    }
+
     fn check(&mut self, summary: &Summary, trace: &Trace<'_>) {
         let mut sets = self.spans.evaluate(trace);
         if sets.is_empty() {
@@ -359,6 +381,9 @@ impl Finder<'_> {
         let hits = &mut self.found.hits;
         let at = hits.partition_point(|hit| order(&hit.summary) > order(&summary));
         hits.insert(at, Hit { summary, sets });
+        self.peak_bytes = self
+            .peak_bytes
+            .max(self.listed_bytes + hits.len() * HIT_BYTES);
         if let Some(dropped) = (hits.len() > self.found.limit)
             .then(|| hits.pop())
             .flatten()
@@ -371,7 +396,7 @@ impl Finder<'_> {
     fn list(&mut self, trace: &Trace<'_>, set: SpanSet) -> HitSet {
         let mut spans = Vec::new();
         for at in set.spans.iter().take(self.search.spans_per_set) {
-            if self.listed_bytes > LISTED_BYTES_MAX {
+            if self.listed_bytes > self.allowance.result_bytes.min(LISTED_BYTES_MAX) {
                 self.is_shortened = true;
                 break;
             }
@@ -413,13 +438,23 @@ impl HitSpan {
 impl OpenVisitor for Finder<'_> {
     fn wants(&mut self, id: TraceId, trace: &Trace<'_>) -> bool {
         let (start_ns, duration_ns) = times::extent(trace.spans).unwrap_or_else(|| (now_ns(), 0));
-        self.found.has_room_for((start_ns, id))
+        !self.ends_trial()
+            && self.found.has_room_for((start_ns, id))
             && self.search.accepts_times(start_ns, duration_ns)
             && !self.spans.evaluate(trace).is_empty()
     }
 
-    fn add(&mut self, id: TraceId, trace: &Trace<'_>) {
-        let summary = self.source.summarise(id, trace.spans, now_ns());
+    fn add(&mut self, id: TraceId, trace: &Trace<'_>, earlier: Option<Earlier<'_>>) {
+        let mut summary = self.source.summarise(id, trace.spans, now_ns());
+        if let Some(earlier) = earlier {
+            if self.search.only_open {
+                return;
+            }
+            // The trace keeps its verdict until the late spans are sealed.
+            summary.revision = earlier.summary.revision;
+            summary.completeness.verdict = earlier.summary.completeness.verdict;
+            summary.decision = earlier.summary.decision.clone();
+        }
         if self.search.accepts_summary(&summary) {
             self.check(&summary, trace);
         }

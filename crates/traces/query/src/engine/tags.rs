@@ -8,14 +8,15 @@ use quorate_trace_store::{Columns, Condition, Next, Scopes};
 use serde::{Deserialize, Serialize};
 
 use super::columns::{ColumnFilter, ColumnRow, is_column, is_of_class};
+use super::open::{Earlier, OpenVisitor};
 use super::partial::Data;
-use super::scan::{Node, OpenVisitor};
-use super::{Answer, EngineError, Kind, Request, names, pushdown};
+use super::scan::Node;
+use super::{Answer, EngineError, Kind, ask_within, names, pushdown};
 use crate::error::Error;
 use crate::source::Source;
 use crate::traceql::{self, Body, Field, Label, Matched, Row, Scope, Spans, Trace, Value};
 
-/// The memory for the entries of one answer.
+/// The memory for the entries of one answer, if the query's allowance is no less.
 const BYTES_MAX: usize = 8 << 20;
 /// A user waits for suggestions while typing, so lists get only this fraction of the time limit.
 const TIME_SHARE: u32 = 4;
@@ -48,10 +49,7 @@ impl Tags {
     pub(crate) fn run(self, source: &dyn Source) -> Result<Answer<Lists>, Error> {
         self.spans()?;
         let limit = self.limit;
-        let partial = source.evaluate(&Request {
-            kind: Kind::Tags(self),
-            time_limit: source.time_limit() / TIME_SHARE,
-        })?;
+        let partial = ask_within(source, Kind::Tags(self), source.time_limit() / TIME_SHARE)?;
         let (mut value, mut report) = (Lists::new(), partial.report);
         if let Data::Tags(entries) = partial.data {
             for (scope, label) in entries {
@@ -83,6 +81,7 @@ impl Tags {
             lists: BTreeMap::new(),
             scratch: Label::Nil,
             bytes: 0,
+            bytes_max: node.allowance.result_bytes.min(BYTES_MAX),
             stale: 0,
         };
         if matches!(&self.listed, Listed::Keys(scopes) if scopes.is_empty()) {
@@ -90,9 +89,9 @@ impl Tags {
         }
         node.visit_open(&self.range_ns, &mut lister)?;
         lister.add_stored(node)?;
-        if lister.bytes > BYTES_MAX {
+        if lister.bytes > lister.bytes_max {
             let warning = "The list is shortened, because its entries are too long.";
-            node.report.warn(warning);
+            node.warn_of_memory(warning);
         } else if lister.is_stale() {
             let warning = "The scan ended early, as maxStaleValues asks.";
             node.report.warn(warning);
@@ -111,6 +110,7 @@ struct Lister<'a> {
     /// Most entries are known already, and are looked up without an allocation.
     scratch: Label,
     bytes: usize,
+    bytes_max: usize,
     /// Entries in a row that were known already.
     stale: u64,
 }
@@ -159,7 +159,7 @@ impl Lister<'_> {
                 })
             }
             _ => node.visit_stored(range, condition, &mut |id, trace| {
-                self.add(id, trace);
+                self.add(id, trace, None);
                 self.next()
             }),
         }
@@ -195,7 +195,7 @@ impl Lister<'_> {
         self.scratch.assign(value);
         if list.contains(&self.scratch) {
             self.stale += 1;
-        } else if self.bytes <= BYTES_MAX {
+        } else if self.bytes <= self.bytes_max {
             self.stale = 0;
             self.bytes += self.scratch.size_bytes();
             list.insert(self.scratch.clone());
@@ -215,7 +215,7 @@ impl Lister<'_> {
         };
         let is_full = |list: &&BTreeSet<Label>| list.len() > self.request.limit;
         let are_full = self.lists.values().filter(is_full).count() == expected;
-        match are_full || self.is_stale() || self.bytes > BYTES_MAX {
+        match are_full || self.is_stale() || self.bytes > self.bytes_max {
             true => Next::Stop,
             false => Next::Continue,
         }
@@ -241,7 +241,7 @@ impl OpenVisitor for Lister<'_> {
         !self.spans.evaluate(trace).is_empty()
     }
 
-    fn add(&mut self, _: TraceId, trace: &Trace<'_>) {
+    fn add(&mut self, _: TraceId, trace: &Trace<'_>, _: Option<Earlier<'_>>) {
         let (request, filters) = (self.request, &self.spans.part_filters());
         for at in self.spans.matching(trace) {
             let row = trace.row(at);

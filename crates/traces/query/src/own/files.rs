@@ -27,12 +27,13 @@ use super::search::SummaryView;
 use super::{Failed, as_json, trace};
 use crate::error::Error;
 use crate::file::{FORMATS, TraceFile};
+use crate::memory::QueryMemory;
 use crate::metrics::{ServiceGraph, SpanMetrics};
 use crate::parameters::{Parameters, now_ns, trace_id};
 use crate::source::{Asker, Limits, Live, OpenTrace, Source};
 use crate::summary::of_open;
 
-/// The largest file, before and after decompression.
+/// The largest file, before and after decompression, if the memory for queries allows it.
 const FILE_BYTES_MAX: usize = 32 << 20;
 
 /// The time in which a file must arrive.
@@ -50,12 +51,13 @@ pub(super) async fn analyse(
     let Ok(Ok(turn)) = timeout(asker.limits.wait, TURN.acquire()).await else {
         return Err(Error::Busy.into());
     };
-    let Ok(content) = timeout(UPLOAD_TIMEOUT, to_bytes(body, FILE_BYTES_MAX)).await else {
+    let bytes_max = bytes_max(asker.memory());
+    let Ok(content) = timeout(UPLOAD_TIMEOUT, to_bytes(body, bytes_max)).await else {
         let reason = format!("the file did not arrive within {UPLOAD_TIMEOUT:?}");
         return Err(Failed(StatusCode::REQUEST_TIMEOUT, reason));
     };
     let content = content.map_err(|_| {
-        let mebibytes = FILE_BYTES_MAX >> 20;
+        let mebibytes = bytes_max >> 20;
         let reason = format!("the file is incomplete or has more than {mebibytes} MiB; use `quorate trace import` for large files");
         Failed(StatusCode::PAYLOAD_TOO_LARGE, reason)
     })?;
@@ -64,6 +66,10 @@ pub(super) async fn analyse(
         answer(collector, limits, content.into(), wanted)
     });
     Ok(answer.await?)
+}
+
+fn bytes_max(memory: &QueryMemory) -> usize {
+    FILE_BYTES_MAX.min(memory.answer_bytes())
 }
 
 fn answer(
@@ -76,7 +82,9 @@ fn answer(
         name: "file",
         reason,
     };
-    let file = TraceFile::parse_within(content, FILE_BYTES_MAX as u64);
+    let memory = collector.query_memory();
+    memory.enlarge(limits.wait)?;
+    let file = TraceFile::parse_within(content, bytes_max(memory) as u64);
     let TraceFile {
         batch,
         mut warnings,
@@ -102,6 +110,7 @@ fn answer(
         history: Arc::new(history),
         metrics: SpanMetrics::new(0),
         graph: ServiceGraph::new(0),
+        memory: memory.clone(),
     };
     if let Some(id) = wanted {
         return trace::answer(&source, limits, id);
@@ -142,6 +151,7 @@ struct Uploaded {
     history: Arc<History>,
     metrics: SpanMetrics,
     graph: ServiceGraph,
+    memory: QueryMemory,
 }
 
 impl Source for Uploaded {
@@ -155,6 +165,10 @@ impl Source for Uploaded {
             phase: "file",
             age_ms: 0,
         })
+    }
+
+    fn query_memory(&self) -> &QueryMemory {
+        &self.memory
     }
 
     fn live(&self) -> Live {

@@ -14,6 +14,7 @@ mod index;
 mod jaeger;
 mod jaeger_storage;
 mod jaeger_v3;
+mod memory;
 mod model;
 mod nodes;
 mod open;

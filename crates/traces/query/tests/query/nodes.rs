@@ -1,6 +1,6 @@
 //! Collectors with real stores, alone and as a cluster that talks through the engine's encoded messages.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -9,7 +9,7 @@ use axum::http::Request;
 use bytes::Bytes;
 use quorate_analysis::{Faults, History, Patterns};
 use quorate_query::engine::{self, EngineError, MetricsCache, Partial, Share};
-use quorate_query::{Limits, Live, OpenTrace, ServiceGraph, Source, SpanMetrics};
+use quorate_query::{Limits, Live, OpenTrace, QueryMemory, ServiceGraph, Source, SpanMetrics};
 use quorate_trace::wire::{Batch, Span, encode};
 use quorate_trace::{Completeness, TraceId, Verdict};
 use quorate_trace_store::{EmbeddedStore, Fragment, Summary, TraceStore};
@@ -21,9 +21,10 @@ use crate::double::Answer;
 /// One collector.
 pub(crate) struct Node {
     store: EmbeddedStore,
-    open: Vec<Batch>,
+    open: Mutex<Vec<Arc<Batch>>>,
     pub(crate) time_limit: Duration,
     pub(crate) cache: Option<MetricsCache>,
+    pub(crate) memory: QueryMemory,
     metrics: SpanMetrics,
     graph: ServiceGraph,
     _directory: TempDir,
@@ -61,9 +62,10 @@ impl Node {
         let directory = tempfile::tempdir().unwrap();
         Node {
             store: EmbeddedStore::open(directory.path()).unwrap(),
-            open: Vec::new(),
+            open: Mutex::default(),
             time_limit: Duration::from_secs(3_600),
             cache: Some(MetricsCache::new(16 << 20)),
+            memory: QueryMemory::new(3 << 30),
             metrics: SpanMetrics::default(),
             graph: ServiceGraph::default(),
             _directory: directory,
@@ -89,8 +91,8 @@ impl Node {
     }
 
     /// Adds a trace that has been open for a minute.
-    pub(crate) fn add_open(&mut self, otlp: Bytes) {
-        self.open.push(scan(otlp));
+    pub(crate) fn add_open(&self, otlp: Bytes) {
+        self.open.lock().unwrap().push(Arc::new(scan(otlp)));
     }
 }
 
@@ -127,8 +129,13 @@ impl Source for Node {
         self.cache.as_ref()
     }
 
+    fn query_memory(&self) -> &QueryMemory {
+        &self.memory
+    }
+
     fn open(&self, trace: TraceId) -> Option<OpenTrace> {
-        let batch = self.open.iter().find(|one| one.span(0).trace_id == trace)?;
+        let open = self.open.lock().unwrap();
+        let batch = open.iter().find(|one| one.span(0).trace_id == trace)?;
         Some(OpenTrace {
             spans: batch.body().clone(),
             phase: "collecting",
@@ -137,7 +144,8 @@ impl Source for Node {
     }
 
     fn each_open(&self, each: &mut dyn FnMut(TraceId, &[Span<'_>])) -> bool {
-        for batch in &self.open {
+        let open = self.open.lock().unwrap().clone();
+        for batch in &open {
             each(batch.span(0).trace_id, &batch.spans().collect::<Vec<_>>());
         }
         true

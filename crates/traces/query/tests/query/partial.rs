@@ -190,7 +190,7 @@ async fn every_api_reports_a_trace_that_is_cut() {
     let step = |id| ("shop", "step", 3, id, 4, 8_000, 8_100, json!({}));
     let large = scan(otlp(1, &(10..410).map(step).collect::<Vec<_>>()));
     let spans: Vec<_> = large.spans().collect();
-    let mut open = Node::new();
+    let open = Node::new();
     open.add_open(encode(&spans));
     let stored = Node::new();
     for part in 0..8 {
@@ -255,7 +255,7 @@ async fn nodes_with_different_revisions_give_the_newest_and_all_spans() {
     let batch = scan(otlp(1, &[step(1), step(2), step(3)]));
     let spans: Vec<_> = batch.spans().collect();
     for behind in 0..2 {
-        let mut nodes = vec![Node::new(), Node::new()];
+        let nodes = vec![Node::new(), Node::new()];
         nodes[behind].put(&[fragment(&spans[..1], 0, 1)]);
         nodes[behind].add_open(encode(&spans[2..]));
         nodes[1 - behind].put(&[fragment(&spans[..1], 0, 1), fragment(&spans[..2], 1, 2)]);

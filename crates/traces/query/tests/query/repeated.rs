@@ -167,3 +167,65 @@ async fn a_span_that_begins_after_the_end_of_its_segment_is_counted() {
         assert_eq!(pair.range(q, 0..2_000).await, SEGMENT + 1);
     }
 }
+
+#[tokio::test]
+async fn only_the_traces_with_a_wrong_clock_are_read_again() {
+    const DAY_MS: u64 = 86_400_000;
+    const TODAY: Range<u64> = 86_400..88_400;
+    let pair = Pair::new(0);
+    let span = |id: u64, at_ms: u64| ("shop", "get", 2, id, 0, at_ms, at_ms + 1, json!({}));
+    let whole = |number: u64, spans: &[_]| {
+        let batch = scan(otlp(number.into(), spans));
+        fragment(&Vec::from_iter(batch.spans()), 0, 1)
+    };
+    let right = |number: u64| whole(number, &[span(1, DAY_MS + 500_000 + number)]);
+    let mut traces = Vec::from_iter((1..=SEGMENT).map(right));
+    traces.push(whole(1_001, &[span(1, 500_000)]));
+    traces.push(whole(1_002, &[span(1, 2 * DAY_MS)]));
+    // One service of this trace has the right time.
+    traces.push(whole(1_003, &[span(1, 500_000), span(2, DAY_MS + 500_000)]));
+    // The size of this trace ends the segment.
+    let spans = (1..=4_096).map(|id| span(id, DAY_MS + 500_000));
+    traces.push(whole(1_004, &Vec::from_iter(spans)));
+    pair.put(&traces);
+    for q in [RATE, QUERIES[3]] {
+        assert_eq!(pair.range(q, TODAY).await, SEGMENT + 4, "{q}");
+        assert_eq!(pair.range(q, TODAY).await, 3, "{q}");
+        // The outliers count in a range that has them.
+        assert_eq!(pair.range(q, 0..2 * 86_400 + 20).await, 3, "{q}");
+    }
+}
+
+#[tokio::test]
+async fn late_spans_are_counted_once_while_their_segment_is_cached() {
+    let pair = Pair::new(2);
+    let count = async |q: &str| {
+        let q = format!("{q} | count_over_time()");
+        pair.ask("query", &q, 0..2_000, "").await;
+        let [start, end] = [0, 2_000].map(|it| (START / 1_000_000_000 + it).to_string());
+        let parameters = [("q", q.as_str()), ("start", &start), ("end", &end)];
+        let answer = json(&pair.0[0].1, "/tempo/api/metrics/query", &parameters).await;
+        answer["series"][0]["value"].as_f64().unwrap_or(0.0)
+    };
+    let before = count("{}").await;
+    // One span is sent again, and one is new.
+    let late = revision(9, 2, 1..3);
+    pair.0
+        .iter()
+        .for_each(|(node, _)| node.add_open(late.spans.clone()));
+    assert_eq!(count("{}").await, before + 1.0);
+    // The parent of the new span is stored.
+    let of_late = "{ span.tenant = `4` && name = `put` && nestedSetParent < 0 } > { resource.service.name = `stock` }";
+    assert_eq!(count(of_late).await, 1.0);
+    let found = json(&pair.0[0].1, "/api/quorate/search", &[("q", of_late)]).await;
+    assert_eq!(
+        (
+            &found["traces"][0]["spans"],
+            &found["traces"][0]["revision"]
+        ),
+        (&json!(3), &json!(1))
+    );
+    // The amendment is stored, and its spans have not left assembly yet.
+    pair.put(&[revision(9, 2, 2..3)]);
+    assert_eq!(count("{}").await, before + 1.0);
+}

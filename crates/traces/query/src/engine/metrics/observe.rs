@@ -11,7 +11,8 @@ use super::cache::Query;
 use super::reuse::{Reading, Reuse};
 use super::table::{Builder, Observation, Table};
 use crate::engine::columns::{ColumnFilter, ColumnRow, is_column, is_of_class};
-use crate::engine::scan::{Node, OpenVisitor, with_trace};
+use crate::engine::open::{Earlier, OpenVisitor};
+use crate::engine::scan::{Node, with_trace};
 use crate::engine::{EngineError, pushdown};
 use crate::traceql::{
     Aggregation, Compare, Expr, Field, Function, Hints, Label, Matched, Row, Scope, Trace, Value,
@@ -57,6 +58,7 @@ pub(super) fn table(
         key: vec![Label::Nil; if is_compare { 3 } else { aggregation.by.len() }],
         compared_values: HashMap::new(),
         reading: None,
+        is_trial: node.allowance.is_trial,
     };
     let source = node.source;
     // The scan leaves out the open traces that are visited next. If they are stored meanwhile, that is after this position.
@@ -74,28 +76,31 @@ pub(super) fn table(
         cache,
         query,
         position,
+        excluded: std::mem::take(&mut node.amended),
     });
     node.scan(&range, condition, |store, scan| {
         let mut scan: Scan<'_> = scan.clone();
         scan.reuse = reuse.as_ref().map(|it| it as &dyn SegmentReuse);
         match &filter {
             Some(filter) => store.scan_columns(&scan, &mut |columns| {
-                observer.lock().add_columns(filter, columns);
-                Next::Continue
+                let mut observer = observer.lock();
+                observer.add_columns(filter, columns);
+                observer.next()
             }),
             None => store.scan_traces(&scan, &mut |candidate| {
-                let (spans, summary) = (candidate.spans()?, candidate.summary());
-                with_trace(spans, summary, &scan, |trace| {
-                    observer.lock().add(summary.trace_id, trace)
-                })?;
-                Ok(Next::Continue)
+                let next = with_trace(source.memory(), candidate, &scan, |summary, trace| {
+                    let mut observer = observer.lock();
+                    observer.add(summary.trace_id, trace, None);
+                    observer.next()
+                });
+                Ok(next?.unwrap_or(Next::Stop))
             }),
         }
     })?;
     drop(reuse);
     let observer = observer.into_inner();
     if observer.builder.is_full {
-        node.report.warn(
+        node.warn_of_memory(
             "The memory limit was reached, so some series are missing or too low. Group by fewer values, or choose a longer step.",
         );
     }
@@ -114,6 +119,7 @@ pub(super) struct Observer<'a> {
     /// The filters that choose among a span's events and links.
     filters: &'a [&'a Expr],
     extrapolate: bool,
+    is_trial: bool,
     pub(super) builder: Builder,
     pub(super) reading: Option<Reading>,
     /// The key of the current span's group. For `compare` it is whether the span is selected, the name of an attribute,
@@ -134,6 +140,14 @@ enum Class {
 }
 
 impl Observer<'_> {
+    /// A trial ends as soon as its table is full.
+    fn next(&self) -> Next {
+        match self.is_trial && self.builder.is_full {
+            true => Next::Stop,
+            false => Next::Continue,
+        }
+    }
+
     /// Gives up the table of the current segment if a span begins outside the segment's time range. A span that ends
     /// before it begins can do so.
     fn check_segment_range(&mut self, mut starts_ns: impl Iterator<Item = u64>) {
@@ -295,13 +309,17 @@ impl OpenVisitor for Observer<'_> {
     }
 
     fn wants(&mut self, _: TraceId, trace: &Trace<'_>) -> bool {
-        !self.aggregation.spans.evaluate(trace).is_empty()
+        self.next() != Next::Stop && !self.aggregation.spans.evaluate(trace).is_empty()
     }
 
-    fn add(&mut self, id: TraceId, trace: &Trace<'_>) {
+    fn add(&mut self, id: TraceId, trace: &Trace<'_>, earlier: Option<Earlier<'_>>) {
+        let first = earlier.map_or(0, |earlier| earlier.foreign_spans);
         self.check_segment_range(trace.spans.iter().map(times::begin));
         let (aggregation, filters) = (self.aggregation, self.filters);
         for at in aggregation.spans.matching(trace) {
+            if (at as usize) < first {
+                continue;
+            }
             let row = trace.row(at);
             let matched = Matched { row, filters };
             let start_ns = times::begin(row.span());

@@ -3,8 +3,10 @@
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use quorate_trace::TraceId;
 use quorate_trace_store::{SegmentReuse, WholeSegment};
 
+use super::Intervals;
 use super::cache::{MetricsCache, Place, Query};
 use super::observe::Observer;
 use super::table::Builder;
@@ -42,6 +44,15 @@ pub(super) struct Reuse<'o, 'a> {
     pub(super) cache: &'o MetricsCache,
     pub(super) query: Query,
     pub(super) position: u64,
+    /// The stored traces that were counted together with their late spans.
+    pub(super) excluded: Vec<TraceId>,
+}
+
+/// The first and the last interval of a segment, if its table can be cached.
+fn intervals_of(segment: &WholeSegment, intervals: Intervals) -> Option<(usize, usize)> {
+    let first = intervals.at(*segment.range_ns.start())?;
+    let last = intervals.at(*segment.range_ns.end())?;
+    (last - first < INTERVALS_MAX).then_some((first, last))
 }
 
 impl SegmentReuse for Reuse<'_, '_> {
@@ -49,17 +60,18 @@ impl SegmentReuse for Reuse<'_, '_> {
         self.position
     }
 
+    fn excluded(&self) -> &[TraceId] {
+        &self.excluded
+    }
+
+    fn accepts(&self, segment: &WholeSegment) -> bool {
+        intervals_of(segment, self.observer.lock().builder.intervals).is_some()
+    }
+
     fn skips(&self, segment: &WholeSegment) -> bool {
         let observer = &mut *self.observer.lock();
         let intervals = observer.builder.intervals;
-        let (first, last) = (
-            intervals.at(*segment.range_ns.start()),
-            intervals.at(*segment.range_ns.end()),
-        );
-        let Some((first, last)) = first
-            .zip(last)
-            .filter(|(first, last)| last - first < INTERVALS_MAX)
-        else {
+        let Some((first, last)) = intervals_of(segment, intervals) else {
             return false;
         };
         let start_ns = intervals.start_ns + first as u64 * intervals.step_ns;
