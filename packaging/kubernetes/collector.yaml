@@ -22,6 +22,17 @@ spec:
     - {name: otlp-http, port: 4318}
     - {name: query, port: 16686}
 ---
+# A pod that refuses spans can still answer queries, with a warning if the answer is partial.
+apiVersion: v1
+kind: Service
+metadata:
+  name: quorate-collector-query
+spec:
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: quorate-collector}
+  ports:
+    - {name: query, port: 16686}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -39,8 +50,6 @@ spec:
   serviceName: quorate-collector-peers
   replicas: 3
   podManagementPolicy: Parallel
-  # Gives a restarted node time to copy what it has missed before the next one stops.
-  minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: quorate-collector}
   template:
@@ -92,8 +101,9 @@ spec:
             httpGet: {path: /healthz, port: query}
             timeoutSeconds: 5
             failureThreshold: 6
+          # The next pod is stopped only when this one has copied what it has missed.
           readinessProbe:
-            httpGet: {path: /readyz, port: query}
+            httpGet: {path: /readyz/caught-up, port: query}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -295,3 +295,63 @@ tests:
             exp_annotations:
               summary: The status of the cluster has warnings
               runbook: docs/operations/runbook.md#quorateclusterwarning
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_spans_refused_total{instance="bad"}', values: 0+1x90}
+      - {series: 'quorate_spans_refused_total{instance="good"}', values: 3+0x90}
+    alert_rule_test:
+      - alertname: QuorateSpansInvalid
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: The collector refuses spans that clients will not send again
+              runbook: docs/operations/runbook.md#quoratespansinvalid
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_store_failures_total{instance="bad"}', values: 0+1x90}
+      - {series: 'quorate_store_failures_total{instance="good"}', values: 3+0x90}
+    alert_rule_test:
+      - alertname: QuorateStoreFailing
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: The collector cannot write to its store
+              runbook: docs/operations/runbook.md#quoratestorefailing
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_store_damaged_traces{instance="bad"}', values: 60+0x90}
+      - {series: 'quorate_store_damaged_traces{instance="good"}', values: 0+0x90}
+    alert_rule_test:
+      - alertname: QuorateTracesDamaged
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: Damaged files have cost data
+              runbook: docs/operations/runbook.md#quoratetracesdamaged
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_collector_findings{instance="bad",level="intake"}', values: 1+0x90}
+      - {series: 'quorate_collector_findings{instance="good",level="notice"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateCollectorNotReady
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad, level: intake}
+            exp_annotations:
+              summary: The collector takes no spans or answers no queries
+              runbook: docs/operations/runbook.md#quoratecollectornotready
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_collector_findings{instance="bad",kind="hand_over"}', values: 1+0x90}
+      - {series: 'quorate_collector_findings{instance="good",kind="export"}', values: 1+0x90}
+    alert_rule_test:
+      - alertname: QuorateCollectorDegraded
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, kind: hand_over}
+            exp_annotations:
+              summary: A hand-over is stuck, or requests are not handled as their senders expect
+              runbook: docs/operations/runbook.md#quoratecollectordegraded

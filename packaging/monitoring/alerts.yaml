@@ -172,3 +172,38 @@ groups:
         annotations:
           summary: The status of the cluster has warnings
           runbook: docs/operations/runbook.md#quorateclusterwarning
+      - alert: QuorateSpansInvalid
+        expr: increase(quorate_requests_total{outcome="invalid"}[15m]) > 0 or increase(quorate_spans_refused_total[15m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The collector refuses spans that clients will not send again
+          runbook: docs/operations/runbook.md#quoratespansinvalid
+      - alert: QuorateStoreFailing
+        expr: increase(quorate_store_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: The collector cannot write to its store
+          runbook: docs/operations/runbook.md#quoratestorefailing
+      - alert: QuorateTracesDamaged
+        expr: quorate_store_damaged_traces > 0 or quorate_collector_findings{kind="set_aside"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Damaged files have cost data
+          runbook: docs/operations/runbook.md#quoratetracesdamaged
+      - alert: QuorateCollectorNotReady
+        expr: quorate_collector_findings{level=~"intake|queries"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The collector takes no spans or answers no queries
+          runbook: docs/operations/runbook.md#quoratecollectornotready
+      - alert: QuorateCollectorDegraded
+        expr: quorate_collector_findings{kind=~"hand_over|tenants|relay"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A hand-over is stuck, or requests are not handled as their senders expect
+          runbook: docs/operations/runbook.md#quoratecollectordegraded

@@ -305,6 +305,15 @@ impl node_server::Node for Newcomer {
         let prober = seeds::classify(&self.options, envelope);
         match decode(&envelope.body) {
             Ok(Request::Introduce) => {
+                // Otherwise the node with the lowest address would found a cluster that the others refuse to join.
+                if let (Some(own), theirs) = (&self.options.name, &envelope.cluster)
+                    && !(theirs.is_empty() || is_named(own, theirs) || is_named(theirs, own))
+                {
+                    let problem = format!(
+                        "that new node has --cluster {own}, and this one has --cluster {theirs}"
+                    );
+                    return Err(tonic::Status::unavailable(problem));
+                }
                 return Ok(tonic::Response::new(Envelope {
                     body: encode(&self.introduction()),
                     ..Envelope::default()

@@ -2,9 +2,11 @@
 //!
 //! The Raft transport passes new addresses on by itself, but only between members that know one address of each other.
 
-use crate::call::Introduction;
-use crate::peers::peer_tls;
-use crate::{Shared, seeds};
+use crate::call::{Introduction, Request};
+use crate::contact::Contact;
+use crate::peers::{Connection, encode, peer_tls};
+use crate::start::FIRST;
+use crate::{Shared, blocking, seeds};
 use quorate::NodeId;
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -59,6 +61,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         }
         *shared.rivals.lock() = rivals;
+        let successor = find_successor(&shared).await;
+        *shared.successor.lock() = successor;
         for (id, address) in targets {
             if let Err(error) = announce(&shared, id, &address).await {
                 tracing::debug!(address, %error, "cannot announce this node's address");
@@ -72,6 +76,34 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             shared.cadence.next(INTERVAL).await;
         }
     }
+}
+
+/// Looks for another cluster at the addresses that the members had before a recovery. The nodes there have founded it if their
+/// `--join` does not lead to the recovered node. A probe makes them report that too.
+async fn find_successor(shared: &Shared) -> Option<(String, String)> {
+    let dir = shared.options.dir.clone();
+    let contact = blocking(move || Contact::read(&dir)).await?;
+    let own = &shared.replica.node().options().cluster;
+    let mut found = None;
+    for (address, answer) in seeds::ask_all(&shared.options, &contact.former_peers).await {
+        let Ok(Introduction::Member { cluster, .. }) = answer else {
+            continue;
+        };
+        let former = contact.former_cluster.as_deref().unwrap_or_default();
+        if cluster == *own || !seeds::have_one_name(&cluster, former) {
+            continue;
+        }
+        let probe = encode(&Request::Probe {
+            address: shared.options.peer.clone(),
+        });
+        if let Ok(mut connection) = Connection::new(&address, shared.options.tls.as_ref()) {
+            // The node refuses the probe of another cluster.
+            let refused = connection.call(shared.peers.envelope(FIRST, probe, Vec::new()));
+            let _ = timeout(TIMEOUT, refused).await;
+        }
+        found = Some((address, cluster.escape_debug().to_string()));
+    }
+    found
 }
 
 impl Shared {

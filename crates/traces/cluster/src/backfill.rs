@@ -4,19 +4,22 @@
 //! whole periods of the slots that it should have, in the background and at a limited rate.
 
 use crate::cadence::BEAT;
-use crate::call::{Fetched, Listing, Request, Revision};
+use crate::call::{Fetched, Listing, LostTrace, Request, Revision};
+use crate::details::Details;
 use crate::inventory::before_now;
 use crate::monitor::Stage;
-use crate::peers::CallError;
-use crate::{Cluster, Shared, blocking, slot_of};
+use crate::peers::{CallError, decode};
+use crate::{Cluster, Health, Kind, Shared, Table, blocking, slot_of};
+use bytes::Bytes;
 use quorate::NodeId;
 use quorate_ledger::{LedgerId, Slots};
 use quorate_ownership::{Command, Gap};
 use quorate_trace::TraceId;
-use quorate_trace_store::{Fragment, decode_fragments};
+use quorate_trace_store::{Fragment, Lost, decode_fragments};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tokio::time::{sleep, timeout};
 
@@ -38,7 +41,28 @@ pub(crate) struct Progress {
     pub(crate) percent: u8,
 }
 
+/// One reply to a [`Request::Fetch`].
+pub(crate) struct Page {
+    /// Encoded fragments, each with the seconds since 1970 from which the trace's age is counted.
+    pub(crate) copies: Vec<(Bytes, u64)>,
+    /// The traces of which the source has lost spans. It may have sent the other spans.
+    pub(crate) lost: Vec<Lost>,
+    pub(crate) epoch: LedgerId,
+    requested_at: Instant,
+}
+
+impl Page {
+    fn bytes(&self) -> u64 {
+        self.copies.iter().map(|(copy, _)| copy.len() as u64).sum()
+    }
+}
+
 impl Cluster {
+    /// Whether this node has once had all stored traces that it should have and could copy, since its start.
+    pub fn has_caught_up(&self) -> bool {
+        self.0.has_caught_up.load(Ordering::Relaxed)
+    }
+
     /// Brings the latest revision of each trace into this node's store, so that the trace can be judged there. Returns
     /// the slots for which that is not possible now, because no node with their earlier traces answers.
     pub async fn pull(&self, traces: &[TraceId]) -> Slots {
@@ -146,18 +170,16 @@ impl Shared {
         let lacking = self.lacking(traces, filled).await?.into_iter();
         let mut wanted: Vec<Revision> = lacking.map(|(id, own)| (*id.bytes(), own)).collect();
         while !wanted.is_empty() {
-            let begun = Instant::now();
-            let request = Request::Fetch(wanted.clone());
-            let (fetched, copies): (Fetched, _) =
-                self.peers.call(source, &request, Vec::new()).await?;
-            if !(1..=wanted.len()).contains(&fetched.done) {
-                return Err(CallError::new("the node's reply covers no requested trace"));
+            let page = self.fetch_page(source, &mut wanted).await?;
+            if !page.lost.is_empty() {
+                let (own, lost) = (Arc::clone(self), page.lost.clone());
+                let noted = blocking(move || own.inventory.store.note_lost(&lost)).await;
+                noted.map_err(CallError::new)?;
+                self.refresh_inventory().await;
             }
-            wanted.drain(..fetched.done);
-            let bytes: u64 = copies.iter().map(|copy| copy.len() as u64).sum();
-            let epoch = fetched.epoch.max(filled.unwrap_or_default());
+            let epoch = page.epoch.max(filled.unwrap_or_default());
             let mut by_age = BTreeMap::<u64, Vec<Fragment>>::new();
-            for (copy, stored_at) in copies.into_iter().zip(fetched.stored_at) {
+            for (copy, stored_at) in page.copies.iter().cloned() {
                 let fragments = decode_fragments(copy).map_err(CallError::new)?;
                 by_age.entry(stored_at).or_default().extend(fragments);
             }
@@ -170,13 +192,60 @@ impl Shared {
             }
             if filled.is_some() {
                 if let Some(progress) = &mut *self.copying.lock() {
-                    progress.bytes += bytes;
+                    progress.bytes += page.bytes();
                 }
-                let rate = self.options.repair_bytes_per_second.max(1);
-                let due = Duration::from_secs_f64(bytes as f64 / rate as f64);
-                sleep(due.saturating_sub(begun.elapsed())).await;
+                self.keep_repair_rate(&page).await;
             }
         }
+        Ok(())
+    }
+
+    /// Asks `source` for traces, and removes those from `wanted` that its reply covers.
+    pub(crate) async fn fetch_page(
+        &self,
+        source: NodeId,
+        wanted: &mut Vec<Revision>,
+    ) -> Result<Page, CallError> {
+        let (request, requested_at) = (Request::Fetch(wanted.clone()), Instant::now());
+        let (fetched, copies): (Fetched, _) = self.peers.call(source, &request, Vec::new()).await?;
+        if !(1..=wanted.len()).contains(&fetched.done) {
+            return Err(CallError::new("the node's reply covers no requested trace"));
+        }
+        wanted.drain(..fetched.done);
+        let lost = copies.get(fetched.stored_at.len()).map(|list| decode(list));
+        let lost: Vec<LostTrace> = lost.transpose()?.unwrap_or_default();
+        Ok(Page {
+            copies: copies.into_iter().zip(fetched.stored_at).collect(),
+            lost: lost.into_iter().filter_map(LostTrace::decoded).collect(),
+            epoch: fetched.epoch,
+            requested_at,
+        })
+    }
+
+    pub(crate) async fn keep_repair_rate(&self, page: &Page) {
+        let rate = self.options.repair_bytes_per_second.max(1);
+        let due = Duration::from_secs_f64(page.bytes() as f64 / rate as f64);
+        sleep(due.saturating_sub(page.requested_at.elapsed())).await;
+    }
+
+    /// A store that copies from one that may lack unknown traces may lack them too.
+    async fn inherit_doubt(
+        self: &Arc<Self>,
+        source: Option<Arc<Details>>,
+    ) -> Result<(), CallError> {
+        let Some(source) = source.filter(|it| it.is_unverified || it.has_unnamed_loss) else {
+            return Ok(());
+        };
+        let own = Arc::clone(self);
+        let inherited = blocking(move || {
+            own.inventory.distrust(false)?;
+            match source.has_unnamed_loss {
+                true => own.inventory.store.set_unnamed_loss(true),
+                false => Ok(()),
+            }
+        });
+        inherited.await.map_err(CallError::new)?;
+        self.refresh_inventory().await;
         Ok(())
     }
 
@@ -230,6 +299,17 @@ impl Shared {
         inherited.map_err(CallError::new)
     }
 
+    /// Whether the table has drawn the consequences of this node's start, so that it shows all gaps of this node.
+    fn is_placed(&self, table: &Table) -> bool {
+        let is_left_out = self.impaired(table).left_out.contains_key(&self.id);
+        let is_up = table.health(self.id) == Some(Health::Up);
+        is_left_out
+            || is_up
+                && table.view().pending(Kind::Spans).is_empty()
+                && table.plan().is_none()
+                && self.inventory.unverified().is_empty()
+    }
+
     /// Copies one page of a listing. Returns the rest of the listing.
     async fn fill_page(
         self: &Arc<Self>,
@@ -250,7 +330,11 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut failed = None;
     loop {
         shared.cadence.next(BEAT).await;
-        if *shared.stage.borrow() != Stage::Running || shared.collector.load().is_disk_full {
+        if *shared.stage.borrow() != Stage::Running {
+            continue;
+        }
+        if shared.collector.load().is_disk_full {
+            shared.has_caught_up.store(true, Ordering::Relaxed);
             continue;
         }
         let table = shared.table();
@@ -258,10 +342,19 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let is_usable = |node| shared.monitor.is_reachable(node) && Some(node) != avoided;
         let shortfall = shared.shortfall(&table);
         let Some((source, gaps)) = table.measured_backfill(shared.id, &shortfall, is_usable) else {
+            let is_behind = !shared.has_caught_up.load(Ordering::Relaxed);
+            if is_behind && avoided.is_none() && shared.is_placed(&table) {
+                shared.has_caught_up.store(true, Ordering::Relaxed);
+            }
             continue;
         };
-        let filled = shared.fill(source, &gaps).await;
-        match filled {
+        let before = shared.monitor.details(source);
+        let filled = async {
+            shared.fill(source, &gaps).await?;
+            shared.inherit_doubt(before).await?;
+            shared.inherit_doubt(shared.monitor.details(source)).await
+        };
+        match filled.await {
             Ok(()) => {
                 let filled = Command::Filled(shared.id, gaps);
                 while shared.submit(filled.clone()).await.is_err() {

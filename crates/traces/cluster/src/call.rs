@@ -6,8 +6,10 @@
 use quorate::NodeId;
 use quorate_ledger::{Excerpt, LedgerId, Position, Slots};
 use quorate_trace::TraceId;
+use quorate_trace_store::Lost;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The longest envelope. The store takes no trace of more than 1 GiB, so every stored trace can be copied.
 pub(crate) const ENVELOPE_BYTES_MAX: usize = (1 << 30) + (256 << 20);
@@ -48,7 +50,8 @@ pub(crate) enum Request {
         rest: Option<(u64, u64)>,
     },
     /// Asks for the traces of which the node has a higher revision than the given one. The reply is [`Fetched`], with
-    /// one attachment for each such trace.
+    /// one attachment for each such trace. If the node has lost spans of some of them, a last attachment has a list of
+    /// [`LostTrace`], which releases up to 0.4 ignore.
     Fetch(Vec<Revision>),
     /// The attachment is a question for the collector, and that of the empty reply is its answer.
     Ask,
@@ -121,4 +124,34 @@ pub(crate) struct Fetched {
     pub(crate) epoch: LedgerId,
     /// For each attachment, the seconds since 1970 from which the trace's age is counted.
     pub(crate) stored_at: Vec<u64>,
+}
+
+/// The encoded form of [`Lost`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LostTrace {
+    trace: Revision,
+    range_ns: (u64, u64),
+    stored_at_secs: u64,
+}
+
+impl LostTrace {
+    pub(crate) fn new(lost: &Lost) -> LostTrace {
+        let since_1970 = lost.stored_at.duration_since(UNIX_EPOCH);
+        LostTrace {
+            trace: (*lost.trace.bytes(), lost.revision),
+            range_ns: lost.range_ns.clone().into_inner(),
+            stored_at_secs: since_1970.unwrap_or_default().as_secs(),
+        }
+    }
+
+    pub(crate) fn decoded(self) -> Option<Lost> {
+        let ((trace, revision), (start_ns, end_ns)) = (self.trace, self.range_ns);
+        let stored_at = UNIX_EPOCH.checked_add(Duration::from_secs(self.stored_at_secs))?;
+        Some(Lost::new(
+            TraceId::new(trace)?,
+            revision,
+            start_ns..=end_ns,
+            stored_at,
+        ))
+    }
 }

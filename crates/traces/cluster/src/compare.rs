@@ -8,9 +8,9 @@ use crate::contact::{Contact, Holding};
 use crate::inventory::before_now;
 use crate::monitor::Stage;
 use crate::peers::CallError;
-use crate::{Cluster, LedgerId, NodeId, Shared, Slots, Table, blocking, slot_of};
+use crate::{Cluster, LedgerId, NodeId, Shared, Slots, Table, aside, blocking, slot_of};
 use quorate_trace::TraceId;
-use quorate_trace_store::{Bookmark, StoreError};
+use quorate_trace_store::{Bookmark, TraceStore};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -78,7 +78,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         // Comparing comes first: it is faster, and a store that has just been started may be an old copy.
         pace = Pace::with_allowance(BURST);
         shared.compare(Slots::ALL, &mut pace).await;
-        shared.verify(&mut pace).await;
+        verify(&shared.inventory.store, &mut pace).await;
         verified = Some(Instant::now());
         let worked_ms = pace.worked.as_millis() as u64;
         tracing::info!(worked_ms, "the store is compared and verified");
@@ -87,26 +87,46 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 /// Follows the store's horizon, and copies traces that were deleted early once there is room for them.
 pub(crate) async fn repair(shared: Arc<Shared>) {
-    let mut pause = POLL;
+    let (mut pause, mut due) = (POLL, Instant::now());
     loop {
-        match pause {
-            POLL => shared.cadence.next(POLL).await,
-            _ => sleep(pause).await,
-        }
+        shared.cadence.next(POLL).await;
         let own = Arc::clone(&shared);
         blocking(move || own.take_inventory()).await;
-        pause = match shared.copy_deleted().await {
-            Ok(()) => POLL,
+        if Instant::now() < due {
+            continue;
+        }
+        match shared.copy_deleted().await {
+            Ok(()) => pause = POLL,
             Err(error) => {
                 tracing::warn!(%error, "cannot copy deleted traces again; trying later");
-                (pause * 2).min(REPAIR_PAUSE_MAX)
+                pause = (pause * 2).min(REPAIR_PAUSE_MAX);
+                due = Instant::now() + pause;
             }
+        }
+    }
+}
+
+/// Reads a whole store slowly, so that it finds and cuts out its [damage](TraceStore::damage).
+#[doc(hidden)]
+pub async fn scrub(store: &Arc<dyn TraceStore>) {
+    verify(store, &mut Pace::with_allowance(BURST)).await;
+}
+
+async fn verify(store: &Arc<dyn TraceStore>, pace: &mut Pace) {
+    let mut next = Some(Bookmark::default());
+    while let Some(from) = next {
+        pace.rest().await;
+        let (store, begun) = (Arc::clone(store), Instant::now());
+        next = match blocking(move || store.verify(&from)).await {
+            Ok(next) => next,
+            Err(error) => return tracing::warn!(%error, "cannot verify the store"),
         };
+        pace.note(begun.elapsed());
     }
 }
 
 impl Cluster {
-    /// Notes that the store has deleted traces, so that queries avoid it at once if that was early; blocks.
+    /// Notes that the store has deleted or lost traces, so that queries avoid it at once; blocks.
     #[doc(hidden)]
     pub fn note_expiry(&self) {
         self.0.inventory.refresh();
@@ -120,6 +140,9 @@ impl Shared {
         if *self.stage.borrow() != Stage::Running {
             return;
         }
+        let max_age = self.options.max_age.saturating_add(self.clock_lead());
+        self.inventory
+            .note_set_aside(aside::expire(&self.options.dir, max_age));
         let table = self.table();
         let complete: Slots = table
             .slots()
@@ -133,6 +156,7 @@ impl Shared {
         let contact = Contact {
             cluster: self.replica.node().options().cluster.clone(),
             former_cluster: None,
+            former_peers: Vec::new(),
             peers: self.peers.addresses().into_values().collect(),
             copies: Some(table.copies()),
             holding: Some(Holding {
@@ -142,34 +166,6 @@ impl Shared {
         };
         if let Err(error) = contact.write(&self.options.dir) {
             tracing::debug!(%error, "cannot record the complete slots");
-        }
-    }
-
-    /// Reads the whole store, and records whether it is damaged.
-    async fn verify(self: &Arc<Self>, pace: &mut Pace) {
-        let mut next = Some(Bookmark::default());
-        let is_damaged = loop {
-            let Some(from) = next else {
-                break false;
-            };
-            pace.rest().await;
-            let (own, begun) = (Arc::clone(self), Instant::now());
-            next = match blocking(move || own.inventory.store.verify(&from)).await {
-                Ok(next) => next,
-                Err(StoreError::Damaged { .. }) => break true,
-                Err(error) => return tracing::warn!(%error, "cannot verify the store"),
-            };
-            pace.note(begun.elapsed());
-        };
-        if is_damaged {
-            tracing::error!(
-                "the store is damaged. Once `quorate collector status` shows that no slot lacks copies, start this node \
-                 with a new directory"
-            );
-        }
-        let own = Arc::clone(self);
-        if let Err(error) = blocking(move || own.inventory.set_damaged(is_damaged)).await {
-            tracing::warn!(%error, "cannot record the result of verifying the store");
         }
     }
 
@@ -333,7 +329,7 @@ impl Shared {
     }
 
     /// Returns how many of the traces the store has afterwards. It may stay below a revision number that adds no spans.
-    async fn copy_lacking(
+    pub(crate) async fn copy_lacking(
         self: &Arc<Self>,
         source: NodeId,
         traces: Vec<(TraceId, u32)>,
@@ -341,13 +337,12 @@ impl Shared {
         // The ledger makes the copy keep to the rate of a backfill.
         self.fetch(source, traces.clone(), Some(LedgerId(0)))
             .await?;
-        let own = Arc::clone(self);
-        blocking(move || own.inventory.refresh()).await;
+        self.refresh_inventory().await;
         Ok(traces.len() - self.absent(traces).await?.len())
     }
 
     /// Those of the given revisions that the store lacks.
-    async fn absent(
+    pub(crate) async fn absent(
         self: &Arc<Self>,
         mut traces: Vec<(TraceId, u32)>,
     ) -> Result<Vec<(TraceId, u32)>, CallError> {

@@ -2,7 +2,7 @@
 //!
 //! A recovery reads it, because the table cannot be read without a majority.
 
-use crate::{LedgerId, Slots};
+use crate::{LedgerId, Slots, checked};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
@@ -15,6 +15,8 @@ pub(crate) struct Contact {
     pub(crate) cluster: String,
     /// The cluster from whose survivors this directory was recovered.
     pub(crate) former_cluster: Option<String>,
+    /// The peer addresses of that cluster at which this one has never had a member.
+    pub(crate) former_peers: Vec<String>,
     /// The peer addresses of the members.
     pub(crate) peers: Vec<String>,
     pub(crate) copies: Option<u8>,
@@ -46,20 +48,21 @@ impl Holding {
 impl Contact {
     /// `None` if the file is missing or damaged.
     pub(crate) fn read(dir: &Path) -> Option<Contact> {
-        serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()
+        checked::read(&dir.join(FILE)).ok()
     }
 
     /// Replaces the file if it has other contents; blocks.
     pub(crate) fn write(mut self, dir: &Path) -> io::Result<()> {
         if let Some(earlier) = Contact::read(dir) {
-            self.former_cluster = match earlier.cluster == self.cluster {
-                true => earlier.former_cluster.clone(),
-                false => Some(earlier.cluster.clone()),
+            (self.former_cluster, self.former_peers) = match earlier.cluster == self.cluster {
+                true => (earlier.former_cluster.clone(), earlier.former_peers.clone()),
+                false => (Some(earlier.cluster.clone()), earlier.peers.clone()),
             };
+            self.former_peers.retain(|it| !self.peers.contains(it));
             if self == earlier {
                 return Ok(());
             }
         }
-        quorate_process::disk::replace(&dir.join(FILE), &serde_json::to_vec(&self)?)
+        checked::write(&dir.join(FILE), &self)
     }
 }

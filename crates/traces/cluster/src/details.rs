@@ -3,7 +3,7 @@
 //! A node of release 0.3 ignores the attachment and sends none. The attachment is JSON, so that fields can be added.
 
 use crate::monitor::Stage;
-use crate::{Cluster, NodeId, Shared, Slots, Table};
+use crate::{Cluster, LedgerId, NodeId, Shared, Slots, Table};
 use quorate_ownership::copies::{Claim, Shortfall, Stock};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -40,6 +40,19 @@ pub(crate) struct Details {
     pub(crate) reads_packed: bool,
     /// Whether the node answers calls on a lasting stream.
     pub(crate) has_exchange: bool,
+    /// A random number for each start of the node, and the position of its store.
+    pub(crate) start: u32,
+    pub(crate) position: u64,
+    /// The last two starts of each other member that this node has seen, the later one first, with their last positions.
+    pub(crate) seen: BTreeMap<u32, Vec<(u32, u64)>>,
+    /// The number of damaged traces of which no node has a whole copy.
+    pub(crate) given_up: usize,
+    /// See [`Damage::has_unnamed`](quorate_trace_store::Damage::has_unnamed).
+    pub(crate) has_unnamed_loss: bool,
+    /// Whether the node has to compare its store with all others.
+    pub(crate) is_unverified: bool,
+    /// The node's log has lost entries of the ledgers before this one.
+    pub(crate) lost_before: LedgerId,
 }
 
 /// The latest details of a node. They are kept while it does not answer.
@@ -73,6 +86,8 @@ impl Shared {
             settings: settings.map(digest).collect(),
             reads_packed: true,
             has_exchange: true,
+            start: self.monitor.start,
+            seen: self.monitor.seen_positions(),
             ..self.inventory.details(self.options.max_age)
         }
     }
@@ -87,6 +102,15 @@ impl Shared {
         };
         self.engine.allow_packing(all_have(|it| it.reads_packed));
         self.peers.allow_exchange(all_have(|it| it.has_exchange));
+        self.choose_fences(table);
+    }
+
+    /// Whether another node has seen more in this node's store than that had at its start. The data directory is then an
+    /// older copy, such as a snapshot of its volume.
+    pub(crate) fn is_older_than_seen(&self, theirs: &Details) -> bool {
+        let mut starts = theirs.seen.get(&self.id.0).into_iter().flatten();
+        let previous = starts.find(|(start, _)| *start != self.monitor.start);
+        previous.is_some_and(|(_, position)| *position > self.inventory.first_position)
     }
 
     fn write_error(&self) -> Option<String> {
@@ -136,19 +160,23 @@ impl Cluster {
     /// have compared them.
     #[doc(hidden)]
     pub fn clock_lead(&self) -> Option<Duration> {
-        if *self.0.stage.borrow() == Stage::Starting {
-            return None;
-        }
+        let is_starting = *self.0.stage.borrow() == Stage::Starting;
+        (!is_starting).then(|| self.0.clock_lead())
+    }
+}
+
+impl Shared {
+    pub(crate) fn clock_lead(&self) -> Duration {
         let table = self.table();
-        let others = table.members().keys().filter(|node| **node != self.id());
+        let others = table.members().keys().filter(|node| **node != self.id);
         // A node that is cut off has only the clocks that the others last reported.
-        let answers = |node: &&NodeId| self.0.monitor.answers(**node);
+        let answers = |node: &&NodeId| self.monitor.answers(**node);
         let is_alone = !others.clone().any(|node| answers(&node));
         let others = others.filter(|node| is_alone || answers(node));
-        let mut leads = Vec::from_iter(others.filter_map(|node| self.0.clock_lead_ms(*node)));
+        let mut leads = Vec::from_iter(others.filter_map(|node| self.clock_lead_ms(*node)));
         leads.sort_unstable();
         let median = leads.get(leads.len().saturating_sub(1) / 2);
         let lead_ms = median.map_or(0, |lead| u64::try_from(*lead).unwrap_or(0));
-        Some(Duration::from_millis(lead_ms))
+        Duration::from_millis(lead_ms)
     }
 }

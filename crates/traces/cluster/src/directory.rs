@@ -1,16 +1,16 @@
 //! The file `cluster.json`, which binds a data directory to one node of one cluster.
 //!
 //! The table counts this node's log and store as copies. An emptied or exchanged one must not pass for the original, so
-//! each has a file `node` with the same random token as `cluster.json`.
+//! each has a file `node` with the same random token as `cluster.json`. If one of the three files is damaged, the other two restore it.
 
-use crate::StartError;
 use crate::call::Joined;
+use crate::{StartError, checked};
 use quorate::NodeId;
 use quorate_ownership::copies::Claim;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 pub(crate) const FILE: &str = "cluster.json";
@@ -18,7 +18,7 @@ const FORMAT: u32 = 1;
 
 /// The folders that hold this node's copies, and the file that marks each.
 const MARKED: [&str; 2] = ["log", "store"];
-const MARK: &str = "node";
+pub(crate) const MARK: &str = "node";
 
 /// The folder of the Raft node.
 pub(crate) const MEMBER: &str = "member";
@@ -45,6 +45,9 @@ pub(crate) struct Identity {
     /// Set if the node has given up the empty cluster that it founded: a member of the cluster to join instead.
     #[serde(default)]
     pub(crate) superseded_by: Option<String>,
+    /// Whether the Raft node was damaged, and has not been restored yet.
+    #[serde(default)]
+    pub(crate) is_restoring: bool,
 }
 
 impl Identity {
@@ -63,6 +66,7 @@ impl Identity {
             has_member: false,
             replaces,
             superseded_by: None,
+            is_restoring: false,
         };
         for folder in MARKED {
             replace(&dir.join(folder).join(MARK), identity.mark().as_bytes())?;
@@ -81,8 +85,11 @@ impl Identity {
             ))
         };
         let path = dir.join(FILE);
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
+        let identity: Identity = match Identity::load(dir) {
+            Ok(identity) => identity,
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                return Err(damaged(format!("{FILE} cannot be read ({error})")));
+            }
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 return Err(StartError::io(format!("reading {}", path.display()))(error));
             }
@@ -91,8 +98,6 @@ impl Identity {
             }
             Err(_) => return Ok(None),
         };
-        let identity: Identity = serde_json::from_slice(&bytes)
-            .map_err(|error| damaged(format!("{FILE} cannot be read ({error})")))?;
         if identity.format != FORMAT {
             return Err(StartError::directory(format!(
                 "{} was written by a later release",
@@ -103,12 +108,20 @@ impl Identity {
             return Ok(Some(identity));
         }
         let node = identity.node.0;
-        let is_marked = |folder: &&str| {
-            let mark = fs::read_to_string(dir.join(folder).join(MARK));
-            mark.is_ok_and(|mark| mark == identity.mark())
-        };
-        let lacks_member = identity.has_member && !dir.join(MEMBER).join("identity").exists();
-        let wrong = MARKED.into_iter().find(|folder| !is_marked(folder));
+        let mut wrong = None;
+        for folder in MARKED {
+            let (path, expected) = (dir.join(folder).join(MARK), identity.mark());
+            match fs::read(&path) {
+                Ok(mark) if mark == expected.as_bytes() => {}
+                Ok(mark) if is_damaged(&mark, expected.as_bytes()) => {
+                    tracing::warn!(path = %path.display(), "a damaged file is written again");
+                    replace(&path, expected.as_bytes())?;
+                }
+                _ => wrong = wrong.or(Some(folder)),
+            }
+        }
+        let needs_member = identity.has_member && !identity.is_restoring;
+        let lacks_member = needs_member && !dir.join(MEMBER).join("identity").exists();
         match wrong.or(lacks_member.then_some(MEMBER)) {
             Some(folder) => Err(damaged(format!(
                 "the folder `{folder}` of node {node} was deleted or exchanged"
@@ -117,18 +130,57 @@ impl Identity {
         }
     }
 
+    /// Reads the file. If it is damaged and the marks agree, it is written again from them.
+    fn load(dir: &Path) -> io::Result<Identity> {
+        let path = dir.join(FILE);
+        let error = match checked::read(&path) {
+            Err(error) if error.kind() == ErrorKind::InvalidData => error,
+            read => return read,
+        };
+        let identity = Identity::from_marks(dir).ok_or(error)?;
+        tracing::warn!(path = %path.display(), "a damaged file is written again");
+        checked::write(&path, &identity)?;
+        Ok(identity)
+    }
+
+    fn from_marks(dir: &Path) -> Option<Identity> {
+        let [mark, other] = MARKED.map(|it| fs::read_to_string(dir.join(it).join(MARK)).ok());
+        let mark = mark.filter(|mark| Some(mark) == other.as_ref())?;
+        let mut fields = mark.trim_end().rsplitn(3, ' ');
+        Some(Identity {
+            format: FORMAT,
+            token: u64::from_str_radix(fields.next()?, 16).ok()?,
+            node: NodeId(fields.next()?.parse().ok()?),
+            cluster: fields.next()?.to_owned(),
+            seeds: BTreeMap::new(),
+            has_member: true,
+            replaces: Vec::new(),
+            superseded_by: None,
+            is_restoring: false,
+        })
+    }
+
     /// The cluster that the directory of a [member](is_member) belongs to, even if some of its folders are missing.
     pub(crate) fn cluster_of(dir: &Path) -> Result<String, StartError> {
         let path = dir.join(FILE);
-        let read =
-            fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Identity>(&bytes)?));
+        let read = Identity::load(dir);
         let identity = read.map_err(StartError::io(format!("reading {}", path.display())))?;
         Ok(identity.cluster)
     }
 
-    /// Records that the Raft node exists.
+    /// Records that the Raft node exists. The file of an earlier release gets its checksum.
     pub(crate) fn note_member(&mut self, dir: &Path) -> Result<(), StartError> {
         match std::mem::replace(&mut self.has_member, true) {
+            // A full disk must not keep the node from starting.
+            true if !checked::has_checksum(&dir.join(FILE)) => self.write(dir).or(Ok(())),
+            true => Ok(()),
+            false => self.write(dir),
+        }
+    }
+
+    /// Records that the restore of the Raft node begins or has ended.
+    pub(crate) fn set_restoring(&mut self, dir: &Path, is_on: bool) -> Result<(), StartError> {
+        match std::mem::replace(&mut self.is_restoring, is_on) == is_on {
             true => Ok(()),
             false => self.write(dir),
         }
@@ -157,9 +209,18 @@ impl Identity {
     }
 
     fn write(&self, dir: &Path) -> Result<(), StartError> {
-        let text = serde_json::to_vec_pretty(self).map_err(StartError::directory)?;
-        replace(&dir.join(FILE), &text)
+        let path = dir.join(FILE);
+        checked::write(&path, self).map_err(StartError::io(format!("writing {}", path.display())))
     }
+}
+
+/// Whether `mark` has a few wrong bytes or was zeroed. The mark of another node differs in nearly all 16 digits of its token.
+fn is_damaged(mark: &[u8], expected: &[u8]) -> bool {
+    let wrong = mark
+        .iter()
+        .zip(expected)
+        .filter(|(one, other)| one != other);
+    mark.len() == expected.len() && (wrong.count() <= 3 || mark.iter().all(|byte| *byte == 0))
 }
 
 fn replace(path: &Path, contents: &[u8]) -> Result<(), StartError> {

@@ -17,7 +17,7 @@ use quorate_ledger::{
     Timer,
 };
 use quorate_trace_store::Prepared;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -86,6 +86,8 @@ struct State {
     host: Host<Ledgers>,
     fx: Effects<Ledgers>,
     shell: Shell,
+    /// Fences of the ledgers before this one are dropped, as the network might drop them, apart from those in the set.
+    withheld: (LedgerId, BTreeSet<LedgerId>),
 }
 
 /// The machine's environment.
@@ -156,6 +158,7 @@ impl Engine {
                 fx: Effects::new(),
                 config,
                 shell,
+                withheld: Default::default(),
             };
             Engine {
                 log,
@@ -270,6 +273,19 @@ impl Engine {
         self.may_pack.store(is_allowed, Ordering::Relaxed);
     }
 
+    /// Leaves the fences of ledgers before `before` unanswered, unless the ledgers are among `answered`.
+    pub(crate) fn withhold_fences(&self, before: LedgerId, answered: BTreeSet<LedgerId>) {
+        self.with(|state| {
+            for ledger in answered.difference(&state.withheld.1) {
+                tracing::error!(
+                    ?ledger,
+                    "all holders have lost entries of a ledger; its open traces may lack spans"
+                );
+            }
+            state.withheld = (before, answered);
+        });
+    }
+
     pub(crate) fn log(&self) -> &RecordLog {
         &self.log
     }
@@ -305,17 +321,21 @@ impl State {
     }
 
     fn step_one(&mut self, event: Event<Ledgers>) {
-        let is_fence = matches!(
-            event,
+        let fenced = match event {
             Event::Receive {
-                message: Message::Fence { .. },
+                message: Message::Fence { source, .. },
                 ..
-            }
-        );
+            } => Some(source),
+            _ => None,
+        };
+        let (before, answered) = &self.withheld;
+        if fenced.is_some_and(|source| source < *before && !answered.contains(&source)) {
+            return;
+        }
         self.shell.record(|recording| recording.event(&event));
         self.host
             .step(&self.config, event, &mut self.fx, &mut self.shell);
-        if is_fence {
+        if fenced.is_some() {
             // The answer waits for all earlier records.
             self.shell.sync();
         }

@@ -3,6 +3,7 @@
 //! With it, a node that was down is sent only the traces that were stored meanwhile. The promise is: every revision
 //! that this store has for ledger `n` or a later one is at or after [`Epochs::position`] of `n`.
 
+use crate::checked;
 use quorate_ledger::LedgerId;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,12 +21,11 @@ pub(crate) struct Epochs {
 }
 
 impl Epochs {
-    /// Reads or creates the file. `end` is the store's present position. If the file is missing although the store
+    /// Reads or creates the file. `end` is the store's present position. If the file is missing or damaged although the store
     /// `has_revisions` of some ledger, every listing covers the whole store.
     pub(crate) fn open(dir: &Path, has_revisions: bool, end: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
-        let saved = std::fs::read(&path).ok();
-        let saved = saved.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let saved = checked::read(&path).ok();
         let unknown = has_revisions.then_some((LedgerId(u64::MAX), 0));
         let mut entries: Vec<(LedgerId, u64)> = saved.unwrap_or_else(|| Vec::from_iter(unknown));
         // The store's positions fall back when it is opened after its latest puts have expired or failed.
@@ -81,7 +81,7 @@ impl Epochs {
     }
 
     fn save(&mut self, entries: Vec<(LedgerId, u64)>) -> io::Result<()> {
-        quorate_process::disk::replace(&self.path, &serde_json::to_vec(&entries)?)?;
+        checked::write(&self.path, &entries)?;
         self.entries = entries;
         Ok(())
     }

@@ -74,6 +74,8 @@ fn health(shared: &Shared, node: NodeId, member: &Member, left_out: Option<Impai
         (_, Health::Joining | Health::Lost) => member.health,
         // The others re-create its copies at once.
         _ if left_out == Some(Impairment::Damaged) => Health::Lost,
+        // A removal may have to wait for the operator, and the copies need not.
+        _ if shared.is_replaced(&shared.table(), node) => Health::Lost,
         _ if observation.may_be_alive_elsewhere() => Health::Down,
         (Some(since), _) if since.elapsed() >= shared.options.repair_delay => Health::Lost,
         _ => Health::Down,

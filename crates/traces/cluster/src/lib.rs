@@ -16,10 +16,11 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `start.rs`, `directory.rs` | starting and stopping, and the files that bind a data directory to its cluster |
+//! | `start.rs`, `member.rs`, `directory.rs` | starting and stopping, the Raft node, and the files that bind a data directory to its cluster |
+//! | `aside.rs`, `checked.rs`, `mend.rs` | starting with damaged files, and getting lost traces back |
 //! | `admission.rs`, `seeds.rs`, `announce.rs` | founding or joining a cluster, and finding it again |
 //! | `call.rs`, `peers.rs`, `exchange.rs`, `serve.rs` | calls between nodes |
-//! | `route.rs` | splitting a request by owner |
+//! | `route.rs`, `stalls.rs` | splitting a request by owner, and noticing owners that do not take their parts |
 //! | `engine.rs`, `journal.rs`, `commits.rs`, `writer.rs` | the ledger machine with its log, and the owner's handle |
 //! | `tasks.rs`, `takeover.rs` | the machine's outputs that take time; reading closed ledgers |
 //! | `traces.rs`, `epochs.rs`, `backfill.rs` | writing to the store; copying traces from other nodes |
@@ -27,7 +28,7 @@
 //! | `monitor.rs`, `details.rs`, `syncs.rs` | failure detection, and what a node measures about itself |
 //! | `impairment.rs`, `leader.rs` | nodes that are left out; the changes that the Raft leader makes |
 //! | `reads.rs`, `archive.rs` | what queries and the shared archive need from the cluster |
-//! | `status.rs`, `warnings.rs`, `admin.rs` | what an operator sees and asks for |
+//! | `status.rs`, `findings.rs`, `admin.rs` | what an operator sees and asks for |
 //! | `recover.rs`, `contact.rs` | a new cluster from the survivors of a lost majority |
 //! | `cadence.rs` | the common beat of periodic work |
 //! | `zone.rs` | recording the node's zone |
@@ -40,9 +41,11 @@ mod admin;
 mod admission;
 mod announce;
 mod archive;
+mod aside;
 mod backfill;
 mod cadence;
 mod call;
+mod checked;
 mod commits;
 mod compare;
 mod contact;
@@ -53,11 +56,14 @@ mod engine;
 mod epochs;
 mod exchange;
 mod failures;
+mod findings;
 mod hand_over_trace;
 mod impairment;
 mod inventory;
 mod journal;
 mod leader;
+mod member;
+mod mend;
 mod monitor;
 mod options;
 mod peers;
@@ -67,13 +73,13 @@ mod recover;
 mod route;
 mod seeds;
 mod serve;
+mod stalls;
 mod start;
 mod status;
 mod syncs;
 mod takeover;
 mod tasks;
 mod traces;
-mod warnings;
 mod writer;
 mod zone;
 
@@ -83,7 +89,10 @@ mod proto {
 }
 
 pub use admin::AdminError;
+pub use aside::{open_log, open_queue, open_store};
+pub use compare::scrub;
 pub use directory::is_member;
+pub use findings::{Finding, Level, describe_loss};
 pub use journal::RECORD_BYTES_MIN;
 pub use monitor::Load;
 pub use options::{Options, StartError};
@@ -158,6 +167,12 @@ pub trait Collector: Send + Sync + 'static {
         u64::MAX
     }
 
+    /// Deletes the traces that have expired while the node was stopped; blocks. Called before the node answers for its store.
+    /// `clock_lead` is how far its clock is ahead of the others.
+    fn expire(&self, clock_lead: std::time::Duration) {
+        let _ = clock_lead;
+    }
+
     /// Called with the reason while [`Cluster::start`] waits for other nodes.
     fn waiting(&self, reason: &str) {
         let _ = reason;
@@ -206,6 +221,13 @@ struct Shared {
     superseded_by: watch::Sender<Option<String>>,
     /// The other clusters with this one's name to which the seeds lead.
     rivals: parking_lot::Mutex<std::collections::BTreeSet<String>>,
+    /// The last other cluster that has probed this node's address, and when.
+    stranger: Mutex<Option<(String, std::time::Instant)>>,
+    /// The address of a member from before a recovery, and the other cluster that answers there.
+    successor: Mutex<Option<(String, String)>>,
+    stalls: stalls::Stalls,
+    /// Whether the node has once had nothing to copy since its start.
+    has_caught_up: AtomicBool,
     /// The copy that this node is making, for the status.
     copying: Mutex<Option<backfill::Progress>>,
     tasks: tokio::sync::Mutex<JoinSet<()>>,

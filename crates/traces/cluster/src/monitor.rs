@@ -4,20 +4,24 @@
 //! stage and load. SWIM, which also asks through third nodes, shows whether the other is alive at all. A failed probe
 //! therefore takes a node out of new ledgers at once, but its copies are given up only if SWIM declares it dead.
 //!
+//! Some probes are as large as requests with spans, so a link that drops large packets counts as broken.
+//!
 //! The Raft leader turns its own observations into the members' health in the table. All nodes use theirs to choose
 //! whom to ask, and a new leader already knows for how long a node has been down.
 
-use crate::Shared;
 use crate::backfill::Progress;
 use crate::cadence::BEAT;
 use crate::call::Request;
 use crate::details::{Details, Received};
 use crate::serve::CALLER_IS_REMOVED;
+use crate::{Shared, blocking};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::{GroupId, NodeId, PeerState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
@@ -31,6 +35,12 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Probes must fail for so long before other nodes learn of a broken link.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
+
+/// The attachment of a large probe, which exceeds a jumbo frame.
+static PADDING: [u8; 10_000] = [0; 10_000];
+
+/// The interval between large probes. After a failure, all probes are large until one has succeeded.
+const PADDING_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The stage of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +87,8 @@ pub(crate) struct Observation {
     silent_since: Option<Instant>,
     /// `None` if the node has not answered since this one started.
     received: Option<Received>,
+    /// See [`Details::seen`].
+    positions: Vec<(u32, u64)>,
     /// Since when the node cannot hold ledgers; `None` while it can.
     pub(crate) unfit_since: Option<Instant>,
     /// SWIM's verdict; `None` for this node, and for one that has only just been added.
@@ -97,13 +109,35 @@ impl Observation {
 }
 
 /// This node's observations, including those of itself.
-#[derive(Default)]
 pub(crate) struct Monitor {
+    /// See [`Details::start`].
+    pub(crate) start: u32,
+    /// Whether this node has learnt that its data directory is an older copy.
+    is_outdated: AtomicBool,
     observations: Mutex<BTreeMap<NodeId, Observation>>,
     fitness_changed: Notify,
 }
 
 impl Monitor {
+    pub(crate) fn new() -> Monitor {
+        Monitor {
+            start: rand::random(),
+            is_outdated: AtomicBool::new(false),
+            observations: Mutex::default(),
+            fitness_changed: Notify::new(),
+        }
+    }
+
+    pub(crate) fn seen_positions(&self) -> BTreeMap<u32, Vec<(u32, u64)>> {
+        let observations = self.observations.lock();
+        let others = observations
+            .iter()
+            .filter(|(_, it)| !it.positions.is_empty());
+        others
+            .map(|(node, it)| (node.0, it.positions.clone()))
+            .collect()
+    }
+
     /// `None` before the first probe has ended.
     pub(crate) fn observation(&self, node: NodeId) -> Option<Observation> {
         self.observations.lock().get(&node).cloned()
@@ -183,6 +217,13 @@ impl Monitor {
         let unfit_since = (!is_fit).then(|| earlier.and_then(|it| it.unfit_since).unwrap_or(now));
         let silent_since = earlier.and_then(|it| it.silent_since).unwrap_or(now);
         let silent_since = answer.is_err().then_some(silent_since);
+        let mut positions = earlier.map(|it| it.positions.clone()).unwrap_or_default();
+        let details = received.as_ref().and_then(|it| it.details.as_ref());
+        if let Some(details) = details.filter(|it| it.start != self.start) {
+            positions.retain(|(start, _)| *start != details.start);
+            positions.insert(0, (details.start, details.position));
+            positions.truncate(2);
+        }
         let received = received.or_else(|| earlier?.received.clone());
         observations.insert(
             node,
@@ -190,6 +231,7 @@ impl Monitor {
                 answer,
                 silent_since,
                 received,
+                positions,
                 unfit_since,
                 state,
             },
@@ -244,8 +286,11 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
     let address = shared.options.peer.clone();
     let request = Request::Probe { address };
+    let mut padded = None::<Instant>;
     loop {
-        let probe = shared.peers.call::<Report>(node, &request, Vec::new());
+        let is_large = padded.is_none_or(|at| at.elapsed() >= PADDING_INTERVAL);
+        let padding = Vec::from_iter(is_large.then(|| Bytes::from_static(&PADDING)));
+        let probe = shared.peers.call::<Report>(node, &request, padding);
         let answer = match timeout(PROBE_TIMEOUT, probe).await {
             Ok(Ok((report, attachments))) if report.node == node => {
                 let details = attachments.first();
@@ -263,6 +308,23 @@ async fn keep_probing(shared: Arc<Shared>, node: NodeId) {
         };
         if answer.as_ref().is_err_and(|it| it == CALLER_IS_REMOVED) {
             shared.is_removed.send_replace(true);
+        }
+        match &answer {
+            Err(_) => padded = None,
+            Ok(_) if is_large => padded = Some(Instant::now()),
+            Ok(_) => {}
+        }
+        if let Ok((_, Some(details))) = &answer
+            && shared.is_older_than_seen(details)
+            && !shared.monitor.is_outdated.swap(true, Ordering::Relaxed)
+        {
+            tracing::error!(
+                "the data directory is an older copy; the missing traces are copied from the other nodes"
+            );
+            let own = Arc::clone(&shared);
+            if let Err(error) = blocking(move || own.inventory.distrust(true)).await {
+                tracing::warn!(%error, "cannot record that the store is unverified");
+            }
         }
         let state = shared.replica.node().peer_states().remove(&node);
         shared.monitor.record(node, answer, state);

@@ -9,7 +9,7 @@ use crate::contact::{Contact, Holding};
 use crate::directory::{FILE, Identity, is_member};
 use crate::journal::Journal;
 use crate::traces::Traces;
-use crate::{LedgerId, Slots, StartError, epochs, seeds};
+use crate::{LedgerId, Slots, StartError, aside, epochs, seeds};
 use futures_util::future::join_all;
 use quorate::GroupId;
 use quorate::storage::{Disk, Options, RecordLog};
@@ -77,11 +77,11 @@ pub async fn recover(dir: &Path, others: &[PathBuf]) -> Result<Recovered, StartE
 
     let all = std::iter::once(dir).chain(others.iter().map(PathBuf::as_path));
     let intact = all.map(is_intact).collect::<Result<Vec<bool>, _>>()?;
-    // Intact copies would not replace the damaged ones that the store believes it has.
+    // The traces that the store has lost would stay marked as lost.
     if let Some(at @ 1..) = intact.iter().position(|is_intact| *is_intact) {
         let (damaged, intact) = (dir.display(), others[at - 1].display());
         return Err(StartError::directory(format!(
-            "the store in {damaged} is damaged, so nothing was changed. Use --data {intact} --add {damaged}"
+            "the store in {damaged} is damaged, so nothing was recovered. Use --data {intact} --add {damaged}"
         )));
     }
     let counted = holdings
@@ -95,18 +95,22 @@ pub async fn recover(dir: &Path, others: &[PathBuf]) -> Result<Recovered, StartE
     rebuilt.map_err(|error| StartError::directory(format!("recovering {}: {error}", dir.display())))
 }
 
-/// Reads the whole store of a data directory.
+/// Reads the whole store of a data directory, after rebuilding it if it cannot be opened.
 fn is_intact(dir: &Path) -> Result<bool, StartError> {
     let failed = |error| StartError::directory(format!("reading {}: {error}", dir.display()));
-    let store = EmbeddedStore::open(&dir.join("store")).map_err(failed)?;
+    let store = aside::open_store(dir).map_err(failed)?;
     let mut next = Some(Bookmark::default());
     while let Some(from) = next {
         next = match store.verify(&from) {
-            Err(StoreError::Damaged { .. }) => return Ok(false),
+            Err(StoreError::Damaged { .. }) => break,
             other => other.map_err(failed)?,
         };
     }
-    Ok(true)
+    if !store.damage().needs_rebuild {
+        return Ok(store.damage().is_none());
+    }
+    drop(store);
+    Ok(aside::open_store(dir).map_err(failed)?.damage().is_none())
 }
 
 /// What the directory of a member, or one that has been recovered, knows of its cluster.
@@ -155,12 +159,12 @@ fn rebuild(dir: &Path, others: &[PathBuf], contact: Contact) -> Result<Recovered
         ignore_missing(fs::remove_dir_all(leftover))?;
     }
     let traces = Traces::open(dir, Arc::clone(&store))?;
-    let new_log = open_log(&new)?;
-    let mut requests = copy_log(&log, &new_log, &traces)?;
+    let new_log = RecordLog::open(&new, log_options(), Disk::real())?;
+    let mut requests = copy_log(dir, &new_log, &traces)?;
     for other in others {
         let theirs = EmbeddedStore::open(&other.join("store"))?;
         copy_store(&theirs, &traces)?;
-        requests += copy_log(&other.join("log"), &new_log, &traces)?;
+        requests += copy_log(other, &new_log, &traces)?;
     }
     new_log.close()?;
     quorate_process::disk::rename(&log, &old)?;
@@ -182,17 +186,17 @@ fn rebuild(dir: &Path, others: &[PathBuf], contact: Contact) -> Result<Recovered
     })
 }
 
-fn open_log(dir: &Path) -> Result<RecordLog, Box<dyn Error>> {
-    let options = Options {
+fn log_options() -> Options {
+    Options {
         max_record_bytes: 1 << 30,
         ..Options::default()
-    };
-    Ok(RecordLog::open(dir, options, Disk::real())?)
+    }
 }
 
-/// Appends the spans of the log in `dir` to `to`, and stores its sealed revisions. Returns the number of requests.
+/// Appends the spans of the log of the data directory `dir` to `to`, and stores its sealed revisions. Returns the number of
+/// requests. A damaged log is set aside.
 fn copy_log(dir: &Path, to: &RecordLog, traces: &Traces) -> Result<u64, Box<dyn Error>> {
-    let (from, mut requests) = (open_log(dir)?, 0);
+    let (from, mut requests) = (aside::open_log(dir, &log_options())?, 0);
     let mut append = |spans| -> Result<(), String> {
         let (written, durable) = mpsc::channel();
         let done = Box::new(move || written.send(()).unwrap_or_default());

@@ -4,13 +4,16 @@
 //! its ledger is replaced. A part may thus arrive twice; assembly deduplicates its spans.
 
 use crate::call::Request;
+use crate::stalls::STALL;
 use crate::{Cluster, Origin, Shared, slot_of};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use quorate::NodeId;
 use quorate_ledger::{LedgerId, Slot, Slots};
 use quorate_trace::wire::{Batch, Limits, Span, encode};
 use serde::{Deserialize, Serialize};
+use std::pin::pin;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -40,10 +43,38 @@ impl Cluster {
     ///
     /// If that was not possible within eight seconds. Some of the spans may have been accepted.
     pub async fn accept(&self, batch: Batch) -> Result<(), Refusal> {
-        let mut refusal = Refusal::Unavailable;
-        let routed = timeout(ACCEPT_TIMEOUT, self.0.route(&batch, &mut refusal)).await;
-        routed.map_err(|_| refusal)
+        let slots: Vec<Slot> = batch.trace_ids().map(slot_of).collect();
+        let waiting = Mutex::new(Waiting {
+            pending: slots.iter().copied().collect(),
+            busy: Slots::default(),
+            is_late: false,
+        });
+        let mut routed = pin!(self.0.route(&batch, &slots, &waiting));
+        for time in [STALL, ACCEPT_TIMEOUT - STALL] {
+            if timeout(time, &mut routed).await.is_ok() {
+                return Ok(());
+            }
+            let mut waiting = waiting.lock();
+            waiting.is_late = true;
+            self.0
+                .stalls
+                .note(&self.table(), waiting.pending - waiting.busy);
+        }
+        let Waiting { pending, busy, .. } = *waiting.lock();
+        Err(match (pending & busy).is_empty() {
+            true => Refusal::Unavailable,
+            false => Refusal::Busy,
+        })
     }
+}
+
+/// The progress of a request.
+struct Waiting {
+    /// The slots whose spans are not committed yet.
+    pending: Slots,
+    /// The slots whose owners were overloaded at the latest attempt.
+    busy: Slots,
+    is_late: bool,
 }
 
 /// The spans of a request that belong to one ledger.
@@ -54,33 +85,37 @@ enum Part {
 }
 
 impl Shared {
-    /// Sends parts until all are committed. `refusal` is kept at the latest reason for waiting.
-    async fn route(&self, batch: &Batch, refusal: &mut Refusal) {
-        let slots: Vec<Slot> = batch.trace_ids().map(slot_of).collect();
-        let mut pending: Slots = slots.iter().copied().collect();
+    /// Sends parts until all are committed. `slots` has the slot of each span.
+    async fn route(&self, batch: &Batch, slots: &[Slot], waiting: &Mutex<Waiting>) {
         let mut tables = self.table.subscribe();
         let mut pause = PAUSE_MIN;
         loop {
             let table = tables.borrow_and_update().clone();
+            let pending = waiting.lock().pending;
             let sends = table.view().open().filter_map(|(id, ledger)| {
                 let taken = ledger.slots & pending;
                 let part = if ledger.owner == self.id {
-                    let spans = spans_in(batch, &slots, taken);
+                    let spans = spans_in(batch, slots, taken);
                     Part::Own((!spans.is_empty()).then(|| Batch::gather(&spans))?)
                 } else {
-                    Part::For(ledger.owner, select(batch, &slots, taken)?)
+                    Part::For(ledger.owner, select(batch, slots, taken)?)
                 };
-                Some(async move { (taken, self.send_part(id, part).await) })
+                Some(async move {
+                    let result = self.send_part(id, part).await;
+                    let mut waiting = waiting.lock();
+                    waiting.busy = waiting.busy - taken;
+                    match result {
+                        Ok(()) => waiting.pending = waiting.pending - taken,
+                        Err(Refusal::Busy) => waiting.busy = waiting.busy | taken,
+                        Err(Refusal::Unavailable) => {}
+                    }
+                    if result.is_ok() && !waiting.is_late {
+                        self.stalls.clear(id);
+                    }
+                })
             });
-            let results = join_all(sends).await;
-            *refusal = Refusal::Unavailable;
-            for (taken, result) in results {
-                match result {
-                    Ok(()) => pending = pending - taken,
-                    Err(reason) => *refusal = reason,
-                }
-            }
-            if pending.is_empty() {
+            join_all(sends).await;
+            if waiting.lock().pending.is_empty() {
                 return;
             }
             tokio::select! {

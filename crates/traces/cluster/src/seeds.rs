@@ -85,11 +85,15 @@ pub(crate) fn classify(options: &Options, probe: &Envelope) -> Prober {
 /// Asks every address of every seed other than this node's own `peer`.
 pub(crate) async fn ask_all(options: &Options, seeds: &[String]) -> Vec<Answer> {
     let others = seeds.iter().filter(|seed| **seed != options.peer);
-    let answers = join_all(others.map(|seed| ask_seed(seed, options.tls.as_ref()))).await;
+    let answers = join_all(others.map(|seed| ask_seed(seed, options))).await;
     answers.into_iter().flatten().collect()
 }
 
-async fn ask_seed(seed: &str, tls: Option<&Tls>) -> Vec<Answer> {
+async fn ask_seed(seed: &str, options: &Options) -> Vec<Answer> {
+    let (tls, name) = (
+        options.tls.as_ref(),
+        options.name.as_deref().unwrap_or_default(),
+    );
     // Certificates name hosts, so with TLS a seed is one node.
     let resolved = match tls {
         None => timeout(TIMEOUT, lookup_host(seed)).await.ok(),
@@ -97,10 +101,11 @@ async fn ask_seed(seed: &str, tls: Option<&Tls>) -> Vec<Answer> {
     };
     let addresses: Vec<SocketAddr> = resolved.into_iter().flatten().flatten().collect();
     if addresses.len() < 2 {
-        return vec![(seed.to_owned(), ask(seed, tls).await)];
+        return vec![(seed.to_owned(), ask_for(name, seed, tls).await)];
     }
-    let ask_one =
-        |address: SocketAddr| async move { (address, ask(&address.to_string(), None).await) };
+    let ask_one = |address: SocketAddr| async move {
+        (address, ask_for(name, &address.to_string(), None).await)
+    };
     let mut answers = join_all(addresses.into_iter().map(ask_one)).await;
     // A name may have addresses of both IP versions, while the nodes listen on one.
     let answering = answers.iter().find(|(_, answer)| answer.is_ok());
@@ -113,7 +118,13 @@ async fn ask_seed(seed: &str, tls: Option<&Tls>) -> Vec<Answer> {
 
 /// Asks one address.
 pub(crate) async fn ask(address: &str, tls: Option<&Tls>) -> Result<Introduction, CallError> {
+    ask_for("", address, tls).await
+}
+
+/// Asks on behalf of a node that is configured with this cluster name. A new node with another name refuses.
+async fn ask_for(name: &str, address: &str, tls: Option<&Tls>) -> Result<Introduction, CallError> {
     let envelope = Envelope {
+        cluster: name.to_owned(),
         body: encode(&Request::Introduce),
         ..Envelope::default()
     };

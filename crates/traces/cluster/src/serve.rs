@@ -18,11 +18,15 @@ use quorate_tls::{CertificateDer, check_name, host};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 use tonic::service::Routes;
 use tonic::{Status, Streaming};
 
 /// The error for a caller that has left both the table and the Raft group. The caller recognises this text.
 pub(crate) const CALLER_IS_REMOVED: &str = "the calling node was removed from the cluster";
+
+/// The name of another cluster is cut to this length in the status.
+const NAME_CHARS_MAX: usize = 128;
 
 type Reply = Result<(Bytes, Vec<Bytes>), Status>;
 
@@ -133,7 +137,17 @@ async fn reply_to(
         Request::Probe { address } if is_foreign && shared.should_yield_to(&envelope) => {
             address.clone()
         }
-        Request::Probe { .. } => shared.check_caller(&envelope, true)?,
+        Request::Probe { .. } => {
+            if is_foreign {
+                let name = envelope
+                    .cluster
+                    .escape_debug()
+                    .take(NAME_CHARS_MAX)
+                    .collect();
+                *shared.stranger.lock() = Some((name, Instant::now()));
+            }
+            shared.check_caller(&envelope, true)?
+        }
         _ => shared.check_caller(&envelope, false)?,
     };
     if shared.options.tls.is_some() {

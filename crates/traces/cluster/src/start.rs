@@ -2,25 +2,22 @@
 
 use crate::admission::identify;
 use crate::cadence::Cadence;
-use crate::directory::{Identity, MEMBER};
+use crate::directory::Identity;
 use crate::engine::Engine;
 use crate::inventory::Inventory;
 use crate::monitor::Stage;
-use crate::peers::{Peers, peer_tls};
+use crate::peers::Peers;
 use crate::recording::Recording;
 use crate::seeds::is_named;
 use crate::traces::Traces;
 use crate::{
     Cluster, Collector, LedgerId, Options, Shared, StartError, announce, backfill, blocking,
-    compare, leader, monitor, serve, syncs, tasks, zone,
+    compare, leader, member, mend, monitor, serve, syncs, tasks, zone,
 };
 use quorate::storage::{RecordLog, StorageError};
-use quorate::{
-    FoundingError, GroupId, MembershipStatus, Network, Node, NodeId, NodeOptions, Replica, Tuning,
-};
+use quorate::{DataLoss, FoundingError, GroupId, MembershipStatus, NodeId, Replica, Tuning};
 use quorate_ownership::{Command, Response, Table};
 use quorate_trace_store::TraceStore;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -62,6 +59,11 @@ pub enum Ending {
         "this node has founded a cluster, but its own cluster exists already; it must start again to join that one"
     )]
     Superseded,
+    /// The node's Raft log lacks entries that it has acknowledged. The next start restores it from the other nodes.
+    #[error(
+        "this node's disk has lost writes; it must start again to get them from the other nodes"
+    )]
+    Damaged,
 }
 
 impl Cluster {
@@ -85,8 +87,7 @@ impl Cluster {
 
         let known = Identity::read(&options.dir)?;
         let has_traces = store.figures().traces > 0;
-        let inventory = Inventory::open(&options.dir, Arc::clone(&store));
-        let traces = Traces::open(&options.dir, store)?;
+        let traces = Traces::open(&options.dir, Arc::clone(&store))?;
         let prober = known.as_ref().and_then(|it| it.superseded_by.clone());
         if prober.is_some() {
             Identity::delete_member(&options.dir)?;
@@ -106,7 +107,9 @@ impl Cluster {
         let recording = recording.map_err(StartError::io("creating an event log"))?;
         let opened = blocking(move || Engine::open(id, log, recording)).await;
         let (engine, queue) = opened.map_err(StartError::directory)?;
-        let node = open_node(&options, &identity, listen().map_err(listening())?)?;
+        let listener = TcpListener::from_std(listener).map_err(listening())?;
+        let node = member::open(&options, &mut identity, listener, &*collector).await?;
+        let inventory = Inventory::open(&options.dir, store);
         identity.note_member(&options.dir)?;
         let replica = Replica::start(&node, TABLE, Tuning::default(), Table::default());
         let detector = node.detect_failures(monitor::DETECTOR);
@@ -120,22 +123,28 @@ impl Cluster {
             engine,
             traces,
             peers: Peers::new(node.clone(), &options),
-            monitor: Default::default(),
+            monitor: monitor::Monitor::new(),
             cadence: Cadence::new(),
             inventory,
             syncs: Default::default(),
             suspensions: Default::default(),
-            replaces: identity.replaces,
+            replaces: identity.replaces.clone(),
             has_left: Default::default(),
             is_removed: Default::default(),
             has_stopped: Default::default(),
             superseded_by: Default::default(),
             rivals: Default::default(),
+            stranger: Default::default(),
+            successor: Default::default(),
+            stalls: Default::default(),
+            has_caught_up: Default::default(),
             copying: Default::default(),
             tasks: Default::default(),
             options,
         });
+        shared.choose_fences(&shared.table());
         node.connect_with(serve::routes(&shared));
+        identity.set_restoring(&shared.options.dir, false)?;
         let own = || Arc::clone(&shared);
         let mut running = shared.tasks.lock().await;
         running.spawn(follow_table(own()));
@@ -150,6 +159,7 @@ impl Cluster {
         running.spawn(announce::run(own()));
         running.spawn(compare::run(own()));
         running.spawn(compare::repair(own()));
+        running.spawn(mend::run(own()));
         running.spawn(syncs::run(own()));
         running.spawn(zone::run(own()));
         drop(running);
@@ -172,6 +182,11 @@ impl Cluster {
         let mut removed = shared.is_removed.subscribe();
         let removed = async { drop(removed.wait_for(|it| *it).await) };
         tokio::select! {
+            biased;
+            loss = node.data_loss() => match loss {
+                DataLoss::FallenBack { .. } => Ending::Damaged,
+                loss => Ending::Failed(loss.to_string()),
+            },
             () = removed => shared.ending_after_removal(),
             () = superseded => Ending::Superseded,
             status = refused => match status {
@@ -250,6 +265,15 @@ impl Shared {
                 .is_ok_and(|it| it.oldest.is_none())
     }
 
+    /// The last steps before the node takes part in the ledgers from `first` on; blocks.
+    fn prepare_store(&self, first: LedgerId) {
+        if let Err(error) = self.inventory.admit(first) {
+            tracing::warn!(%error, "cannot record which ledgers the log has lost");
+        }
+        self.collector.expire(self.clock_lead());
+        self.inventory.refresh();
+    }
+
     fn ending_after_removal(&self) -> Ending {
         if *self.stage.borrow() == Stage::Starting {
             return Ending::Failed(format!(
@@ -274,30 +298,6 @@ fn check_name(options: &Options, identity: Identity) -> Result<Identity, StartEr
         ))),
         _ => Ok(identity),
     }
-}
-
-fn open_node(
-    options: &Options,
-    identity: &Identity,
-    listener: TcpListener,
-) -> Result<Node, StartError> {
-    let own = [(identity.node, options.peer.clone())];
-    let dir = options.dir.join(MEMBER);
-    let mut node = NodeOptions::new(identity.cluster.clone(), identity.node, own, dir);
-    node.event_log.clone_from(&options.event_log);
-    let mut network = Network::new();
-    network.tls = peer_tls(options.tls.as_ref());
-    // Once the node is a member, the roster has the present addresses of the others.
-    network.joins = identity.node != FIRST && !node.has_joined();
-    if network.joins {
-        // This node may have moved to a seed's address, and a member of release 0.3 may have named one address twice.
-        let mut addresses = BTreeSet::from([&options.peer]);
-        let seeds = identity.seeds.iter();
-        let seeds = seeds.filter(|(_, address)| addresses.insert(address));
-        node.members
-            .extend(seeds.map(|(id, address)| (NodeId(*id), address.into())));
-    }
-    Node::open_with(listener, node, network).map_err(StartError::directory)
 }
 
 async fn follow_table(shared: Arc<Shared>) {
@@ -330,6 +330,9 @@ async fn register_start(shared: Arc<Shared>) {
             }
             let started = shared.submit(Command::Started(shared.id)).await;
             if let Ok(Response::Admitted(from)) = started {
+                let own = Arc::clone(&shared);
+                blocking(move || own.prepare_store(from)).await;
+                shared.choose_fences(&shared.table.borrow());
                 shared
                     .engine
                     .command(quorate_ledger::Command::Admit { from });

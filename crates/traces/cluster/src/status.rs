@@ -2,7 +2,7 @@
 
 use crate::impairment::Impaired;
 use crate::monitor::Stage;
-use crate::{Cluster, Health, Shortfall, Slot, Slots, Table};
+use crate::{Cluster, Finding, Health, Shortfall, Slot, Slots, Table};
 use quorate::{NodeId, PeerState};
 use quorate_ledger::Kind;
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,9 @@ pub enum NotReady {
     /// A node that holds ledgers does not answer this one, although it is alive.
     #[error("this node cannot reach node {}, which holds ledgers and answers other nodes", .0.0)]
     BrokenLink(NodeId),
+    /// Spans have recently waited for several seconds for a ledger of the named node.
+    #[error("spans have waited for more than 4 s for node {}, or for the nodes that hold its copies", .0.0)]
+    Stalled(NodeId),
 }
 
 /// The state of the cluster. In JSON with names in camelCase.
@@ -76,6 +79,9 @@ pub struct Status {
     /// The conditions that need an operator, such as differing settings or a damaged store.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// Everything that is wrong, including the warnings.
+    #[serde(default)]
+    pub findings: Vec<Finding>,
 }
 
 /// One member.
@@ -200,7 +206,11 @@ impl Cluster {
         let working = ledgers.filter(|it| it.holders.iter().all(|node| self.is_reachable(*node)));
         let missing = working.fold(Slots::ALL, |missing, ledger| missing - ledger.slots);
         match (missing.len(), self.0.replica.status().leader) {
-            (0, _) => Ok(()),
+            (0, _) => {
+                let stalled = self.0.stalls.first(&table);
+                let stalled = stalled.and_then(|ledger| table.view().ledgers.get(&ledger));
+                stalled.map_or(Ok(()), |ledger| Err(NotReady::Stalled(ledger.owner)))
+            }
             (_, None) => Err(NotReady::Raft(self.0.replica.why_no_leader())),
             (slots, Some(_)) => {
                 let is_cut_off = |node: &&NodeId| {
@@ -252,7 +262,7 @@ impl Cluster {
         let not_ready = self.readiness().err().map(|reason| reason.to_string());
         let is_well =
             |it: &NodeStatus| it.health == Health::Up && !it.leaving && it.problem.is_none();
-        Status {
+        let mut status = Status {
             cluster: self.name().to_owned(),
             node: self.id().0,
             leader: self.0.replica.status().leader.map(|leader| leader.0),
@@ -276,8 +286,11 @@ impl Cluster {
                 .slots()
                 .map(|slot| self.compared_secs(&table, slot))
                 .collect(),
-            warnings: self.0.warnings(&table, &shortfall, &impaired),
-        }
+            warnings: Vec::new(),
+            findings: Vec::new(),
+        };
+        status.set_findings(self.0.findings(&status, &table, &shortfall, &impaired));
+        status
     }
 
     pub(crate) fn compared_secs(&self, table: &Table, slot: Slot) -> Option<u64> {

@@ -64,10 +64,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             });
             own.syncs.failures.note(&synced, Instant::now());
             // The directory is gone. The store may still answer from open files, but only until the process ends.
-            if synced.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-                // This takes effect although it cannot be written.
-                let _ = own.inventory.set_damaged(true);
-            }
+            let is_gone = synced.is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            own.inventory.set_gone(is_gone);
         })
         .await;
         shared.cadence.next(INTERVAL).await;

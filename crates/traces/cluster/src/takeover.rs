@@ -43,15 +43,7 @@ impl Shared {
         let mut after = excerpt.after;
         while after < excerpt.last {
             let entries;
-            (after, entries) = if excerpt.holder == self.id {
-                let own = Arc::clone(self);
-                blocking(move || own.read_page(&excerpt, after)).await?
-            } else {
-                let request = Request::Read { excerpt, after };
-                self.peers
-                    .call(excerpt.holder, &request, Vec::new())
-                    .await?
-            };
+            (after, entries) = self.read_from_any(excerpt, after).await?;
             if excerpt.kind.has_revisions() {
                 for entry in entries {
                     let fragments = decode_fragments(entry.clone()).map_err(CallError::new)?;
@@ -64,6 +56,43 @@ impl Shared {
             }
         }
         Ok(())
+    }
+
+    /// Reads a page from the fenced holder. If that answers with an error, its entry may be damaged, and the same entry is read
+    /// from another holder: a ledger has one writer, so all copies of an entry are equal.
+    async fn read_from_any(
+        self: &Arc<Self>,
+        excerpt: Excerpt,
+        after: Position,
+    ) -> Result<(Position, Vec<Bytes>), CallError> {
+        let page = self.read_from(excerpt, after).await;
+        let table = self.table();
+        let source = table.view().ledgers.get(&excerpt.source);
+        let holders = source.iter().flat_map(|ledger| &ledger.holders);
+        let is_damaged = page.is_err() && self.monitor.is_reachable(excerpt.holder);
+        for holder in holders.filter(|it| is_damaged && **it != excerpt.holder) {
+            let mut entry = excerpt;
+            (entry.holder, entry.last) = (*holder, after.next());
+            if self.monitor.is_reachable(*holder)
+                && let Ok(page) = self.read_from(entry, after).await
+            {
+                return Ok(page);
+            }
+        }
+        page
+    }
+
+    async fn read_from(
+        self: &Arc<Self>,
+        excerpt: Excerpt,
+        after: Position,
+    ) -> Result<(Position, Vec<Bytes>), CallError> {
+        if excerpt.holder == self.id {
+            let own = Arc::clone(self);
+            return blocking(move || own.read_page(&excerpt, after)).await;
+        }
+        let request = Request::Read { excerpt, after };
+        self.peers.call(excerpt.holder, &request, Vec::new()).await
     }
 
     /// Appends spans as if a client had sent them. The sealers free memory meanwhile, by eviction if they must.
@@ -84,6 +113,7 @@ impl Shared {
         mut after: Position,
     ) -> Result<(Position, Vec<Bytes>), CallError> {
         let (mut parts, mut wanted_bytes, mut read_bytes) = (Vec::new(), 0, 0);
+        let first = after.next();
         while after < excerpt.last && wanted_bytes < PAGE_BYTES && read_bytes < READ_BYTES_MAX {
             after = after.next();
             let location = self.engine.locate(excerpt.source, after);
@@ -91,7 +121,11 @@ impl Shared {
             if location.kind.has_revisions() != excerpt.kind.has_revisions() {
                 continue;
             }
-            let entry = location.read(self.engine.log()).map_err(CallError::new)?;
+            let entry = match location.read(self.engine.log()) {
+                // The next page begins with the damaged entry.
+                Err(_) if after > first => return Ok((after.previous(), parts)),
+                entry => entry.map_err(CallError::new)?,
+            };
             read_bytes += entry.len();
             if let Some(part) = wanted_part(excerpt, entry)? {
                 wanted_bytes += part.len();

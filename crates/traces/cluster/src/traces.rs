@@ -3,7 +3,7 @@
 //! Everything is written through [`Traces::merge`], which is idempotent by content. So a revision may arrive through a
 //! ledger, again through its adoption, and inside a copy of the whole trace, in any order.
 
-use crate::call::{Fetched, Listing, PAGE_BYTES, Revision};
+use crate::call::{Fetched, Listing, LostTrace, PAGE_BYTES, Revision};
 use crate::epochs::Epochs;
 use crate::failures::Failures;
 use crate::inventory::before_now;
@@ -165,6 +165,33 @@ impl Traces {
         Ok(Some(Cow::Owned(missing)))
     }
 
+    /// Overwrites lost traces with copies that were sealed in ledger `epoch` or earlier; blocks.
+    pub(crate) fn restore(
+        &self,
+        copies: &[Vec<Fragment>],
+        epoch: LedgerId,
+    ) -> Result<(), StoreError> {
+        let mut epochs = self.epochs.lock();
+        epochs.note(epoch, self.store.position())?;
+        self.store.restore(copies)
+    }
+
+    /// A page of a listing. The last one also has the lost traces, so that a node that copies them learns of the loss.
+    fn listing(&self, mut changes: Changes, slots: Slots, since: SystemTime, end: u64) -> Listing {
+        if changes.next.is_none() {
+            let lost = self.store.damage().traces.into_iter();
+            let lost = lost.filter(|it| slots.contains(slot_of(it.trace)) && it.stored_at >= since);
+            changes
+                .traces
+                .extend(lost.map(|it| (it.trace, it.revision)));
+        }
+        let traces = changes.traces.into_iter();
+        Listing {
+            traces: Vec::from_iter(traces.map(|(id, revision)| (*id.bytes(), revision))),
+            rest: changes.next.map(|next| (next, end)),
+        }
+    }
+
     /// One page of the traces of `slots` that may have been sealed in ledger `since` or later; blocks.
     pub(crate) fn list(
         &self,
@@ -179,7 +206,7 @@ impl Traces {
         });
         let is_wanted = |trace| slots.contains(slot_of(trace));
         let changes = self.store.changes(from..end, &is_wanted)?;
-        Ok(listing(changes, end))
+        Ok(self.listing(changes, slots, UNIX_EPOCH, end))
     }
 
     /// One page of the traces of `slots` that were stored within so many seconds; blocks.
@@ -193,7 +220,7 @@ impl Traces {
         let since = UNIX_EPOCH + Duration::from_secs(before_now(within_secs));
         let is_wanted = |trace| slots.contains(slot_of(trace));
         let changes = self.store.changes_since(since, from..end, &is_wanted)?;
-        Ok(listing(changes, end))
+        Ok(self.listing(changes, slots, since, end))
     }
 
     /// Whole copies of the first traces of `wanted` that have a higher revision here; blocks.
@@ -222,19 +249,24 @@ impl Traces {
         }
         // Only a reply with traces waits for a put that is under way.
         let epoch = (!copies.is_empty()).then(|| self.epochs.lock().latest());
+        // The copies come first, because reading them may find damage.
+        let asked = HashMap::<_, _>::from_iter(wanted[..done].iter().copied());
+        let mut lost = self.store.damage().traces;
+        lost.retain(|it| {
+            asked
+                .get(it.trace.bytes())
+                .is_some_and(|theirs| *theirs < it.revision)
+        });
+        if !lost.is_empty() {
+            copies.push(crate::peers::encode(&Vec::from_iter(
+                lost.iter().map(LostTrace::new),
+            )));
+        }
         let fetched = Fetched {
             done,
             epoch: epoch.unwrap_or_default(),
             stored_at,
         };
         Ok((fetched, copies))
-    }
-}
-
-fn listing(changes: Changes, end: u64) -> Listing {
-    let traces = changes.traces.into_iter();
-    Listing {
-        traces: Vec::from_iter(traces.map(|(id, revision)| (*id.bytes(), revision))),
-        rest: changes.next.map(|next| (next, end)),
     }
 }

@@ -11,12 +11,14 @@ use toml::de::{DeTable, DeValue, Deserializer};
 use crate::cluster::{ClusterSettings, PeerCertificates};
 use crate::config::{Config, ConfigError};
 use crate::region::RegionSettings;
+use crate::relay::{RelaySettings, Relays};
+use crate::tenants::Tenants;
 
 /// All that a collector starts with: a [`Config`], and the settings that were added after that type was released.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// All sections of the file except `[access]`, `[cluster]`, `[region]` and `[tls.peers]`.
+    /// All sections of the file except `[access]`, `[cluster]`, `[region]`, `[relay]`, `[tenant]` and `[tls.peers]`.
     pub config: Config,
     /// The key `access.rules`: the file with the access rules. Without one, every client may do everything.
     pub access_rules: Option<PathBuf>,
@@ -24,6 +26,10 @@ pub struct Settings {
     pub cluster: ClusterSettings,
     /// The section `[region]`.
     pub region: RegionSettings,
+    /// The section `[relay]`.
+    pub relay: RelaySettings,
+    /// The key `tenant.id`. Spans and queries with another value in the header `X-Scope-OrgID` are refused.
+    pub tenant: Option<String>,
 }
 
 /// The file, as far as [`Config`] does not describe it.
@@ -34,7 +40,16 @@ struct Additions {
     cluster: ClusterSettings,
     #[serde(default)]
     region: RegionSettings,
+    #[serde(default)]
+    relay: RelaySettings,
+    tenant: Option<TenantSection>,
     tls: Option<TlsAdditions>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TenantSection {
+    id: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -55,13 +70,15 @@ impl From<Config> for Settings {
             access_rules: None,
             cluster: ClusterSettings::default(),
             region: RegionSettings::default(),
+            relay: RelaySettings::default(),
+            tenant: None,
         }
     }
 }
 
 impl Settings {
-    /// Like [`Config::read`], for a file that may have the sections `[access]`, `[cluster]`, `[region]` and `[tls.peers]`. The
-    /// files that they name are checked too.
+    /// Like [`Config::read`], for a file that may have all sections of these settings. The files that they
+    /// name are checked too.
     ///
     /// # Errors
     ///
@@ -72,6 +89,8 @@ impl Settings {
         settings.cluster.check(&settings.config)?;
         settings.region.check()?;
         settings.access()?;
+        Relays::new(&settings.relay)?;
+        Tenants::new(settings.tenant.as_deref())?;
         Ok(settings)
     }
 
@@ -80,13 +99,15 @@ impl Settings {
             access,
             mut cluster,
             region,
+            relay,
+            tenant,
             tls,
         } = toml::from_str(text)?;
         cluster.tls = tls.and_then(|tls| tls.peers);
         let mut table = DeTable::parse(text)?;
-        table.get_mut().remove("access");
-        table.get_mut().remove("cluster");
-        table.get_mut().remove("region");
+        for section in ["access", "cluster", "region", "relay", "tenant"] {
+            table.get_mut().remove(section);
+        }
         if let Some(DeValue::Table(tls)) = table.get_mut().get_mut("tls").map(Spanned::get_mut) {
             tls.remove("peers");
         }
@@ -100,6 +121,8 @@ impl Settings {
             access_rules,
             cluster,
             region,
+            relay,
+            tenant: tenant.and_then(|section| section.id),
         })
     }
 
@@ -116,6 +139,8 @@ pub(crate) fn protect_queries(routes: Router, access: &Access) -> Router {
     let policy = Policy::default()
         .route("/healthz", Rule::OPEN)
         .route("/readyz", Rule::OPEN)
+        .route("/readyz/queries", Rule::OPEN)
+        .route("/readyz/caught-up", Rule::OPEN)
         .route("/tempo/ready", Rule::OPEN)
         .route("/api/quorate/cluster/nodes/{node}", Right::Admin)
         .route("/api/quorate/cluster/copies/{copies}", Right::Admin)
@@ -125,6 +150,7 @@ pub(crate) fn protect_queries(routes: Router, access: &Access) -> Router {
     let queries = [
         "/",
         "/{file}",
+        "/api/quorate/findings",
         "/trace/{id}",
         "/api/{*rest}",
         "/jaeger/api/{*rest}",

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorate_cluster::{Cluster, Load, NodeId, Options, Origin, Refusal, Writer};
+use quorate_cluster::{Cluster, Load, NodeId, Options, Origin, Refusal, Status, Writer};
 use quorate_process::metrics::Metrics;
 use quorate_trace::wire::{Batch, Limits};
 use quorate_trace_store::{Fragment, StoreError};
@@ -156,6 +156,12 @@ impl quorate_cluster::Collector for Node {
         pipeline.map_or(0, |pipeline| pipeline.disk.store_bytes_max())
     }
 
+    fn expire(&self, clock_lead: Duration) {
+        if let Some(pipeline) = self.0.upgrade() {
+            crate::retention::forget(&pipeline, Some(clock_lead));
+        }
+    }
+
     fn waiting(&self, reason: &str) {
         self.1.send_replace(reason.to_owned());
     }
@@ -205,9 +211,8 @@ pub(crate) async fn route_earlier_spans(
 }
 
 /// Adds the state of the cluster, as this node sees it, to its metrics.
-pub(crate) fn metrics(cluster: &Cluster, metrics: &mut Metrics) {
+pub(crate) fn metrics(cluster: &Cluster, status: &Status, metrics: &mut Metrics) {
     barrier::barrier_metrics(cluster, metrics);
-    let status = cluster.status();
     let own = status.nodes.iter().find(|node| node.id == status.node);
     let up = status.nodes.iter().filter(|node| node.problem.is_none());
     let closed = status.ledgers.iter().filter(|it| it.phase == "closed");

@@ -35,6 +35,8 @@
 //! delay, until sealing has caught up: a slow disk slows clients down, it loses nothing. When the file system is nearly
 //! full the oldest traces are deleted; if that is not enough, requests are refused as well.
 //!
+//! Requests, the cache and queries have their parts of the same budget. `memory.rs`
+//!
 //! Exports never block the pipeline. Traces that do not fit into their queues are read from the store later.
 //! `export.rs`
 
@@ -45,8 +47,10 @@ mod compact;
 mod compat;
 mod config;
 mod disk;
+mod disk_health;
 mod duration;
 mod export;
+mod findings;
 mod held;
 mod http_port;
 mod idle;
@@ -61,6 +65,7 @@ mod positions;
 mod prepare;
 mod recover;
 mod region;
+mod relay;
 mod requests;
 mod retention;
 mod sample;
@@ -70,6 +75,7 @@ mod source;
 mod starting;
 mod summary;
 mod telemetry;
+mod tenants;
 mod waits;
 
 pub use access::Settings;
@@ -83,4 +89,5 @@ pub use config::{
 pub use http_port::serve_http;
 pub use quorate_cluster::Recovered;
 pub use region::{RegionPeer, RegionSettings};
+pub use relay::{RelayDestination, RelaySettings};
 pub use server::{Addresses, Collector, StartError, Starting};

@@ -1,17 +1,65 @@
-//! The share of the process's memory that open traces get.
+//! The memory budget of the process: one total, divided among open traces, requests, the cache and queries.
 
 use std::sync::OnceLock;
 
 use bytesize::ByteSize;
 
-/// The part of the memory that open traces get, of what the process may use: a quarter.
+use crate::config::Config;
+
+/// The part of the total that open traces get if nothing else is set: a quarter.
 const SHARE: u64 = 4;
 
-/// Memory for open traces if nothing else is set: [`SHARE`] of the container's limit or of the machine's memory, 64 MiB
-/// at least and 1 GiB at most.
+/// The memory that does not depend on the total: the program, the buffers of the store and the log, and statistics.
+const FIXED_BYTES: u64 = 144 << 20;
+
+/// Queries get this much even if the other parts leave less.
+const QUERY_BYTES_MIN: u64 = 64 << 20;
+
+/// The parts of the budget besides `assembly.memory`, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Budget {
+    /// Unanswered requests with spans. Those with metrics and logs get a quarter of this in addition.
+    pub(crate) requests: u64,
+    /// The results that are kept for repeated metrics queries.
+    pub(crate) cache: u64,
+    /// All running queries, including this node's shares of the queries of other nodes.
+    pub(crate) queries: u64,
+}
+
+impl Budget {
+    pub(crate) fn new(config: &Config) -> Self {
+        Budget::within(limit_bytes(), config)
+    }
+
+    /// The total is the limit of the process, or four times `assembly.memory` if that is less.
+    fn within(limit: Option<u64>, config: &Config) -> Self {
+        let open_traces = config.assembly.memory.as_u64();
+        let total = open_traces
+            .saturating_mul(SHARE)
+            .min(limit.unwrap_or(u64::MAX));
+        let (requests, cache) = (
+            config.intake.buffered.as_u64().min(open_traces / 2),
+            open_traces / 16,
+        );
+        let others = [FIXED_BYTES, open_traces, requests, requests / 4, cache];
+        let left = others.into_iter().fold(total, u64::saturating_sub);
+        Budget {
+            requests,
+            cache,
+            queries: left.max(QUERY_BYTES_MIN),
+        }
+    }
+}
+
+/// The container's limit, or else the memory of the machine.
+fn limit_bytes() -> Option<u64> {
+    static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
+    *LIMIT.get_or_init(quorate_process::memory::limit_bytes)
+}
+
+/// The default of `assembly.memory`: 64 MiB at least and 1 GiB at most.
 pub(crate) fn for_open_traces() -> ByteSize {
-    static MEMORY: OnceLock<ByteSize> = OnceLock::new();
-    *MEMORY.get_or_init(|| share_of(quorate_process::memory::limit_bytes()))
+    share_of(limit_bytes())
 }
 
 fn share_of(limit: Option<u64>) -> ByteSize {
@@ -29,5 +77,21 @@ mod tests {
         assert_eq!(share_of(Some(16 << 30)), ByteSize::gib(1));
         assert_eq!(share_of(Some(100 << 20)), ByteSize::mib(64));
         assert_eq!(share_of(None), ByteSize::gib(1));
+    }
+
+    #[test]
+    fn queries_get_what_the_other_parts_leave_of_the_limit() {
+        let mib = |limit: u64, open_traces| {
+            let mut config = Config::default();
+            config.assembly.memory = ByteSize::mib(open_traces);
+            let budget = Budget::within(Some(limit << 20), &config);
+            [budget.requests, budget.cache, budget.queries].map(|bytes| bytes >> 20)
+        };
+        assert_eq!(mib(512, 128), [64, 8, 152]);
+        assert_eq!(mib(16_384, 128), [64, 8, 152]);
+        assert_eq!(mib(1_024, 256), [128, 16, 448]);
+        assert_eq!(mib(2_048, 1_024), [256, 64, 496]);
+        assert_eq!(mib(4_096, 1_024), [256, 64, 2_544]);
+        assert_eq!(mib(256, 64), [32, 4, 64]);
     }
 }

@@ -5,23 +5,24 @@ use std::sync::Arc;
 
 use axum::Router;
 use quorate_access::Access;
+use quorate_cluster::Level;
 use quorate_intake::{Outcome, Transport};
 use quorate_process::exposition::{self, Format, Monitored};
 use quorate_process::memory;
 use quorate_process::metrics::Metrics;
 
-use crate::cluster::IntakeOutbox;
 use crate::export::State as Export;
-use crate::pipeline::{Pipeline, Stage};
+use crate::findings;
+use crate::pipeline::Pipeline;
 use crate::prepare::PortTls;
 
-/// `/metrics`, `/healthz` and `/readyz`.
+/// `/metrics`, `/healthz`, `/readyz` and the routes of the findings.
 pub(crate) fn router(pipeline: Arc<Pipeline>, tls: PortTls, access: Option<Access>) -> Router {
-    exposition::router(Arc::new(Monitoring {
+    findings::router(&pipeline).merge(exposition::router(Arc::new(Monitoring {
         pipeline,
         tls,
         access,
-    }))
+    })))
 }
 
 struct Monitoring {
@@ -43,9 +44,7 @@ impl Monitored for Monitoring {
             if let Some(access) = &self.access {
                 access.metrics(&mut process);
             }
-            if let Some(cluster) = self.pipeline.cluster.get() {
-                crate::cluster::metrics(cluster, &mut process);
-            }
+            findings::metrics(&self.pipeline, &mut process);
             if let Some(outbox) = &self.pipeline.outbox {
                 outbox.metrics(&mut process);
             }
@@ -58,52 +57,9 @@ impl Monitored for Monitoring {
     }
 
     fn readiness(&self) -> Result<String, String> {
-        readiness(&self.pipeline)?;
-        Ok(format!("ready\n{}", behind(&self.pipeline)))
+        findings::readiness(&self.pipeline, Level::Intake)?;
+        Ok(findings::ready_text(&self.pipeline))
     }
-}
-
-/// The exports that do not keep up. Spans are taken all the same.
-fn behind(pipeline: &Pipeline) -> String {
-    let states = pipeline.exports.states().into_iter();
-    let behind = states.filter(|export| export.stored_traces > 0);
-    let line = |export: Export| {
-        let problem = export
-            .problem
-            .as_deref()
-            .unwrap_or("the export is too slow");
-        let (name, traces) = (export.name, export.stored_traces);
-        format!(
-            "[{name}] is behind: its queue is full, and {traces} traces wait in the store ({problem})\n"
-        )
-    };
-    let markers = crate::cluster::overdue_markers(pipeline);
-    behind.map(line).chain(markers).collect()
-}
-
-/// Whether spans are taken; the error says why not.
-pub(crate) fn readiness(pipeline: &Pipeline) -> Result<(), String> {
-    let outbox = pipeline.intake_outbox();
-    let problem = match (pipeline.stage(), pipeline.cluster.get()) {
-        (Stage::Recovering, _) => "recovering accepted spans from the log",
-        (Stage::Stopping, _) => "the collector is stopping",
-        // In CP mode other nodes stand in for one whose disk is full.
-        (Stage::Serving, cluster)
-            if pipeline.disk.is_short() && (cluster.is_none() || outbox.is_some()) =>
-        {
-            "the disk is nearly full: spans are refused until there is room"
-        }
-        (Stage::Serving, _) if outbox.is_some_and(IntakeOutbox::is_full) => {
-            "the outbox is full: spans are refused until their owners can be reached"
-        }
-        (Stage::Serving, _) if outbox.is_some() => return Ok(()),
-        (Stage::Serving, _) if pipeline.is_full() => {
-            "open traces fill the memory: spans are refused until some are sealed"
-        }
-        (Stage::Serving, Some(cluster)) => return cluster.readiness().map_err(|it| it.to_string()),
-        (Stage::Serving, None) => return Ok(()),
-    };
-    Err(problem.to_owned())
 }
 
 /// Everything that is counted: the collector's own, then what its spans say about services.
@@ -130,6 +86,8 @@ fn render(pipeline: &Pipeline) -> String {
     let mut text = pipeline.metrics.text();
     // Writing to a string does not fail.
     let _ = requests(pipeline, &mut text);
+    let _ = relayed(pipeline, &mut text);
+    let _ = budget(pipeline, &mut text);
     let _ = exports(pipeline, &mut text);
     text.push_str(&pipeline.span_metrics.prometheus());
     text.push_str(&pipeline.service_graph.prometheus());
@@ -189,6 +147,59 @@ fn exports(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
     )
 }
 
+fn budget(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
+    text.push_str("# HELP quorate_memory_budget_bytes The parts of the memory budget.\n");
+    text.push_str("# TYPE quorate_memory_budget_bytes gauge\n");
+    for (part, bytes) in [
+        ("open_traces", pipeline.config.assembly.memory.as_u64()),
+        ("requests", pipeline.budget.requests),
+        ("cache", pipeline.budget.cache),
+        ("queries", pipeline.budget.queries),
+    ] {
+        writeln!(
+            text,
+            "quorate_memory_budget_bytes{{part=\"{part}\"}} {bytes}"
+        )?;
+    }
+    let memory = &pipeline.query_memory;
+    text.push_str(
+        "# HELP quorate_queries_large_total Queries that needed the memory of a large query.\n",
+    );
+    text.push_str("# TYPE quorate_queries_large_total counter\n");
+    writeln!(
+        text,
+        "quorate_queries_large_total {}",
+        memory.large_queries()
+    )?;
+    text.push_str("# HELP quorate_queries_refused_total Queries and shares that were refused for lack of memory.\n");
+    text.push_str("# TYPE quorate_queries_refused_total counter\n");
+    writeln!(
+        text,
+        "quorate_queries_refused_total {}",
+        memory.refused_queries()
+    )
+}
+
+fn relayed(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
+    text.push_str("# HELP quorate_requests_relayed_total Requests for the destinations of metrics and logs.\n");
+    text.push_str("# TYPE quorate_requests_relayed_total counter\n");
+    for signal in pipeline.relays.signals() {
+        for outcome in Outcome::ALL {
+            let requests = pipeline.intake.relayed(signal, outcome);
+            let labels = format!(
+                "signal=\"{}\",outcome=\"{}\"",
+                signal.name(),
+                outcome.name()
+            );
+            writeln!(
+                text,
+                "quorate_requests_relayed_total{{{labels}}} {requests}"
+            )?;
+        }
+    }
+    Ok(())
+}
+
 fn requests(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
     text.push_str("# HELP quorate_requests_total Requests by transport and outcome.\n");
     text.push_str("# TYPE quorate_requests_total counter\n");
@@ -203,7 +214,9 @@ fn requests(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
             )?;
         }
     }
-    text.push_str("# HELP quorate_requests_dropped_total Requests that carried no traces.\n");
+    text.push_str(
+        "# HELP quorate_requests_dropped_total Requests with a signal that has no destination.\n",
+    );
     text.push_str("# TYPE quorate_requests_dropped_total counter\n");
     for (signal, requests) in pipeline.intake.dropped() {
         writeln!(

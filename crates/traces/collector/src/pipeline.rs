@@ -12,10 +12,10 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use parking_lot::{Mutex, RwLock};
 use quorate_analysis::{History, Patterns};
 use quorate_assembly::Millis;
-use quorate_cluster::Cluster;
-use quorate_intake::{Refusal, Sink, Transport};
+use quorate_cluster::{Cluster, Level};
+use quorate_intake::{Destination, Refusal, Signal, Sink, Transport};
 use quorate_query::engine::MetricsCache;
-use quorate_query::{ServiceGraph, SpanMetrics};
+use quorate_query::{QueryMemory, ServiceGraph, SpanMetrics};
 use quorate_storage::{GroupId, RecordLog};
 use quorate_trace::wire::{Batch, Limits, Span};
 use quorate_trace_store::TraceStore;
@@ -27,17 +27,21 @@ use crate::calls;
 use crate::cluster::{IntakeOutbox, Mode};
 use crate::config::{Acknowledge, Config};
 use crate::disk::DiskSpace;
+use crate::disk_health::{DamageWatch, Durability};
 use crate::export::Exports;
+use crate::findings;
 use crate::held::{Held, memory_of};
 use crate::idle::Idle;
-use crate::lane::{Lane, Lanes};
+use crate::lane::{Lane, Lanes, SpanLog};
+use crate::memory::Budget;
 use crate::metrics::{Metrics, count};
-use crate::monitoring;
 use crate::positions::Ticket;
 use crate::region::Region;
+use crate::relay::Relays;
 use crate::requests::Requests;
 use crate::sample::SamplingClock;
 use crate::telemetry::{Tracer, unix_nanos};
+use crate::tenants::Tenants;
 use crate::waits::Waits;
 
 /// The log's group that requests are written to.
@@ -57,9 +61,6 @@ const BEHIND_MS: u64 = 500;
 
 /// Memory that requests may fill even while the sealers are behind: a quiet window of what one sealer can store.
 const BACKLOG_BYTES: u64 = 512 << 20;
-
-/// The cache of metrics queries gets the memory for open traces divided by this, in addition to it.
-const CACHE_SHARE: u64 = 16;
 
 /// The process's stage in its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +93,8 @@ pub(crate) struct Pipeline {
     pub(crate) requests: Arc<Requests>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) disk: DiskSpace,
+    pub(crate) damage: DamageWatch,
+    pub(crate) durability: Durability,
     /// Memory of requests that are on their way into assembly.
     on_the_way: AtomicU64,
     /// The last time at which a sealer took all due traces.
@@ -105,14 +108,16 @@ pub(crate) struct Pipeline {
     pub(crate) span_metrics: SpanMetrics,
     pub(crate) service_graph: ServiceGraph,
     pub(crate) metrics_cache: MetricsCache,
+    pub(crate) budget: Budget,
+    pub(crate) query_memory: QueryMemory,
+    pub(crate) relays: Relays,
+    pub(crate) tenants: Tenants,
     pub(crate) intake: Arc<quorate_intake::Stats>,
     pub(crate) tracer: Tracer,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
     pub(crate) query_waits: Waits,
     stage: AtomicU8,
-    /// When all that was accepted before the start had been taken up.
-    pub(crate) serving_since: OnceLock<Millis>,
 }
 
 /// The components of a pipeline, besides the configuration.
@@ -127,7 +132,8 @@ pub(crate) struct Parts {
 }
 
 impl Pipeline {
-    pub(crate) fn new(config: Config, parts: Parts) -> Arc<Self> {
+    pub(crate) fn new(config: Config, parts: Parts, relays: Relays, tenants: Tenants) -> Arc<Self> {
+        let budget = Budget::new(&config);
         let assembly = Lanes::new(quorate_assembly::Config {
             quiet_ms: millis(config.assembly.quiet),
             deadline_ms: millis(config.assembly.deadline),
@@ -150,6 +156,8 @@ impl Pipeline {
             requests: Arc::default(),
             metrics: Metrics::new(),
             disk: DiskSpace::new(&config.data.dir, config.data.reserve.as_u64()),
+            damage: DamageWatch::default(),
+            durability: Durability::default(),
             on_the_way: AtomicU64::new(0),
             caught_up_ms: AtomicU64::new(0),
             exports: parts.exports,
@@ -158,16 +166,17 @@ impl Pipeline {
             history: RwLock::new(Arc::new(parts.history)),
             span_metrics: SpanMetrics::default(),
             service_graph,
-            metrics_cache: MetricsCache::new(
-                (config.assembly.memory.as_u64() / CACHE_SHARE) as usize,
-            ),
+            metrics_cache: MetricsCache::new(budget.cache as usize),
+            budget,
+            query_memory: QueryMemory::new(budget.queries as usize),
+            relays,
+            tenants,
             intake: Arc::default(),
             tracer: Tracer::new(config.telemetry.traces_per_minute),
             runtime: Handle::current(),
             query_waits: Waits::new(Handle::current()),
             started: Instant::now(),
             stage: AtomicU8::new(Stage::Recovering as u8),
-            serving_since: OnceLock::new(),
             config,
         })
     }
@@ -181,9 +190,6 @@ impl Pipeline {
     }
 
     pub(crate) fn set_stage(&self, stage: Stage) {
-        if stage == Stage::Serving {
-            let _ = self.serving_since.set(self.now());
-        }
         self.stage.store(stage as u8, Ordering::Relaxed);
     }
 
@@ -385,7 +391,12 @@ impl Pipeline {
         Ok(self.runtime.spawn(async move {
             let pipeline = &reservation.pipeline;
             let ticket = lane.positions.ticket(number, batch.body().len());
-            durable.await.map_err(|_| UNAVAILABLE)?;
+            let durable = match lane.log {
+                SpanLog::Local(_) => pipeline.durability.watch(durable).await,
+                // The node that has routed the spans watches them.
+                SpanLog::Ledger(_) => durable.await,
+            };
+            durable.map_err(|_| UNAVAILABLE)?;
             if new {
                 let metrics = &pipeline.metrics;
                 metrics.spans_accepted.inc_by(batch.len() as u64);
@@ -462,7 +473,7 @@ impl Sink for Ingest {
         let logged_at = unix_nanos();
         let spans = batch.len() as u64;
         if let Some(outbox) = outbox {
-            outbox.accept(batch).await?;
+            pipeline.durability.watch(outbox.accept(batch)).await?;
         } else if let Some(cluster) = pipeline.cluster.get() {
             // Not in a task of its own: the request counts against `intake.buffered` only while its client waits.
             route(cluster, batch).await?;
@@ -495,8 +506,16 @@ impl Sink for Ingest {
         }
     }
 
+    fn serves_tenant(&self, tenant: &[u8]) -> bool {
+        self.0.tenants.serves(tenant)
+    }
+
+    fn destination(&self, signal: Signal) -> Option<&dyn Destination> {
+        self.0.relays.destination(signal)
+    }
+
     fn readiness(&self) -> Result<(), String> {
-        monitoring::readiness(&self.0)
+        findings::readiness(&self.0, Level::Intake)
     }
 }
 

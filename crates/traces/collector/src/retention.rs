@@ -31,7 +31,13 @@ pub(crate) async fn retain(pipeline: Arc<Pipeline>, history: PathBuf) {
         }
         let (own, history) = (Arc::clone(&pipeline), history.clone());
         let work = tokio::task::spawn_blocking(move || {
-            forget(&own);
+            let cluster = own.cluster.get();
+            forget(
+                &own,
+                cluster.map_or(Some(Duration::ZERO), Cluster::clock_lead),
+            );
+            let note = || cluster.into_iter().for_each(Cluster::note_expiry);
+            own.damage.refresh(&*own.store, note);
             build_index(&own);
             if is_due {
                 save_history(&own, &history);
@@ -50,19 +56,23 @@ fn build_index(pipeline: &Pipeline) {
     }
 }
 
-fn forget(pipeline: &Pipeline) {
+/// Deletes the traces that are due; blocks. A node whose clock is ahead of the others would delete traces early, so it counts ages
+/// by their clocks. `lead` is the difference, or `None` while that is unknown.
+pub(crate) fn forget(pipeline: &Pipeline, lead: Option<Duration>) {
     let (disk, store) = (&pipeline.disk, &pipeline.config.store);
     disk.look();
-    let (stored, most) = (
-        pipeline.store.figures().stored_bytes,
-        store.max_size.as_u64(),
-    );
-    let max_bytes = disk.room(stored, most);
+    let (figures, most) = (pipeline.store.figures(), store.max_size.as_u64());
+    let stored = figures.stored_bytes;
+    let mut max_bytes = disk.room(stored, most);
+    // The store deletes whole partitions, and sized them when it had more room. If only one is complete, it has the newest
+    // traces, and is worth more than the margin above the reserve.
+    if figures.partitions <= 2 && !disk.is_short() {
+        max_bytes = max_bytes.max(stored.min(most));
+    }
     let cluster = pipeline.cluster.get();
-    // A node whose clock is ahead of the others would delete traces early, so it counts ages by their clocks.
-    let lead = match cluster.map(Cluster::clock_lead) {
-        Some(None) if stored > 0 && stored <= max_bytes => return,
-        lead => lead.flatten().unwrap_or_default(),
+    let lead = match lead {
+        None if stored > 0 && stored <= max_bytes => return,
+        lead => lead.unwrap_or_default(),
     };
     let retention = Retention {
         // The store begins a new partition after an eighth of this age. That must not happen by the wrong clock either.

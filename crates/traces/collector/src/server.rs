@@ -11,15 +11,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use axum::Router;
+use axum::middleware::from_fn_with_state;
 use quorate_access::{Access, warn_if_reachable};
 use quorate_analysis::History;
-use quorate_cluster::{Cluster, Ending};
+use quorate_cluster::{Cluster, Ending, open_queue};
 use quorate_export::forward::{self, Forwarder};
 use quorate_intake::{Cors, Intake, Limits, Options};
-use quorate_storage::{Disk, RecordLog};
 use quorate_tls::Tls;
 use quorate_trace::wire;
-use quorate_trace_store::{EmbeddedStore, StoreError, TraceStore};
+use quorate_trace_store::{StoreError, TraceStore};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -34,8 +35,12 @@ use crate::listen::{Listeners, Port};
 use crate::pipeline::{Ingest, Parts, Pipeline, Stage};
 use crate::prepare::{PortTls, Prepared};
 use crate::region::{Region, RegionSettings};
+use crate::relay::Relays;
 use crate::serve_http;
-use crate::{calls, cluster, disk, monitoring, recover, region, retention, seal, starting};
+use crate::tenants::{Tenants, check_query};
+use crate::{
+    calls, cluster, disk, disk_health, monitoring, recover, region, retention, seal, starting,
+};
 
 /// Space of a gRPC or HTTP body within a record of the log, in bytes.
 const RECORD_OVERHEAD: u64 = 1024;
@@ -139,6 +144,8 @@ impl Collector {
         let (access, config) = (settings.access()?, settings.config);
         let mut prepared = config.prepare()?;
         settings.region.check_complete()?;
+        let relays = Relays::new(&settings.relay)?;
+        let tenants = Tenants::new(settings.tenant.as_deref())?;
         let node = settings.cluster.options(&config)?;
         prepared.tls.peers = node.as_ref().and_then(|node| node.tls.clone());
         let is_node = node.is_some();
@@ -166,7 +173,7 @@ impl Collector {
         let (parts, cors, tls) = opening
             .await
             .map_err(|error| StartError::Data(error.to_string()))??;
-        let pipeline = Pipeline::new(config, parts);
+        let pipeline = Pipeline::new(config, parts, relays, tenants);
         let mut others = JoinSet::new();
         if let Some(node) = node {
             if node.tls.is_none() {
@@ -174,6 +181,13 @@ impl Collector {
                 warn_if_plain_text(address);
             }
             cluster::start(&pipeline, node, waiting).await?;
+        } else {
+            // No query may find the traces that have expired during the stop.
+            let own = Arc::clone(&pipeline);
+            let forget = move || retention::forget(&own, Some(Duration::ZERO));
+            let forgotten = tokio::task::spawn_blocking(forget).await;
+            forgotten.map_err(StartError::data("deleting old traces"))?;
+            others.spawn(disk_health::scrub(Arc::clone(&pipeline.store)));
         }
         starting.shutdown().await;
         let sealers = Sealers::start(&pipeline)?;
@@ -184,9 +198,10 @@ impl Collector {
                 warn_if_reachable([addresses.query], "read all traces");
             }
         }
+        // The listeners share the routes, and with them the limits on queries.
+        let routes = query_routes(&pipeline, &tls, access.as_ref());
         for listener in listeners.query.into_listeners() {
-            let (tls, pipeline) = (tls.clone(), Arc::clone(&pipeline));
-            others.spawn(serve_queries(listener, tls, access.clone(), pipeline));
+            others.spawn(serve_queries(listener, tls.query.clone(), routes.clone()));
         }
         for (_, tls) in tls.by_port() {
             let tls = tls.clone();
@@ -271,7 +286,8 @@ impl Collector {
         self.is_removed
     }
 
-    /// Whether [`Collector::ended`] has returned because this node must be stopped and started again to join its cluster.
+    /// Whether [`Collector::ended`] has returned because this node must be stopped and started again, to join its cluster or to
+    /// repair its files.
     pub fn must_restart(&self) -> bool {
         self.must_restart
     }
@@ -288,8 +304,12 @@ impl Collector {
         tokio::select! {
             ending = left => {
                 self.is_removed = matches!(ending, Ending::Removed | Ending::Evicted);
-                self.must_restart = matches!(ending, Ending::Superseded);
+                self.must_restart = matches!(ending, Ending::Superseded | Ending::Damaged);
                 ending.to_string()
+            }
+            () = self.pipeline.damage.needs_rebuild() => {
+                self.must_restart = true;
+                "the store is damaged; the collector must start again to rebuild it".to_owned()
             }
             Some(ended) = self.intake.join_next() => {
                 format!("spans can no longer be accepted: {ended:?}")
@@ -407,23 +427,20 @@ fn open(
         commit_interval: config.intake.commit_interval,
         ..quorate_storage::Options::default()
     };
-    let log = RecordLog::open(&dir.join("log"), options, Disk::real()).map_err(|error| {
-        let is_damaged = matches!(error, quorate_storage::OpenError::Damaged { .. });
-        unusable(dir, "the log of accepted spans", &error, is_damaged)
-    })?;
-    let store = EmbeddedStore::open(&dir.join("store")).map_err(|error| {
-        let is_damaged = matches!(error, StoreError::Damaged { .. });
-        unusable(dir, "the store of traces", &error, is_damaged)
-    })?;
+    let log = quorate_cluster::open_log(dir, &options)
+        .map_err(StartError::data("the log of accepted spans"))?;
+    let store = quorate_cluster::open_store(dir).map_err(|error| unusable_store(dir, &error))?;
     let store: Arc<dyn TraceStore> = Arc::new(store);
-    let region = Region::open(config, region, &store, runtime)
+    let open_region = || Region::open(config, region, &store, runtime);
+    let region = open_queue(dir, "region/outbox", open_region)
         .map_err(StartError::data("the outbox for other regions"))?;
     if node.is_none() && dir.join(cluster::OUTBOX_FOLDER).exists() {
         tracing::warn!(
             "spans may wait in the outbox of this directory, which only a node of a cluster delivers: start it with --peer"
         );
     }
-    let outbox = node.map_or(Ok(None), |node| IntakeOutbox::open(config, node));
+    let open_outbox = || node.map_or(Ok(None), |node| IntakeOutbox::open(config, node));
+    let outbox = open_queue(dir, cluster::OUTBOX_FOLDER, open_outbox);
     let parts = Parts {
         log,
         outbox: outbox.map_err(StartError::data("the outbox of accepted spans"))?,
@@ -443,19 +460,16 @@ fn open(
     Ok((parts, prepared.cors, prepared.tls))
 }
 
-/// The error for a part of the data directory that cannot be opened. The remedy for damage is another one in a cluster:
-/// restored files would be an older copy than the other nodes count on.
-fn unusable(dir: &Path, part: &str, error: &dyn Display, is_damaged: bool) -> StartError {
-    let error = error.to_string();
-    if !is_damaged || !quorate_cluster::is_member(dir) {
-        return StartError::data(part)(error);
-    }
-    let problem = error.split("; restore ").next().unwrap_or_default();
-    StartError::Data(format!(
-        "{part}: {problem}. This is a node of a cluster, so do not restore single files: move {} away and start the node \
-         with --join. It then copies its traces from the other nodes",
-        dir.display()
-    ))
+/// A collector that runs alone has no other copy, so the operator chooses between a backup and a rebuild.
+fn unusable_store(dir: &Path, error: &StoreError) -> StartError {
+    let request = dir.join("store").join("rebuild");
+    StartError::Data(match error {
+        StoreError::Damaged { .. } => format!(
+            "the store of traces: {error}. To keep the traces that are intact, create the file {} and start again",
+            request.display()
+        ),
+        _ => format!("the store of traces: {error}"),
+    })
 }
 
 #[cfg_attr(not(feature = "parquet"), allow(unused_variables))]
@@ -472,9 +486,10 @@ fn exports(
     let source = exports.source(store);
     if let Some(mut wanted) = forward {
         wanted.queue_bytes = disk::queue_bytes(dir, wanted.queue_bytes);
-        let (dir, source) = (dir.join("forward"), Arc::clone(&source));
-        let forwarder = Forwarder::open_with(&dir, wanted, source, runtime)
-            .map_err(StartError::data("forwarding"))?;
+        let folder = dir.join("forward");
+        let open = || Forwarder::open_with(&folder, wanted.clone(), Arc::clone(&source), runtime);
+        let forwarder =
+            open_queue(dir, "forward/queue", open).map_err(StartError::data("forwarding"))?;
         exports.forward_to(forwarder);
     }
     #[cfg(feature = "parquet")]
@@ -486,14 +501,18 @@ fn exports(
             queue_bytes: disk::queue_bytes(dir, wanted.queue.as_u64()),
             ..archive::Config::default()
         };
-        let dir = dir.join("archive");
+        let folder = dir.join("archive");
         let layout = match node.map(|node| node.archive_by_service) {
             None => archive::Layout::Single,
             Some(false) => archive::Layout::Shared,
             Some(true) => archive::Layout::SharedByService,
         };
-        let archive = Archive::open_as(layout, &dir, &wanted.url, archive, source, runtime)
-            .map_err(StartError::data("archiving"))?;
+        let open = || {
+            let (archive, source) = (archive.clone(), Arc::clone(&source));
+            Archive::open_as(layout, &folder, &wanted.url, archive, source, runtime)
+        };
+        let archive =
+            open_queue(dir, "archive/queue", open).map_err(StartError::data("archiving"))?;
         exports.archive_in(archive);
     }
     Ok(exports)
@@ -548,11 +567,7 @@ fn intake_options(pipeline: &Pipeline, cors: Option<Cors>, tls: Option<Tls>) -> 
         limits: Limits {
             message_bytes: intake.message.as_u64() as usize,
             decompressed_bytes: intake.decompressed.as_u64() as usize,
-            // In a small container it must not be more than all open traces may take.
-            buffered_bytes: intake
-                .buffered
-                .min(pipeline.config.assembly.memory)
-                .as_u64() as usize,
+            buffered_bytes: pipeline.budget.requests as usize,
             wire: wire::Limits {
                 attributes: intake.attributes,
                 nesting: intake.nesting,
@@ -569,27 +584,27 @@ fn intake_options(pipeline: &Pipeline, cors: Option<Cors>, tls: Option<Tls>) -> 
     }
 }
 
-async fn serve_queries(
-    listener: TcpListener,
-    tls: PortTls,
-    access: Option<Access>,
-    pipeline: Arc<Pipeline>,
-) {
-    let answers = cluster::source(&pipeline);
+fn query_routes(pipeline: &Arc<Pipeline>, tls: &PortTls, access: Option<&Access>) -> Router {
     let usual = quorate_query::Limits::default();
+    let fitting = answer_bytes(&pipeline.config).min(pipeline.query_memory.answer_bytes());
     let limits = quorate_query::Limits {
-        answer_bytes: usual.answer_bytes.min(answer_bytes(&pipeline.config)),
+        answer_bytes: usual.answer_bytes.min(fitting),
         ..usual
     };
-    let monitoring = monitoring::router(Arc::clone(&pipeline), tls.clone(), access.clone());
-    let mut app = monitoring
-        .merge(region::router(Arc::clone(&pipeline)))
-        .merge(cluster::router(pipeline))
-        .merge(quorate_query::router(answers, limits));
-    if let Some(access) = &access {
-        app = protect_queries(app, access);
+    let queries = quorate_query::router(cluster::source(pipeline), limits)
+        .route_layer(from_fn_with_state(Arc::clone(pipeline), check_query));
+    let routes = monitoring::router(Arc::clone(pipeline), tls.clone(), access.cloned())
+        .merge(region::router(Arc::clone(pipeline)))
+        .merge(cluster::router(Arc::clone(pipeline)))
+        .merge(queries);
+    match access {
+        Some(access) => protect_queries(routes, access),
+        None => routes,
     }
-    if let Err(error) = serve_http(listener, tls.query, app).await {
+}
+
+async fn serve_queries(listener: TcpListener, tls: Option<Tls>, routes: Router) {
+    if let Err(error) = serve_http(listener, tls, routes).await {
         tracing::error!(%error, "queries can no longer be answered");
     }
 }

@@ -7,14 +7,14 @@ use parking_lot::Mutex;
 use quorate_analysis::{History, Patterns};
 use quorate_assembly::{Millis, Phase};
 use quorate_query::engine::MetricsCache;
-use quorate_query::{Live, OpenTrace, ServiceGraph, Source, SpanMetrics};
+use quorate_query::{Live, OpenTrace, QueryMemory, ServiceGraph, Source, SpanMetrics};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Refused, Span, encode};
 use quorate_trace_store::TraceStore;
 use std::time::{Duration, Instant};
 
 use crate::metrics::counted;
-use crate::pipeline::{Pipeline, millis};
+use crate::pipeline::{Pipeline, Stage, millis};
 
 /// The shortest time over which a rate is computed.
 const RATE_SECONDS_MIN: f64 = 0.5;
@@ -57,14 +57,9 @@ impl Answers {
         let Some(before) = pipeline.now().0.checked_sub(millis(age)) else {
             return;
         };
-        // Traces from before the start are listed once they are analysed again: answers stay as they were before a restart.
-        let Some(&since) = pipeline.serving_since.get() else {
-            return;
-        };
         let waiting = pipeline.assembly.waiting(Millis(before), usize::MAX);
         for trace in &waiting {
-            let open = pipeline.assembly.open(trace);
-            if let Some(open) = open.filter(|open| open.began > since) {
+            if let Some(open) = pipeline.assembly.open(trace) {
                 let spans = open.spans.iter().map(|span| span.payload.span());
                 each(*trace, &spans.collect::<Vec<_>>());
             }
@@ -92,6 +87,17 @@ impl Source for Answers {
 
     fn metrics_cache(&self) -> Option<&MetricsCache> {
         Some(&self.pipeline.metrics_cache)
+    }
+
+    fn query_memory(&self) -> &QueryMemory {
+        &self.pipeline.query_memory
+    }
+
+    fn missing_spans(&self) -> Option<String> {
+        let reason = "Acknowledged spans may be missing, because the collector is still recovering them from its log.";
+        // A node recovers by taking over slots, and the node that asks knows which are not served yet.
+        let is_alone = self.pipeline.cluster.get().is_none();
+        (is_alone && self.pipeline.stage() == Stage::Recovering).then(|| reason.to_owned())
     }
 
     fn open(&self, trace: TraceId) -> Option<OpenTrace> {

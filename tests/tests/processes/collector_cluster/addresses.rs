@@ -167,6 +167,18 @@ async fn nodes_with_the_same_seeds_found_one_cluster_and_never_a_second() {
 }
 
 #[simulated]
+async fn a_founder_with_a_mistyped_name_founds_nothing() {
+    let mut cluster = CollectorCluster::create(2, SHORT_WINDOWS, "name = \"shop\"\n");
+    let peers = cluster.peers.clone();
+    place(&cluster, 0, &peers[0], &peers);
+    let founder = usize::from(peers[1] < peers[0]);
+    cluster.configure(founder, |text| text.replace("\"shop\"", "\"shpo\""));
+    (0..2).for_each(|node| cluster.launch(node));
+    says_why_not_ready(&cluster, founder, "this one has --cluster shpo").await;
+    says_why_not_ready(&cluster, 1 - founder, "that new node has --cluster shpo").await;
+}
+
+#[simulated]
 async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
     let mut cluster = CollectorCluster::create(3, SHORT_WINDOWS, "");
     let peers = cluster.peers.clone();

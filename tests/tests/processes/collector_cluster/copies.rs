@@ -1,7 +1,6 @@
 //! Stores that have less than the table believes, and zones.
 
 use std::fs;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -13,7 +12,6 @@ use quorate_tests::spans::{attribute, request, span};
 use quorate_tests::wait::until;
 use serde_json::Value;
 
-use super::joining::is_refused;
 use super::{TRACES, all_have, has_warning, metric, node_with, said, spans};
 
 const OFTEN: &str = "compare_interval = \"1s\"\n";
@@ -183,7 +181,7 @@ async fn a_clock_that_jumps_ahead_deletes_nothing() {
     assert_all_found(&cluster, 0);
 }
 
-fn files_in(dir: &Path) -> Vec<PathBuf> {
+pub(super) fn files_in(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().path());
@@ -198,65 +196,27 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[simulated]
-async fn the_copies_of_a_damaged_store_are_made_again_on_other_nodes() {
-    let mut cluster = CollectorCluster::with(3, SHORT_WINDOWS, OFTEN).await;
-    // Spans that compress well would be too short for a file of values.
-    let noisy = |trace| {
-        let mut root = span(trace, 1, 0);
-        let noise = (0..32).map(|at| {
-            format!(
-                "{:x}",
-                BuildHasherDefault::<DefaultHasher>::new().hash_one((trace, at))
-            )
-        });
-        root.attributes
-            .push(attribute("noise", &noise.collect::<String>()));
-        root
-    };
-    cluster
-        .send(0, &request("shop", TRACES.map(noisy).collect()))
-        .await;
+async fn traces_that_expire_while_a_node_is_stopped_stay_gone() {
+    let sections = format!("{SHORT_WINDOWS}[store]\nmax_age = \"1h\"\n");
+    let mut cluster = CollectorCluster::with(2, &sections, "").await;
+    cluster.send(0, &spans(TRACES, 1)).await;
     cluster.all_sealed().await;
-    let id = cluster.id(1);
-    // The end of a partition, after an eighth of this age, writes its spans to a file of values.
-    restart_with(&mut cluster, 1, "max_age = \"80s\"");
-    let store = cluster.nodes[1].data().join("store");
-    let values = || {
-        let mut files = files_in(&store);
-        files.retain(|path| path.parent().unwrap().ends_with("blobs"));
-        files.retain(|path| fs::metadata(path).is_ok_and(|it| it.len() > 1024));
-        files
-    };
-    until("the spans are in a file", || !values().is_empty()).await;
-    cluster.stop(1).await;
-    for path in values() {
-        let mut bytes = fs::read(&path).unwrap();
-        bytes[100..612].iter_mut().for_each(|byte| *byte ^= 0xff);
-        fs::write(path, bytes).unwrap();
+    // Spans that are still in the logs would be stored after the stop.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    for node in 0..2 {
+        cluster.nodes[node].kill();
+        cluster.nodes[node].host().jump_wall_clock(70 * 60_000);
     }
-    cluster.configure(1, |text| text.replace("80s", "7d"));
-    cluster.launch(1);
-    let is_repaired = |status: &Value| {
-        let node = node_with(status, id);
-        node["impairment"] == "damaged_store"
-            && node["health"] == "lost"
-            && status["slotsUnderReplicated"] == 0
-    };
-    cluster.until("others have its copies", is_repaired).await;
-    assert!(has_warning(&cluster, 0, "is damaged"));
-    assert_all_found(&cluster, 1);
-
-    (0..3).for_each(|node| cluster.nodes[node].kill());
-    let refused = super::recovery::recover(&cluster, &[1, 0]).unwrap_err();
-    assert!(refused.contains("is damaged, so nothing"), "{refused}");
-    cluster.launch(0);
-    cluster.launch(2);
-    fs::write(store.join("version"), "other").unwrap();
-    is_refused(&mut cluster.nodes[1], "start the node with --join").await;
-    cluster.lose_disk(1);
-    cluster.launch(1);
+    (0..2).for_each(|node| cluster.launch(node));
+    until("a search is complete", || {
+        let found = cluster.nodes[0]
+            .json("/api/quorate/search")
+            .unwrap_or_default();
+        assert!(found["traces"][0].is_null(), "{found}");
+        found["complete"] == true
+    })
+    .await;
     cluster.settled().await;
-    all_have(&cluster, TRACES, 1, 1).await;
 }
 
 #[simulated]

@@ -77,10 +77,57 @@ async fn one_end_of_a_broken_link_between_followers_is_left_out() {
 }
 
 #[simulated]
+async fn a_link_that_drops_large_packets_counts_as_broken() {
+    let cluster = CollectorCluster::start(3, 2).await;
+    let [leader, from, to] = by_role(&cluster);
+    let (id, hosts) = (
+        cluster.id(to),
+        [from, to].map(|it| cluster.nodes[it].host()),
+    );
+    hosts[0].drop_packets_above(hosts[1], Some(1400));
+    let is_avoided = || {
+        is_left_out(
+            &cluster.status(leader).unwrap_or_default(),
+            id,
+            "broken_link",
+        )
+    };
+    until(
+        "the node is left out although no spans are sent",
+        is_avoided,
+    )
+    .await;
+    for first in [1, 101, 201] {
+        assert_eq!(
+            cluster.nodes[from]
+                .send(&spans(first..first + 100, 1))
+                .unwrap(),
+            200
+        );
+        let status = cluster.command(leader, &["status"]);
+        assert_eq!(status.status.code(), Some(3), "{}", said(&status));
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
+    hosts[0].drop_packets_above(hosts[1], None);
+    cluster.settled().await;
+}
+
+#[simulated]
+async fn spans_that_wait_make_a_node_unready_for_intake_but_not_for_queries() {
+    let cluster = CollectorCluster::start(2, 2).await;
+    let code = |path| cluster.nodes[0].get(path).unwrap().0;
+    // The probes are answered, and no other node can take this one's place.
+    cluster.nodes[1].host().slow_disk(Duration::MAX);
+    assert_eq!(cluster.nodes[0].send(&spans(TRACES, 1)).unwrap(), 503);
+    assert_eq!([code("/readyz"), code("/readyz/queries")], [503, 200]);
+    assert_eq!(cluster.command(0, &["status"]).status.code(), Some(3));
+    cluster.nodes[1].host().slow_disk(Duration::ZERO);
+    cluster.nodes[0].ready().await;
+}
+
+#[simulated]
 async fn a_node_that_cannot_write_is_left_out_and_its_copies_are_made_again() {
     let cluster = CollectorCluster::start(3, 2).await;
-    // The first verification follows the first comparison, and would report a missing directory as damage.
-    super::copies::all_compared(&cluster).await;
     let [leader, broken, _] = by_role(&cluster);
     let (id, data) = (cluster.id(broken), cluster.nodes[broken].data());
     std::fs::rename(&data, data.with_extension("gone")).unwrap();

@@ -8,7 +8,7 @@ use quorate_tests::simulated;
 use quorate_tests::wait::until;
 use serde_json::Value;
 
-use super::{TRACES, all_have, metric, said, spans};
+use super::{TRACES, all_have, has_warning, metric, said, spans};
 
 /// Recovers the first node's directory, and adds those of the others. Returns the output.
 pub(super) fn recover(cluster: &CollectorCluster, nodes: &[usize]) -> Result<String, String> {
@@ -106,4 +106,23 @@ async fn a_recovery_keeps_all_outboxes_and_does_not_count_a_survivor_that_was_be
     assert!(output.contains("traces may be missing in"), "{output}");
     start_new_cluster(&mut cluster).await;
     all_have(&cluster, TRACES, 1, 1).await;
+}
+
+#[simulated]
+async fn nodes_that_found_a_second_cluster_after_a_recovery_are_reported() {
+    let mut cluster = CollectorCluster::start(3, 2).await;
+    all_recorded(&cluster).await;
+    (0..3).for_each(|node| cluster.nodes[node].kill());
+    recover(&cluster, &[0]).unwrap();
+    let [all, others] = [0, 1].map(|first| format!("{:?}", &cluster.peers[first..]));
+    for node in 1..3 {
+        cluster.lose_disk(node);
+        cluster.configure(node, |text| text.replace(&all, &others));
+    }
+    (0..3).for_each(|node| cluster.launch(node));
+    let all_warn = || {
+        has_warning(&cluster, 0, "now belongs to another cluster")
+            && (1..3).all(|node| has_warning(&cluster, node, "expects one of its nodes"))
+    };
+    until("both clusters report the other", all_warn).await;
 }

@@ -18,8 +18,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) enum ClusterAction {
     /// Show the nodes of a cluster, their slots, and the traces that are moving.
     #[command(after_help = "\
-Exit status 0 if the node that was asked can accept spans, every trace has all its copies, and there is no warning;
-otherwise 3.")]
+Exit status 0 if the node that was asked can accept spans, all nodes are up, every trace has all its copies, no hand-over is
+under way, and there is no warning; otherwise 3.")]
     Status {
         #[command(flatten)]
         at: AnyNode,
@@ -159,15 +159,18 @@ async fn status(at: &AnyNode, json: bool) -> Result<Outcome, Failure> {
         );
     }
     lines.extend(describe_comparison(&status.slot_compared_secs));
+    let findings = status.findings.iter();
+    let others = findings.filter(|it| !status.warnings.contains(&it.text));
+    lines.extend(others.map(|it| {
+        let text = it.text.replace(char::is_control, " ");
+        format!("{}: {text}", it.level.name())
+    }));
     lines.extend(warnings(&status.warnings));
     print(&match json {
         true => serde_json::json!(status).to_string(),
         false => lines.join("\n"),
     })?;
-    let is_well = status.not_ready.is_none()
-        && status.slots_under_replicated == 0
-        && status.warnings.is_empty();
-    Ok(match is_well {
+    Ok(match status.is_well() {
         true => Outcome::Holds,
         false => Outcome::Cluster,
     })

@@ -174,7 +174,8 @@ impl Query<'_> {
         let work = work
             .saturating_sub(self.began.elapsed())
             .max(WORK_MIN.min(work));
-        let request = bytes::Bytes::from(self.request.clone().with_time_limit(work).to_bytes());
+        let request = self.request.clone().with_time_limit(work);
+        let request = bytes::Bytes::from(request.for_one_of(plan.shares.len()).to_bytes());
         let asked = plan.shares.iter().map(|(node, share)| {
             let question = Question::Evaluate {
                 request: request.clone(),

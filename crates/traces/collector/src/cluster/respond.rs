@@ -153,10 +153,13 @@ fn evaluate(
     let filters = engine::Share::default()
         .stored_as(&name, &is_stored)
         .open(&is_open);
-    let partial: Partial =
-        engine::evaluate(&Answers::new(Arc::clone(pipeline)), &request, filters)?;
+    let partial = request.as_share(&pipeline.query_memory, |request| {
+        let partial: Partial =
+            engine::evaluate(&Answers::new(Arc::clone(pipeline)), request, filters)?;
+        Ok(partial.to_bytes().into())
+    })?;
     Ok(Reply::Evaluated {
-        partial: partial.to_bytes().into(),
+        partial,
         moved: share.open - (serving & cluster.serving_slots(next)),
     })
 }

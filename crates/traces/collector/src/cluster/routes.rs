@@ -14,6 +14,7 @@ use quorate_cluster::{AdminError, Cluster, NodeId, Status};
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::findings;
 use crate::pipeline::Pipeline;
 
 pub(crate) fn router(pipeline: Arc<Pipeline>) -> Router {
@@ -56,15 +57,7 @@ fn cluster(pipeline: &Pipeline) -> Result<&Cluster, Problem> {
 }
 
 async fn status(State(pipeline): State<Arc<Pipeline>>) -> Result<Json<Status>, Problem> {
-    let mut status = cluster(&pipeline)?.status();
-    if let Some(why) = status
-        .not_ready
-        .as_mut()
-        .filter(|_| pipeline.intake_outbox().is_some())
-    {
-        why.push_str(". Meanwhile this node accepts spans into its outbox");
-    }
-    Ok(Json(status))
+    Ok(Json(findings::status(&pipeline, cluster(&pipeline)?)))
 }
 
 #[derive(Deserialize)]
@@ -82,7 +75,7 @@ async fn remove(
     let (node, force) = (node.map_err(invalid)?.0, removal.map_err(invalid)?.force);
     let cluster = cluster(&pipeline)?;
     cluster.remove(NodeId(node), force).await?;
-    Ok(Json(cluster.status()))
+    Ok(Json(findings::status(&pipeline, cluster)))
 }
 
 async fn set_copies(
@@ -91,5 +84,5 @@ async fn set_copies(
 ) -> Result<Json<Status>, Problem> {
     let cluster = cluster(&pipeline)?;
     cluster.set_copies(copies.map_err(invalid)?.0).await?;
-    Ok(Json(cluster.status()))
+    Ok(Json(findings::status(&pipeline, cluster)))
 }

@@ -8,7 +8,8 @@ use quorate_analysis::{History, Patterns};
 use quorate_cluster::Health;
 use quorate_query::engine::{EngineError, Partial, Request};
 use quorate_query::{
-    Live, OpenTrace, SavedServiceGraph, ServiceGraph, Source, SpanMetrics, SpanMetricsSnapshot,
+    Live, OpenTrace, QueryMemory, SavedServiceGraph, ServiceGraph, Source, SpanMetrics,
+    SpanMetricsSnapshot,
 };
 use quorate_trace::TraceId;
 use quorate_trace::wire::Span;
@@ -104,6 +105,10 @@ impl Source for AllNodes {
 
     fn node(&self) -> Option<u32> {
         Some(self.nodes.cluster.id().0)
+    }
+
+    fn query_memory(&self) -> &QueryMemory {
+        self.own.query_memory()
     }
 
     fn store(&self) -> &dyn TraceStore {

@@ -67,14 +67,21 @@ impl Mark {
         if let Some(last) = &last {
             check(dir, partitions, last.partition, last.block)?;
         }
+        // A power failure soon after the first put leaves no contents.
+        let is_damaged = || fs::metadata(dir.join(FILE)).is_ok_and(|file| file.len() > 0);
+        let written = match last {
+            Some(last) => last.written,
+            None if is_damaged() => SystemTime::now(),
+            None => UNIX_EPOCH,
+        };
         Ok(Mark {
             dir: dir.to_owned(),
             file: None,
-            written: last.map_or_else(SystemTime::now, |last| last.written),
+            written,
         })
     }
 
-    /// The time of the last put, or a later one if that is unknown.
+    /// The time of the last put; an earlier one after a power failure, and a later one after damage.
     pub(super) fn written(&self) -> SystemTime {
         self.written
     }

@@ -1,0 +1,324 @@
+//! The findings about a cluster: everything that is wrong with it, as this node sees it.
+
+use crate::impairment::{Impaired, Impairment};
+use crate::{AdminError, Kind, NodeId, Shared, Status, Table};
+use quorate_ownership::Health;
+use quorate_ownership::copies::Shortfall;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Another cluster is reported for so long after its last probe of this node.
+const STRANGER_TIME: Duration = Duration::from_secs(30);
+
+/// One thing that is wrong. The readiness, the exit status of `quorate collector status` and the alerts all follow from the
+/// list of findings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// A fixed name for metrics and scripts, such as `node_down`.
+    pub kind: String,
+    /// The effect.
+    pub level: Level,
+    /// A description for the operator.
+    pub text: String,
+}
+
+impl Finding {
+    /// Creates a finding.
+    pub fn new(kind: &str, level: Level, text: impl Into<String>) -> Finding {
+        Finding {
+            kind: kind.to_owned(),
+            level,
+            text: text.into(),
+        }
+    }
+}
+
+/// The effect of a [`Finding`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Level {
+    /// The node refuses spans.
+    Intake,
+    /// The node answers no queries.
+    Queries,
+    /// The cluster works with less redundancy, and normally recovers by itself.
+    Degraded,
+    /// There is nothing to do, and nothing to wait for.
+    Notice,
+    /// An operator is needed. An unknown level of a later release counts as this one.
+    #[serde(other)]
+    Warning,
+}
+
+impl Level {
+    /// All levels.
+    pub const ALL: [Level; 5] = [
+        Level::Intake,
+        Level::Queries,
+        Level::Degraded,
+        Level::Notice,
+        Level::Warning,
+    ];
+
+    /// The name in JSON and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Level::Intake => "intake",
+            Level::Queries => "queries",
+            Level::Degraded => "degraded",
+            Level::Notice => "notice",
+            Level::Warning => "warning",
+        }
+    }
+}
+
+impl Status {
+    /// Replaces the findings, and the warnings that are derived from them.
+    pub fn set_findings(&mut self, findings: Vec<Finding>) {
+        let warnings = findings.iter().filter(|it| it.level == Level::Warning);
+        self.warnings = warnings.map(|it| it.text.clone()).collect();
+        self.findings = findings;
+    }
+
+    /// Whether nothing is wrong, apart from notices. Any one node may then be stopped.
+    pub fn is_well(&self) -> bool {
+        // A node of release 0.4 or earlier has no findings.
+        self.not_ready.is_none()
+            && self.slots_under_replicated == 0
+            && self.warnings.is_empty()
+            && self.findings.iter().all(|it| it.level == Level::Notice)
+    }
+}
+
+impl Shared {
+    /// The findings that follow from `status`, and from the other nodes' reports.
+    pub(crate) fn findings(
+        &self,
+        status: &Status,
+        table: &Table,
+        shortfall: &Shortfall,
+        impaired: &Impaired,
+    ) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let mut add = |kind, level, text: Option<String>| {
+            findings.extend(text.map(|text| Finding::new(kind, level, text)));
+        };
+        add("not_ready", Level::Intake, status.not_ready.clone());
+        for node in &status.nodes {
+            let is_down = (node.health != Health::Up).then_some("the leader does not count on it");
+            let problem = node.problem.as_deref().or(is_down);
+            let text = problem.map(|why| format!("node {} holds no slots: {why}", node.id));
+            add("node_down", Level::Degraded, text);
+        }
+        let moving = table.view().pending(Kind::Spans).len();
+        let text = (moving > 0)
+            .then(|| format!("the open traces of {moving} slots are being handed over"));
+        add("hand_over", Level::Degraded, text);
+        let lacking = status.slots_under_replicated;
+        let text = (lacking > 0).then(|| format!("{lacking} slots have traces that lack copies"));
+        add("under_replicated", Level::Degraded, text);
+        for (node, member) in table.members() {
+            let id = node.0;
+            let details = self.monitor.details(*node).unwrap_or_default();
+            if let Some((level, text)) = self.short_store(*node, shortfall) {
+                add("short_store", level, Some(text));
+            }
+            let text = |error| format!("node {id} cannot write to its data directory: {error}");
+            add(
+                "failing_disk",
+                Level::Warning,
+                details.write_error.as_ref().map(text),
+            );
+            add("settings", Level::Warning, self.settings_warning(*node));
+            add("clock", Level::Warning, self.clock_warning(*node));
+            let needed = impaired.needed.get(node);
+            let needed =
+                needed.filter(|it| !matches!(it, Impairment::FailingDisk | Impairment::Damaged));
+            let text = |why| {
+                format!("node {id} delays spans, and no other node can take its place: {why}")
+            };
+            add("impaired", Level::Warning, needed.map(text));
+            let is_lost = member.health == Health::Lost && !self.monitor.answers(*node);
+            let text = || {
+                format!(
+                    "node {id} has been down for longer than the repair delay. Start it or remove it"
+                )
+            };
+            add("node_lost", Level::Warning, is_lost.then(text));
+            add(
+                "removal",
+                Level::Warning,
+                self.removal_warning(table, *node),
+            );
+            let name = format!("node {id}");
+            let loss = describe_loss(
+                &name,
+                details.given_up,
+                details.has_unnamed_loss && !details.is_unverified,
+            );
+            add("lost_traces", Level::Notice, loss);
+        }
+        for folder in self.inventory.set_aside() {
+            let text = format!(
+                "node {} has set damaged files aside in {}",
+                self.id.0,
+                folder.display()
+            );
+            add("set_aside", Level::Notice, Some(text));
+        }
+        for text in self.zone_warnings(table) {
+            add("zones", Level::Warning, Some(text));
+        }
+        for text in self.cluster_warnings() {
+            add("second_cluster", Level::Warning, Some(text));
+        }
+        findings
+    }
+
+    fn clock_warning(&self, node: NodeId) -> Option<String> {
+        let lead_ms = self.clock_lead_ms(node);
+        let lead_ms = lead_ms.filter(|it| *it != 0 && self.monitor.answers(node))?;
+        let side = if lead_ms > 0 { "behind" } else { "ahead of" };
+        let (id, secs, own) = (node.0, lead_ms.unsigned_abs() / 1000, self.id.0);
+        Some(format!(
+            "the clock of node {id} is {secs} s {side} that of node {own}"
+        ))
+    }
+
+    fn removal_warning(&self, table: &Table, node: NodeId) -> Option<String> {
+        let is_leaving = table.members().get(&node)?.is_leaving;
+        let has_left = is_leaving && table.needed_for(node).is_empty();
+        if !has_left && !self.is_replaced(table, node) {
+            return None;
+        }
+        Some(match self.check_removal(table, node).err()? {
+            AdminError::OnlyCopy { slots, .. } if has_left => format!(
+                "node {} cannot leave: the other copies of {slots} slots lack traces. Repair those nodes, or remove it with \
+                 --force",
+                node.0
+            ),
+            error => error.to_string(),
+        })
+    }
+
+    fn cluster_warnings(&self) -> Vec<String> {
+        let rivals = self.rivals.lock();
+        let mut warnings = Vec::from_iter(rivals.iter().map(|rival| {
+            format!("--join also leads to the cluster {rival}, which has the same name. Neither finds the other's traces")
+        }));
+        if let Some((cluster, at)) = &*self.stranger.lock()
+            && at.elapsed() < STRANGER_TIME
+        {
+            warnings.push(format!(
+                "the cluster {cluster} expects one of its nodes at this node's address. If this node should belong to that \
+                 cluster, check --cluster and --join, and start it with a new directory"
+            ));
+        }
+        if let Some((address, cluster)) = &*self.successor.lock() {
+            warnings.push(format!(
+                "the node at {address} was a member before the recovery, and now belongs to another cluster, {cluster}. Start \
+                 it with a new directory, and with a --join that includes this node"
+            ));
+        }
+        warnings
+    }
+
+    fn short_store(&self, node: NodeId, shortfall: &Shortfall) -> Option<(Level, String)> {
+        let (id, slots) = (node.0, shortfall.of(node).len());
+        let details = self.monitor.details(node)?;
+        let stock = details.stock;
+        if stock.is_damaged {
+            let text = format!(
+                "the store of node {id} is damaged. Once no slot lacks copies, start it with a new directory. Until then keep \
+                 its directory, which may have the only copy of some traces"
+            );
+            return Some((Level::Warning, text));
+        }
+        let (level, reason) = match () {
+            () if details.is_unverified => (
+                Level::Degraded,
+                "its store was rebuilt or is an older copy, and is being compared with all other nodes",
+            ),
+            () if !stock.holes.is_empty() => (
+                Level::Degraded,
+                "it has lost traces to damage, and is asking all other nodes for them",
+            ),
+            () if !stock.missing.is_empty() => (
+                Level::Warning,
+                "a comparison has found traces missing, and it is copying them",
+            ),
+            () if stock.is_cut() => (
+                Level::Warning,
+                "it has deleted traces early, and copies them again when its disk and store.max_size have room",
+            ),
+            () => (
+                Level::Warning,
+                "its store.max_age is shorter than that of the others",
+            ),
+        };
+        let text = format!("the copies of {slots} slots on node {id} do not count: {reason}");
+        (slots > 0).then_some((level, text))
+    }
+
+    fn zone_warnings(&self, table: &Table) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.options.zone.is_some() && !self.all_know_zones(table) {
+            warnings.push(
+                "zones are not used until all nodes have answered with release 0.4 or later"
+                    .to_owned(),
+            );
+        }
+        for node in table.members().keys().filter(|_| table.has_zones()) {
+            if self
+                .monitor
+                .details(*node)
+                .is_some_and(|it| it.zone.is_none())
+            {
+                warnings.push(format!("node {} has no zone, although others have", node.0));
+            }
+        }
+        let zones =
+            BTreeSet::from_iter(table.members().keys().filter_map(|node| table.zone(*node)));
+        for zone in &zones {
+            let twin = zones
+                .iter()
+                .find(|it| *it > zone && it.eq_ignore_ascii_case(zone));
+            warnings.extend(
+                twin.map(|twin| format!("the zones {zone:?} and {twin:?} differ only in case")),
+            );
+        }
+        if let slots @ 1.. = table.slots_sharing_a_zone().len() {
+            warnings.push(format!(
+                "{slots} slots have traces with several copies in one zone"
+            ));
+        }
+        warnings
+    }
+
+    fn settings_warning(&self, node: NodeId) -> Option<String> {
+        let (own, theirs) = (self.monitor.details(self.id)?, self.monitor.details(node)?);
+        let differs = |key: &&String| own.settings.get(*key) != theirs.settings.get(*key);
+        let keys = Vec::from_iter(own.settings.keys().filter(differs).map(String::as_str));
+        (own.release == theirs.release && !keys.is_empty()).then(|| {
+            let (id, own, keys) = (node.0, self.id.0, keys.join(", "));
+            format!("node {id} has other settings than node {own}: {keys}")
+        })
+    }
+}
+
+/// Describes the traces that `holder` has lost for good, if there are any.
+#[doc(hidden)]
+pub fn describe_loss(holder: &str, traces: usize, has_unnamed: bool) -> Option<String> {
+    let lost = match (traces, has_unnamed) {
+        (0, false) => return None,
+        (0, true) => "may have lost traces".to_owned(),
+        (_, false) => format!("has lost spans of {traces} traces"),
+        (_, true) => format!("has lost spans of at least {traces} traces"),
+    };
+    Some(format!(
+        "{holder} {lost} to damage, and there is no other copy. Answers about their time are partial until they expire"
+    ))
+}

@@ -1,0 +1,86 @@
+//! What the collector measures about its own disk: damage in the store, and spans that wait for a sync.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_trace_store::TraceStore;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// The pause between two readings of the whole store of a collector that runs alone, and the one before the first.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
+const SCRUB_DELAY: Duration = Duration::from_secs(5);
+
+/// Spans that wait for the disk for so long make the collector unready.
+const STALL: Duration = Duration::from_secs(4);
+
+/// The store's latest report of damage. Readers get it without waiting for the store.
+#[derive(Default)]
+pub(crate) struct DamageWatch {
+    losses: Mutex<(usize, bool)>,
+    needs_rebuild: watch::Sender<bool>,
+}
+
+impl DamageWatch {
+    /// Asks the store, and calls `before_rebuild` if it must be rebuilt; blocks.
+    pub(crate) fn refresh(&self, store: &dyn TraceStore, before_rebuild: impl FnOnce()) {
+        let damage = store.damage();
+        *self.losses.lock() = (damage.traces.len(), damage.has_unnamed);
+        if damage.needs_rebuild {
+            before_rebuild();
+            self.needs_rebuild.send_replace(true);
+        }
+    }
+
+    /// The number of lost traces, and whether there may be further ones.
+    pub(crate) fn losses(&self) -> (usize, bool) {
+        *self.losses.lock()
+    }
+
+    /// Returns when the collector must start again, so that its store is rebuilt.
+    pub(crate) async fn needs_rebuild(&self) {
+        // The sender is in `self`, so this cannot fail.
+        let _ = self.needs_rebuild.subscribe().wait_for(|it| *it).await;
+    }
+}
+
+/// Reads the store again and again, to find damage before a query does. A node does this together with its comparisons.
+pub(crate) async fn scrub(store: Arc<dyn TraceStore>) {
+    sleep(SCRUB_DELAY).await;
+    loop {
+        quorate_cluster::scrub(&store).await;
+        sleep(SCRUB_INTERVAL).await;
+    }
+}
+
+/// Counts the writes of spans that have waited for this collector's own disk for too long.
+#[derive(Default)]
+pub(crate) struct Durability(AtomicUsize);
+
+struct Stalled<'d>(&'d Durability);
+
+impl Drop for Stalled<'_> {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Durability {
+    /// Awaits a write, and counts it while it is late.
+    pub(crate) async fn watch<T>(&self, write: impl Future<Output = T>) -> T {
+        let mut write = pin!(write);
+        if let Ok(result) = timeout(STALL, &mut write).await {
+            return result;
+        }
+        self.0.fetch_add(1, Ordering::Relaxed);
+        let _stalled = Stalled(self);
+        write.await
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+}

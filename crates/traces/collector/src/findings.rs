@@ -1,0 +1,196 @@
+//! The one list of everything that is wrong with this collector. The readiness, the status and the metric follow from it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use axum::routing::get;
+use axum::{Json, Router};
+use quorate_cluster::{Cluster, Finding, Level, Status, describe_loss};
+use quorate_process::metrics::Metrics;
+
+use crate::cluster::IntakeOutbox;
+use crate::export::State as Export;
+use crate::pipeline::{Pipeline, Stage};
+
+/// The findings about a collector that is no node, or about a node apart from its cluster.
+fn own(pipeline: &Pipeline) -> Vec<Finding> {
+    let mut findings = obstacles(pipeline);
+    for export in pipeline.exports.states() {
+        findings.extend(behind(&export).map(|text| Finding::new("export", Level::Notice, text)));
+    }
+    let markers = crate::cluster::overdue_markers(pipeline).into_iter();
+    findings.extend(markers.map(|text| Finding::new("archive", Level::Notice, text.trim_end())));
+    let tenants = pipeline.tenants.warning().into_iter();
+    findings.extend(tenants.map(|text| Finding::new("tenants", Level::Warning, text)));
+    let relays = pipeline.relays.problems().into_iter();
+    findings.extend(relays.map(|text| Finding::new("relay", Level::Warning, text)));
+    if pipeline.cluster.get().is_none() {
+        let (traces, has_unnamed) = pipeline.damage.losses();
+        let loss = describe_loss("the store", traces, has_unnamed);
+        findings.extend(loss.map(|text| Finding::new("lost_traces", Level::Notice, text)));
+    }
+    findings
+}
+
+/// The findings of the levels [`Level::Intake`] and [`Level::Queries`]. They are cheap, because probes ask often.
+fn obstacles(pipeline: &Pipeline) -> Vec<Finding> {
+    let cluster = pipeline.cluster.get();
+    let intake = refusal(pipeline).map(|(kind, text)| Finding::new(kind, Level::Intake, text));
+    let queries = match pipeline.stage() {
+        Stage::Stopping => Some(("stopping", "the collector is stopping")),
+        _ if cluster.is_some_and(|cluster| !cluster.table().is_founded()) => Some((
+            "not_ready",
+            "this node has not reached the majority of its cluster since it started",
+        )),
+        _ => None,
+    };
+    let queries = queries.map(|(kind, text)| Finding::new(kind, Level::Queries, text));
+    intake.into_iter().chain(queries).collect()
+}
+
+/// Why spans are refused.
+fn refusal(pipeline: &Pipeline) -> Option<(&'static str, String)> {
+    let outbox = pipeline.intake_outbox();
+    let (kind, text) = match (pipeline.stage(), pipeline.cluster.get()) {
+        (Stage::Recovering, _) => ("starting", "recovering accepted spans from the log"),
+        (Stage::Stopping, _) => ("stopping", "the collector is stopping"),
+        // In CP mode other nodes stand in for one whose disk is full.
+        (Stage::Serving, cluster)
+            if pipeline.disk.is_short() && (cluster.is_none() || outbox.is_some()) =>
+        {
+            (
+                "disk_full",
+                "the disk is nearly full: spans are refused until there is room",
+            )
+        }
+        (Stage::Serving, _) if outbox.is_some_and(IntakeOutbox::is_full) => (
+            "outbox_full",
+            "the outbox is full: spans are refused until their owners can be reached",
+        ),
+        (Stage::Serving, cluster)
+            if pipeline.durability.is_stalled() && (cluster.is_none() || outbox.is_some()) =>
+        {
+            (
+                "stuck_disk",
+                "spans have waited for the disk for more than 4 s",
+            )
+        }
+        (Stage::Serving, _) if outbox.is_some() => return None,
+        (Stage::Serving, _) if pipeline.is_full() => (
+            "memory_full",
+            "open traces fill the memory: spans are refused until some are sealed",
+        ),
+        (Stage::Serving, Some(cluster)) => {
+            return Some(("not_ready", cluster.readiness().err()?.to_string()));
+        }
+        (Stage::Serving, None) if pipeline.log.is_congested() => (
+            "log_congested",
+            "the log cannot take more spans until some are written or sealed",
+        ),
+        (Stage::Serving, None) => return None,
+    };
+    Some((kind, text.to_owned()))
+}
+
+/// Describes an export that does not keep up. Spans are taken all the same.
+fn behind(export: &Export) -> Option<String> {
+    let problem = export.problem.as_deref();
+    let problem = problem.unwrap_or("the export is too slow");
+    let (name, traces) = (export.name, export.stored_traces);
+    (traces > 0).then(|| {
+        format!("[{name}] is behind: its queue is full, and {traces} traces wait in the store ({problem})")
+    })
+}
+
+/// The status of the cluster, with all findings.
+pub(crate) fn status(pipeline: &Pipeline, cluster: &Cluster) -> Status {
+    let (mut status, mut findings) = (cluster.status(), own(pipeline));
+    let has_outbox = pipeline.intake_outbox().is_some();
+    for mut finding in std::mem::take(&mut status.findings) {
+        if finding.level == Level::Intake && has_outbox {
+            finding.level = Level::Degraded;
+            finding.text += ". Meanwhile this node accepts spans into its outbox";
+            status.not_ready = Some(finding.text.clone());
+        }
+        if !findings.contains(&finding) {
+            findings.push(finding);
+        }
+    }
+    status.set_findings(findings);
+    status
+}
+
+fn all(pipeline: &Pipeline) -> Vec<Finding> {
+    match pipeline.cluster.get() {
+        Some(cluster) => status(pipeline, cluster).findings,
+        None => own(pipeline),
+    }
+}
+
+/// The text of the first finding of a level that makes the collector unready.
+pub(crate) fn readiness(pipeline: &Pipeline, level: Level) -> Result<(), String> {
+    let first = obstacles(pipeline).into_iter().find(|it| it.level == level);
+    first.map_or(Ok(()), |finding| Err(finding.text))
+}
+
+/// The body of `/readyz` for a collector that takes spans: its own findings, one a line.
+pub(crate) fn ready_text(pipeline: &Pipeline) -> String {
+    let lines = own(pipeline).into_iter().map(|finding| finding.text + "\n");
+    std::iter::once("ready\n".to_owned()).chain(lines).collect()
+}
+
+/// Whether the collector takes spans and, since its start, has once had all stored traces that it could copy.
+fn caught_up(pipeline: &Pipeline) -> Result<(), String> {
+    readiness(pipeline, Level::Intake)?;
+    match pipeline.cluster.get().is_none_or(Cluster::has_caught_up) {
+        true => Ok(()),
+        false => Err("the node is copying the traces that it has missed".to_owned()),
+    }
+}
+
+pub(crate) fn router(pipeline: &Arc<Pipeline>) -> Router {
+    let probe = |check: fn(&Pipeline) -> Result<(), String>| {
+        let pipeline = Arc::clone(pipeline);
+        get(async move || match check(&pipeline) {
+            Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
+            Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n"),
+        })
+    };
+    let own = Arc::clone(pipeline);
+    Router::new()
+        .route("/readyz/queries", probe(|it| readiness(it, Level::Queries)))
+        .route("/readyz/caught-up", probe(caught_up))
+        .route("/api/quorate/findings", get(async move || Json(all(&own))))
+}
+
+/// Adds the findings and the state of the cluster to the metrics.
+pub(crate) fn metrics(pipeline: &Pipeline, metrics: &mut Metrics) {
+    let findings = match pipeline.cluster.get() {
+        Some(cluster) => {
+            let status = status(pipeline, cluster);
+            crate::cluster::metrics(cluster, &status, metrics);
+            status.findings
+        }
+        None => own(pipeline),
+    };
+    // A series for each level is always there, so that a dashboard shows zero.
+    let mut counts = BTreeMap::from(Level::ALL.map(|level| ((level, String::new()), 0)));
+    for finding in findings {
+        *counts.entry((finding.level, finding.kind)).or_default() += 1;
+    }
+    let labelled = counts.into_iter().map(|((level, kind), count)| {
+        ([("level", level.name().to_owned()), ("kind", kind)], count)
+    });
+    metrics.gauges(
+        "quorate_collector_findings",
+        "Things that are wrong, by their effect and kind",
+        labelled,
+    );
+    let (traces, has_unnamed) = pipeline.damage.losses();
+    metrics.gauge(
+        "quorate_store_damaged_traces",
+        "Stored traces of which this collector has lost spans to damage; at least 1 if their number is unknown",
+        traces.max(has_unnamed.into()),
+    );
+}
