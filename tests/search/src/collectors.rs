@@ -96,7 +96,15 @@ fn nodes_in(status: &Value) -> &[Value] {
 /// Whether `quorate collector status` exits with 0.
 fn is_well(status: &Value) -> bool {
     let has_no_warning = status["warnings"] == Value::Array(Vec::new());
-    status["notReady"].is_null() && status["slotsUnderReplicated"] == 0 && has_no_warning
+    status["notReady"].is_null()
+        && status["slotsUnderReplicated"] == 0
+        && has_no_warning
+        && findings_in(status).all(|it| it["level"] == "notice")
+}
+
+/// Release 0.4 has no findings.
+fn findings_in(status: &Value) -> impl Iterator<Item = &Value> {
+    status["findings"].as_array().into_iter().flatten()
 }
 
 /// The parts of a status that explain why it is not green.
@@ -106,6 +114,7 @@ fn describe(status: &Value) -> String {
         "slotsUnderReplicated",
         "slotsUnavailable",
         "warnings",
+        "findings",
         "moves",
     ];
     let mut parts = Vec::from(keys.map(|key| format!("{key}: {}", status[key])));
@@ -137,7 +146,8 @@ impl Collectors {
              [listen]\ngrpc = {grpc:?}\nhttp = {intake:?}\nquery = {query:?}\n\
              [assembly]\nquiet = \"300ms\"\ndeadline = {deadline:?}\n\
              [store]\nmax_size = \"{max_bytes} B\"\n\
-             [cluster]\nname = \"search\"\npeer = {peer:?}\njoin = {join:?}\ncopies = {copies}\nmode = {mode:?}\n"
+             [cluster]\nname = \"search\"\npeer = {peer:?}\njoin = {join:?}\ncopies = {copies}\nmode = {mode:?}\n\
+             compare_interval = \"20s\"\n"
         ) + &self.export_sections(node);
         let name = format!("{}-{mode}.toml", self.world.name(node));
         let path = self.world.directory().join(name);
@@ -220,7 +230,7 @@ impl Deployment for Collectors {
     fn tolerates(&self, kind: Kind) -> bool {
         match kind {
             Kind::Damage | Kind::DamageRunning | Kind::BitRot => !self.has_one_copy,
-            // Two of three nodes would need new directories, which loses the majority.
+            // The Raft logs of two nodes may be hit, which loses the majority.
             Kind::DamageTwo => false,
             Kind::StuckStore | Kind::FailingStore => false,
             _ => true,
@@ -313,7 +323,10 @@ impl Deployment for Collectors {
             _ if exit.had_disk_error || last.contains("cannot join the cluster") => {
                 Reaction::Restart
             }
-            _ if exit.is_damaged => Reaction::Repair,
+            // A restore of the Raft node waits for a minute for all other nodes.
+            _ if last.contains("cannot restore the damaged folder") => Reaction::Restart,
+            // A node repairs all damage by itself, unless two of the three files with its identity are hit.
+            _ if exit.is_damaged && last.contains("Move the directory away") => Reaction::Repair,
             _ => Reaction::Fail,
         }
     }

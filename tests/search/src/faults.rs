@@ -69,7 +69,7 @@ pub(crate) enum Kind {
     StuckStore,
     /// The embedded store of one or two nodes returns errors.
     FailingStore,
-    /// Three bits flip anywhere in the data of a running node, most likely in its largest files.
+    /// Three bits flip in the data of a running node, in files of any kind.
     BitRot,
     /// A node gets SIGKILL before a write to its log is synced, and loses power at the first write after its restart.
     KillInWrite,
@@ -92,15 +92,12 @@ const ON_REQUEST: [Kind; 4] = [
 /// The kinds that are off unless the command line names them, because they find faults that are known and not fixed. Each
 /// has the deployments in which it is off; an empty list stands for all.
 const OFF_BY_DEFAULT: &[(Kind, &[&str])] = &[
-    // A collector does not repair all damage by itself.
+    // These have not been tried on collectors since they learned to repair themselves.
     (Kind::Damage, &["collectors"]),
-    (Kind::DamageRunning, &["collectors"]),
-    (Kind::BitRot, &["collectors"]),
-    // The status counts a node that cannot acknowledge anything.
     (Kind::StuckDisk, &["collectors"]),
-    (Kind::LastingFullDisk, &["collectors"]),
     (Kind::LastingCut, &["collectors"]),
-    (Kind::LargePackets, &["collectors"]),
+    // A group stays ready on a disk that is nearly full.
+    (Kind::LastingFullDisk, &["collectors", "groups"]),
     // A resting group does not notice that a store hangs or has failed.
     (Kind::StuckStore, &[]),
     (Kind::FailingStore, &[]),

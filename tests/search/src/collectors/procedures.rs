@@ -4,7 +4,6 @@ use super::{Collectors, describe, http, nodes_in};
 use crate::world::Node;
 use fastrand::Rng;
 use rustix::process::Signal;
-use serde_json::Value;
 use std::process::Command;
 
 const RESTART: &str = "rolling restart";
@@ -157,15 +156,9 @@ impl Collectors {
         };
         let status = &statuses[0];
         for member in nodes_in(status) {
-            let position = statuses.iter().position(|it| it["node"] == member["id"]);
-            match position {
-                None if member["problem"].to_string().contains("remove it") => {
-                    self.remove_lost(&member["id"].to_string(), nodes[0]);
-                }
-                Some(at) if member["impairment"] == "damaged_store" && is_copied(status) => {
-                    return self.replace_disk(nodes[at]);
-                }
-                _ => {}
+            let is_gone = statuses.iter().all(|it| it["node"] != member["id"]);
+            if is_gone && member["problem"].to_string().contains("remove it") {
+                self.remove_lost(&member["id"].to_string(), nodes[0]);
             }
         }
     }
@@ -173,19 +166,14 @@ impl Collectors {
     /// Removes an id whose disk is lost. After a failure, the status repeats its advice.
     fn remove_lost(&self, id: &str, asked: Node) {
         let result = self.ask(asked, &["remove", id]);
-        if result.is_err_and(|refusal| refusal.contains("its outbox")) {
+        // The lost disk may have had the last copy of traces that are damaged on another node.
+        let has_damage = |node: &Node| self.world.is_damaged(*node);
+        let is_lost = |refusal: String| {
+            refusal.contains("its outbox")
+                || refusal.contains("only copy") && self.world.nodes().iter().any(has_damage)
+        };
+        if result.is_err_and(is_lost) {
             let _ = self.ask(asked, &["remove", id, "--force"]);
         }
     }
-}
-
-/// Whether the other nodes have made as many copies of a damaged store's traces as they can.
-fn is_copied(status: &Value) -> bool {
-    let has_spare_node = status["copies"].as_u64() < Some(nodes_in(status).len() as u64);
-    let lacking = if has_spare_node {
-        "slotsUnderReplicated"
-    } else {
-        "slotsUnavailable"
-    };
-    status[lacking] == 0
 }

@@ -49,6 +49,10 @@ pub(super) struct Traces {
     lost_outboxes: BTreeMap<Node, u32>,
     /// The nodes that may have lost stored traces since all traces were last confirmed.
     pub(super) casualties: BTreeSet<Node>,
+    /// How often each node had logged the loss of its outbox to damage, when that was last looked up.
+    pub(super) damaged_outboxes: BTreeMap<Node, usize>,
+    /// Whether traces have ever lost all their copies.
+    pub(super) has_given_up: bool,
     /// How often each node had logged a deletion for lack of space, when that was last looked up.
     pub(super) deletions: BTreeMap<Node, usize>,
 }
@@ -62,6 +66,8 @@ impl Traces {
             fewest_copies: copies,
             lost_outboxes: BTreeMap::new(),
             casualties: BTreeSet::new(),
+            damaged_outboxes: BTreeMap::new(),
+            has_given_up: false,
             deletions: BTreeMap::new(),
         }
     }
@@ -178,6 +184,7 @@ impl Traces {
 
     /// Withdraws all promises, after a loss of as many stores as there are copies.
     pub(super) fn give_up(&mut self) {
+        self.has_given_up = true;
         for trace in self.all.values_mut() {
             trace.acknowledged.clear();
             trace.confirmed.clear();

@@ -20,6 +20,9 @@ const OUTDATED_TIME: Duration = Duration::from_secs(3);
 /// Part of the warning with which a node deletes traces for lack of space.
 const DELETION: &str = "the oldest traces were deleted";
 
+/// Part of the error with which a node sets its outbox aside.
+const LOST_OUTBOX: &str = "waited in `outbox` are not delivered";
+
 /// The number of spans of each trace that a search has found.
 struct Found {
     spans: BTreeMap<TraceNumber, usize>,
@@ -108,6 +111,11 @@ impl Collectors {
         for node in 0..nodes {
             let deletions = self.world.whole_log(node).matches(DELETION).count();
             let has_deleted = deletions > traces.deletions.insert(node, deletions).unwrap_or(0);
+            // A damaged outbox is set aside, and its spans have no other copy.
+            let outboxes = self.world.whole_log(node).matches(LOST_OUTBOX).count();
+            if outboxes > traces.damaged_outboxes.insert(node, outboxes).unwrap_or(0) {
+                traces.lose_outbox(node);
+            }
             if has_deleted || self.world.with(node, |it| it.is_damaged) {
                 traces.casualties.insert(node);
             }
@@ -219,10 +227,16 @@ impl Collectors {
         })
     }
 
+    /// Whether an answer is partial only because of damage, in a run in which traces have lost all their copies.
+    fn is_lasting(&self, warnings: &Value) -> bool {
+        let mut warnings = warnings.as_array().into_iter().flatten();
+        warnings.all(|it| it.to_string().contains("damaged")) && self.traces.lock().has_given_up
+    }
+
     /// Searches all traces, and requires the sealed spans of earlier rounds or a warning. A partial answer is an error.
     pub(super) fn search_confirmed(&self, node: Node) -> Result<(), String> {
         let found = self.search(node)?;
-        if let Some(warnings) = found.warnings {
+        if let Some(warnings) = found.warnings.as_ref().filter(|it| !self.is_lasting(it)) {
             return Err(format!("a search is partial: {warnings}"));
         }
         let incomplete = first_incomplete(&self.traces.lock().all, &found, |it| it.sealed);
@@ -254,8 +268,10 @@ impl Collectors {
                     return Err(format!("{finding}; warnings: {:?}", found.warnings));
                 }
                 match &found.warnings {
-                    Some(warnings) => Err(format!("a search is partial: {warnings}")),
-                    None => Ok(found),
+                    Some(warnings) if !self.is_lasting(warnings) => {
+                        Err(format!("a search is partial: {warnings}"))
+                    }
+                    _ => Ok(found),
                 }
             });
             let all = &mut self.traces.lock().all;

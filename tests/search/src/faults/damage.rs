@@ -88,14 +88,17 @@ impl Files {
     }
 }
 
-/// Flips three bits among all bytes that the node has written, and describes that.
+/// Flips two bits among all bytes that the node has written, and one in any of its files, and describes that.
 pub(super) fn rot(world: &World, node: Node, rng: &mut Rng) -> String {
     let mut files = Files::default();
     files.add(&world.data(node));
     let written = files.changes_since(&Files::default());
     let mut places = Vec::new();
-    for _ in (0..3).filter(|_| !written.is_empty()) {
-        let (path, range) = choose_by_length(&written, rng);
+    for number in (0..3).filter(|_| !written.is_empty()) {
+        let (path, range) = match number {
+            0 => written[rng.usize(0..written.len())].clone(),
+            _ => choose_by_length(&written, rng),
+        };
         let offset = rng.usize(range);
         // The node may have deleted the file meanwhile.
         if let Ok(file) = File::options().write(true).open(path) {
