@@ -16,6 +16,9 @@ use quorate_collector::{
 use quorate_process::signals::Signals;
 use quorate_tool_support::{Failure, Outcome, Runtime};
 
+/// Under overload, the freed memory that the allocator keeps can reach 200 MiB. A smaller container has no room for that.
+const SMALL_CONTAINER_BYTES: u64 = 1 << 30;
+
 /// Options of `quorate collector`.
 #[derive(Debug, Args)]
 #[command(after_help = HELP, args_conflicts_with_subcommands = true)]
@@ -171,7 +174,10 @@ impl CollectorArgs {
             None => {}
         }
         let settings = self.settings().map_err(usage)?;
-        quorate_allocator::keep_freed_memory();
+        match quorate_process::memory::limit_bytes() {
+            Some(..SMALL_CONTAINER_BYTES) => quorate_allocator::keep_no_freed_memory(),
+            _ => quorate_allocator::keep_freed_memory(),
+        }
         let runtime = Runtime::on_all_cores()?;
         runtime.block_on(async {
             tokio::spawn(quorate_allocator::release_unused_memory());

@@ -29,12 +29,22 @@ unsafe extern "C" {
 ///
 /// Has no effect if the process has other threads already, or if the system does not list its threads.
 pub fn keep_freed_memory() {
+    set_purge_delay(KEEP_MS);
+}
+
+/// Returns freed memory at once, for a process that has none to spare. With any delay, a thread that has become idle keeps what
+/// it has freed last. The conditions are those of [`keep_freed_memory`].
+pub fn keep_no_freed_memory() {
+    set_purge_delay(0);
+}
+
+fn set_purge_delay(delay_ms: c_long) {
     let threads = std::fs::read_dir("/proc/self/task").map(Iterator::count);
     if threads.is_ok_and(|count| count == 1) {
         // SAFETY: No other thread exists that could read the options.
         #[allow(unsafe_code)]
         unsafe {
-            mi_option_set_default(PURGE_DELAY, KEEP_MS);
+            mi_option_set_default(PURGE_DELAY, delay_ms);
             // Arenas would keep their memory for ten times the delay.
             mi_option_set_default(ARENA_PURGE_MULT, 1);
         }

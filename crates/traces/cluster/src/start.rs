@@ -109,6 +109,8 @@ impl Cluster {
         let (engine, queue) = opened.map_err(StartError::directory)?;
         let listener = TcpListener::from_std(listener).map_err(listening())?;
         let node = member::open(&options, &mut identity, listener, &*collector).await?;
+        // The collector has a budget of its own, which may well use more than the half at which a member warns.
+        node.limit_memory(u64::MAX);
         let inventory = Inventory::open(&options.dir, store);
         identity.note_member(&options.dir)?;
         let replica = Replica::start(&node, TABLE, Tuning::default(), Table::default());

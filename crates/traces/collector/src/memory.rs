@@ -9,8 +9,15 @@ use crate::config::Config;
 /// The part of the total that open traces get if nothing else is set: a quarter.
 const SHARE: u64 = 4;
 
-/// The memory that does not depend on the total: the program, the buffers of the store and the log, and statistics.
-const FIXED_BYTES: u64 = 144 << 20;
+/// The memory that does not depend on the total: the program, the buffers of the store and the log, statistics, and
+/// what the allocator keeps.
+const FIXED_BYTES: u64 = 176 << 20;
+
+/// What a node needs in addition: the revisions that it holds for other owners, and the buffers of its connections to them.
+const NODE_BYTES: u64 = 32 << 20;
+
+/// In a cluster, a request is in memory as it was received, as the parts for its owners, and on the way to their holders.
+const CLUSTER_COPIES: u64 = 3;
 
 /// Queries get this much even if the other parts leave less.
 const QUERY_BYTES_MIN: u64 = 64 << 20;
@@ -27,21 +34,28 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) fn new(config: &Config) -> Self {
-        Budget::within(limit_bytes(), config)
+    pub(crate) fn new(config: &Config, is_node: bool) -> Self {
+        Budget::within(limit_bytes(), config, is_node)
     }
 
     /// The total is the limit of the process, or four times `assembly.memory` if that is less.
-    fn within(limit: Option<u64>, config: &Config) -> Self {
+    fn within(limit: Option<u64>, config: &Config, is_node: bool) -> Self {
         let open_traces = config.assembly.memory.as_u64();
         let total = open_traces
             .saturating_mul(SHARE)
             .min(limit.unwrap_or(u64::MAX));
-        let (requests, cache) = (
-            config.intake.buffered.as_u64().min(open_traces / 2),
-            open_traces / 16,
-        );
-        let others = [FIXED_BYTES, open_traces, requests, requests / 4, cache];
+        let (share, copies, fixed) = match is_node {
+            true => (4, CLUSTER_COPIES, FIXED_BYTES + NODE_BYTES),
+            false => (2, 1, FIXED_BYTES),
+        };
+        // The largest request must fit while it is decompressed.
+        let intake = config.intake.fitted(&config.assembly);
+        let largest = intake.message.as_u64() + intake.decompressed.as_u64();
+        let requests = (open_traces / share)
+            .max(largest)
+            .min(intake.buffered.as_u64());
+        let cache = open_traces / 16;
+        let others = [fixed, open_traces, requests * copies, requests / 4, cache];
         let left = others.into_iter().fold(total, u64::saturating_sub);
         Budget {
             requests,
@@ -81,17 +95,18 @@ mod tests {
 
     #[test]
     fn queries_get_what_the_other_parts_leave_of_the_limit() {
-        let mib = |limit: u64, open_traces| {
+        let mib = |limit: u64, open_traces, is_node| {
             let mut config = Config::default();
             config.assembly.memory = ByteSize::mib(open_traces);
-            let budget = Budget::within(Some(limit << 20), &config);
+            let budget = Budget::within(Some(limit << 20), &config, is_node);
             [budget.requests, budget.cache, budget.queries].map(|bytes| bytes >> 20)
         };
-        assert_eq!(mib(512, 128), [64, 8, 152]);
-        assert_eq!(mib(16_384, 128), [64, 8, 152]);
-        assert_eq!(mib(1_024, 256), [128, 16, 448]);
-        assert_eq!(mib(2_048, 1_024), [256, 64, 496]);
-        assert_eq!(mib(4_096, 1_024), [256, 64, 2_544]);
-        assert_eq!(mib(256, 64), [32, 4, 64]);
+        assert_eq!(mib(512, 128, false), [64, 8, 120]);
+        assert_eq!(mib(512, 128, true), [32, 8, 64]);
+        assert_eq!(mib(16_384, 128, false), [64, 8, 120]);
+        assert_eq!(mib(2_048, 1_024, false), [256, 64, 464]);
+        assert_eq!(mib(4_096, 1_024, false), [256, 64, 2_512]);
+        assert_eq!(mib(4_096, 1_024, true), [256, 64, 1_968]);
+        assert_eq!(mib(256, 64, false), [32, 4, 64]);
     }
 }

@@ -132,8 +132,13 @@ pub(crate) struct Parts {
 }
 
 impl Pipeline {
-    pub(crate) fn new(config: Config, parts: Parts, relays: Relays, tenants: Tenants) -> Arc<Self> {
-        let budget = Budget::new(&config);
+    pub(crate) fn new(
+        config: Config,
+        parts: Parts,
+        budget: Budget,
+        relays: Relays,
+        tenants: Tenants,
+    ) -> Arc<Self> {
         let assembly = Lanes::new(quorate_assembly::Config {
             quiet_ms: millis(config.assembly.quiet),
             deadline_ms: millis(config.assembly.deadline),
@@ -433,8 +438,10 @@ impl Reservation {
             bytes,
         };
         let limit = pipeline.admission_bytes();
+        // Holders keep a copy of what is on the way, and a request may outlive the client that was counted for it.
+        let is_crowded = before > pipeline.budget.requests && pipeline.cluster.get().is_some();
         // Given back by its drop if it is too much.
-        (pipeline.requests.bytes() + before + bytes <= limit).then_some(reservation)
+        (pipeline.requests.bytes() + before + bytes <= limit && !is_crowded).then_some(reservation)
     }
 }
 

@@ -113,8 +113,11 @@ mod tests {
 
     use super::*;
     use crate::config::Config;
+    use crate::memory::Budget;
     use crate::pipeline::{Parts, Pipeline};
+    use crate::relay::Relays;
     use crate::seal;
+    use crate::tenants::Tenants;
 
     const REQUESTS: u64 = 24;
     const TRACES: u64 = 64;
@@ -135,7 +138,17 @@ mod tests {
             policies: quorate_sampling::Policies::new(&[]).unwrap(),
             history: Default::default(),
         };
-        Pipeline::new(config, parts)
+        let (budget, relays) = (
+            Budget::new(&config, false),
+            Relays::new(&Default::default()),
+        );
+        Pipeline::new(
+            config,
+            parts,
+            budget,
+            relays.unwrap(),
+            Tenants::new(None).unwrap(),
+        )
     }
 
     /// One span of each of some traces, half a mebibyte together; their parents never come.

@@ -32,6 +32,7 @@ use crate::cluster::IntakeOutbox;
 use crate::config::{Config, ConfigError};
 use crate::export::Exports;
 use crate::listen::{Listeners, Port};
+use crate::memory::Budget;
 use crate::pipeline::{Ingest, Parts, Pipeline, Stage};
 use crate::prepare::{PortTls, Prepared};
 use crate::region::{Region, RegionSettings};
@@ -173,7 +174,8 @@ impl Collector {
         let (parts, cors, tls) = opening
             .await
             .map_err(|error| StartError::Data(error.to_string()))??;
-        let pipeline = Pipeline::new(config, parts, relays, tenants);
+        let budget = Budget::new(&config, is_node);
+        let pipeline = Pipeline::new(config, parts, budget, relays, tenants);
         let mut others = JoinSet::new();
         if let Some(node) = node {
             if node.tls.is_none() {
