@@ -65,8 +65,9 @@ def free_ports(count):
 class Collector:
     """A collector with the default configuration."""
 
-    def __init__(self, binary, data, groups, log):
+    def __init__(self, binary, data, groups, log, options=()):
         self.binary, self.data, self.groups, self.log = binary, data, groups, log
+        self.options = options
         self.process = None
         self.http = self.query = 0
         self.peak_mib = 0
@@ -75,7 +76,7 @@ class Collector:
         # New ports: another program may have taken the old ones.
         grpc, http, query = free_ports(3)
         self.http, self.query = http, query
-        command = [self.binary, "collector", "--data", self.data]
+        command = [self.binary, "collector", "--data", self.data, *self.options]
         for option, port in ("--grpc", grpc), ("--http", http), ("--query", query):
             command += [option, f"127.0.0.1:{port}"]
         # The shell waits until it is in the groups, because the collector reads its limit at the start.

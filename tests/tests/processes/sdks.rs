@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_tests::collector::Collector;
+use quorate_tests::process::{Process, free_addresses};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -96,9 +97,8 @@ fn tag<'a>(tags: &'a Value, key: &str) -> &'a Value {
     &found.unwrap_or_else(|| panic!("no tag {key}"))["value"]
 }
 
-#[tokio::test]
-#[ignore = "needs PyPI"]
-async fn python_over_grpc_and_http() {
+/// An interpreter that has the SDK, and its folder.
+fn python_with_sdk() -> (PathBuf, TempDir) {
     let folder = TempDir::new().unwrap();
     run(Command::new("python3")
         .args(["-m", "venv"])
@@ -108,6 +108,82 @@ async fn python_over_grpc_and_http() {
     run(Command::new(&python)
         .args(["-m", "pip", "install", "--quiet", "--requirement"])
         .arg(requirements));
+    (python, folder)
+}
+
+#[tokio::test]
+#[ignore = "needs PyPI, and otelcol from `.ci/install otelcol`"]
+async fn metrics_and_logs_reach_an_opentelemetry_collector_behind_ours() {
+    let (python, folder) = python_with_sdk();
+    let [[grpc, http]] = free_addresses();
+    let pipeline = json!({"receivers": ["otlp"], "exporters": ["debug"]});
+    let config = json!({
+        "receivers": {"otlp": {"protocols": {"grpc": {"endpoint": grpc}, "http": {"endpoint": http}}}},
+        "exporters": {"debug": {"verbosity": "detailed", "sampling_initial": 1_000}},
+        "service": {
+            "pipelines": {"metrics": pipeline, "logs": pipeline},
+            "telemetry": {"metrics": {"level": "none"}, "logs": {"sampling": {"enabled": false}}},
+        },
+    });
+    let log = folder.path().join("otelcol.log");
+    let mut otelcol = Command::new("otelcol");
+    otelcol
+        .arg("--config=env:CONFIG")
+        .env("CONFIG", config.to_string());
+    let _otelcol = Process::start(&mut otelcol, &log);
+    for (onward, address, gzip) in [
+        ("grpc", &grpc, false),
+        ("grpc", &grpc, true),
+        ("http", &http, false),
+        ("http", &http, true),
+    ] {
+        let keys =
+            format!("endpoint = \"http://{address}\"\nprotocol = \"{onward}\"\ngzip = {gzip}");
+        let sections = format!(
+            "[assembly]\nquiet = \"300ms\"\n[relay.metrics]\n{keys}\n[relay.logs]\n{keys}\n"
+        );
+        let collector = Collector::with(&sections).await;
+        let printed = async |text: &str| {
+            let has_text = || async {
+                std::fs::read_to_string(&log)
+                    .unwrap()
+                    .contains(text)
+                    .then_some(())
+            };
+            collector
+                .eventually(&format!("otelcol prints {text}"), has_text)
+                .await;
+        };
+        printed("Everything is ready").await;
+        for (protocol, endpoint) in [("grpc", &collector.grpc), ("http", &collector.http)] {
+            let service = format!("{protocol}-{onward}-{gzip}");
+            let trace = run(Command::new(&python)
+                .arg(program("python").join("signals.py"))
+                .arg(protocol)
+                .env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{endpoint}"))
+                .env("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
+                .env("OTEL_SERVICE_NAME", &service));
+            collector.sealed(trace.trim()).await;
+            printed(&format!("Name: orders.{service}")).await;
+            printed(&format!("Body: Str(an order of {service})")).await;
+            printed(&format!("Trace ID: {}", trace.trim())).await;
+        }
+        let (_, metrics) = collector.get("/metrics").unwrap();
+        let relayed = metrics
+            .lines()
+            .filter(|line| line.starts_with("quorate_requests_relayed_total"));
+        let counted: Vec<_> = relayed.filter(|line| !line.ends_with(" 0")).collect();
+        assert!(
+            counted.len() == 2 && counted.iter().all(|line| line.contains("accepted")),
+            "{counted:?}"
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PyPI"]
+async fn python_over_grpc_and_http() {
+    let (python, _folder) = python_with_sdk();
     let collector = Collector::start().await;
     let shop = |protocol: &str| {
         let mut command = Command::new(&python);

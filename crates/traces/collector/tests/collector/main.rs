@@ -5,7 +5,10 @@
 mod disk;
 mod forward;
 mod large;
+mod open;
 mod ports;
+mod relay;
 mod reported;
 mod sampled;
 mod support;
+mod tenants;

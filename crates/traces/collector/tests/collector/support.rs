@@ -7,7 +7,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, TracesData};
 use prost::Message;
-use quorate_collector::{Collector, Config};
+use quorate_collector::{Collector, Settings};
 
 /// Starts a collector whose traces are complete after a moment, with these sections in its configuration.
 pub(crate) async fn start(data: &Path, sections: &str) -> Running {
@@ -15,21 +15,23 @@ pub(crate) async fn start(data: &Path, sections: &str) -> Running {
         "[listen]\ngrpc = \"127.0.0.1:0\"\nhttp = \"127.0.0.1:0\"\nquery = \"127.0.0.1:0\"\n\
          [assembly]\nquiet = \"100ms\"\n{sections}"
     );
-    let mut config: Config = toml::from_str(&config).unwrap();
-    config.data.dir = data.to_owned();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, config).unwrap();
+    let mut settings = Settings::read(file.path()).unwrap();
+    settings.config.data.dir = data.to_owned();
     let agent = ureq::Agent::config_builder()
         .http_status_as_error(false)
         .timeout_global(Some(Duration::from_secs(60)))
         .build();
     Running {
-        collector: Collector::start(config).await.unwrap(),
+        collector: Collector::start_with(settings).await.unwrap(),
         agent: agent.into(),
     }
 }
 
 pub(crate) struct Running {
     pub(crate) collector: Collector,
-    agent: ureq::Agent,
+    pub(crate) agent: ureq::Agent,
 }
 
 impl Running {
@@ -107,7 +109,7 @@ pub(crate) fn trace(id: u128, bytes: usize) -> Span {
     }
 }
 
-fn request(spans: Vec<Span>) -> Vec<u8> {
+pub(crate) fn request(spans: Vec<Span>) -> Vec<u8> {
     let scope_spans = ScopeSpans {
         spans,
         ..ScopeSpans::default()

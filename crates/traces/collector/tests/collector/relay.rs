@@ -1,0 +1,192 @@
+//! Metrics and logs reach their destination unchanged, and its answer reaches the client, between any two protocols.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::{HeaderMap, Response, StatusCode, Uri};
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_collector::serve_http;
+use quorate_export::forward::{Config, Protocol, Relay};
+use tokio::net::TcpListener;
+
+use crate::support::{Running, start, trace};
+
+/// A response that rejects one item.
+const PARTIAL: &[u8] = b"\x0a\x07\x08\x01\x12\x03old";
+
+type Received = Arc<Mutex<Vec<(String, HeaderMap, Bytes)>>>;
+
+/// A backend that answers as the end of each message says.
+async fn backend() -> (SocketAddr, Received) {
+    let received = Received::default();
+    let log = Arc::clone(&received);
+    let answer = move |uri: Uri, headers: HeaderMap, body: Bytes| {
+        let content_type = headers["content-type"].to_str().unwrap().to_owned();
+        log.lock()
+            .push((uri.path().to_owned(), headers, body.clone()));
+        let grpc = |code| {
+            [
+                ("content-type", "application/grpc"),
+                ("grpc-status", code),
+                ("grpc-message", "no"),
+            ]
+        };
+        let response = match (
+            content_type == "application/grpc",
+            body.ends_with(b"busy"),
+            body.ends_with(b"bad"),
+        ) {
+            (true, true, _) => grpc("14").into_response(),
+            (true, _, true) => grpc("3").into_response(),
+            (true, ..) => (grpc("0"), [b"\0\0\0\0\x09", PARTIAL].concat()).into_response(),
+            (false, true, _) => {
+                (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "7")]).into_response()
+            }
+            (false, _, true) => (StatusCode::BAD_REQUEST, "no").into_response(),
+            (false, ..) => ([("content-type", content_type)], PARTIAL).into_response(),
+        };
+        std::future::ready(response)
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(serve_http(listener, None, Router::new().fallback(answer)));
+    (address, received)
+}
+
+/// Metrics go on over gRPC, and logs over HTTP.
+fn relaying_to(address: SocketAddr) -> String {
+    format!(
+        "[relay.metrics]\nendpoint = \"http://{address}\"\n\
+         [relay.logs]\nendpoint = \"http://{address}\"\nprotocol = \"http\"\nheaders = {{ authorization = \"ours\" }}"
+    )
+}
+
+async fn send(
+    collector: &Running,
+    signal: &str,
+    protocol: Protocol,
+    headers: &[(&'static str, &str)],
+    message: &'static str,
+) -> Response<Bytes> {
+    let config = Config::new(
+        format!("http://{}", collector.collector.addresses().grpc),
+        protocol,
+    );
+    let client = match signal {
+        "metrics" => Relay::of_metrics(&config),
+        _ => Relay::of_logs(&config),
+    };
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+    client
+        .unwrap()
+        .send(message.into(), headers.collect())
+        .await
+        .unwrap()
+}
+
+/// The HTTP status, then gRPC's code or the seconds until a retry.
+fn outcome(response: &Response<Bytes>) -> (u16, &str) {
+    let header = ["grpc-status", "retry-after"]
+        .iter()
+        .find_map(|name| response.headers().get(*name));
+    (
+        response.status().as_u16(),
+        header.map_or("", |value| value.to_str().unwrap()),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_and_answers_pass_between_both_protocols() {
+    let ((address, received), dir) = (backend().await, tempfile::tempdir().unwrap());
+    let collector = start(dir.path(), &relaying_to(address)).await;
+    for (signal, protocol, busy, bad) in [
+        ("metrics", Protocol::Grpc, (200, "14"), (200, "3")),
+        ("metrics", Protocol::Http, (503, ""), (400, "")),
+        ("logs", Protocol::Grpc, (200, "8"), (200, "3")),
+        ("logs", Protocol::Http, (429, "7"), (400, "")),
+    ] {
+        let headers = [("x-scope-orgid", "shop"), ("authorization", "theirs")];
+        let answer = send(&collector, signal, protocol, &headers, "any bytes").await;
+        assert!(answer.body().ends_with(PARTIAL), "{signal} {answer:?}");
+        let (path, headers, body) = received.lock().pop().unwrap();
+        assert!(
+            path.contains(signal) && body.ends_with(b"any bytes"),
+            "{path} {body:?}"
+        );
+        assert_eq!(headers["x-scope-orgid"], "shop");
+        assert!(
+            headers
+                .get("authorization")
+                .is_none_or(|value| value == "ours")
+        );
+
+        let answer = send(&collector, signal, protocol, &[], "busy").await;
+        assert_eq!(outcome(&answer), busy);
+        let has_retry_info = answer.headers().contains_key("grpc-status-details-bin");
+        assert_eq!(has_retry_info, busy.1 == "8");
+        assert_eq!(
+            outcome(&send(&collector, signal, protocol, &[], "bad").await),
+            bad
+        );
+    }
+    for outcome in ["accepted", "busy", "invalid"] {
+        let name =
+            format!("quorate_requests_relayed_total{{signal=\"logs\",outcome=\"{outcome}\"}}");
+        assert_eq!(collector.metric(&name), 2, "{name}");
+    }
+
+    let json = [("content-type", "application/json")];
+    assert_eq!(
+        send(&collector, "logs", Protocol::Http, &json, "{ }")
+            .await
+            .status(),
+        200
+    );
+    let (_, headers, body) = received.lock().pop().unwrap();
+    assert_eq!(
+        (headers["content-type"].to_str().unwrap(), &body[..]),
+        ("application/json", &b"{ }"[..])
+    );
+    assert_eq!(
+        send(&collector, "metrics", Protocol::Http, &json, "{}")
+            .await
+            .status(),
+        415
+    );
+    let circled = send(
+        &collector,
+        "logs",
+        Protocol::Http,
+        &[("quorate-hops", "8")],
+        "",
+    )
+    .await;
+    assert_eq!(circled.status(), 400);
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_destination_asks_for_a_retry_and_does_not_hold_up_spans() {
+    let (silent, dir) = (
+        TcpListener::bind("127.0.0.1:0").await.unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    let sections = relaying_to(silent.local_addr().unwrap()) + "\ntimeout = \"200ms\"";
+    let collector = start(dir.path(), &sections).await;
+    assert_eq!(
+        outcome(&send(&collector, "logs", Protocol::Http, &[], "any").await),
+        (503, "1")
+    );
+    assert_eq!(
+        outcome(&send(&collector, "logs", Protocol::Grpc, &[], "any").await),
+        (200, "14")
+    );
+    collector.send(vec![trace(1, 0)]).await;
+    assert_eq!(collector.get("/readyz").0, 200);
+    collector.collector.stop().await.unwrap();
+}
