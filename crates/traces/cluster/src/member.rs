@@ -7,6 +7,7 @@ use crate::peers::peer_tls;
 use crate::start::FIRST;
 use crate::{Collector, Options, StartError, aside, inventory, seeds};
 use quorate::storage::OpenError;
+use quorate::transport::FetchError;
 use quorate::{Network, Node, NodeError, NodeId, NodeOptions};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -106,15 +107,19 @@ async fn restore(
                     tracing::warn!("the Raft node is restored from the other nodes");
                     return Ok(node);
                 }
-                Err(error) => error.to_string(),
+                // A node that waits to join gives the same answer as an earlier release.
+                Err(error) => error.to_string().replace(
+                    &FetchError::Earlier.to_string(),
+                    "it has an empty disk, or runs an earlier release",
+                ),
             },
         };
-        let problem = format!("cannot restore the damaged folder `{MEMBER}` yet: {reason}");
+        let problem = format!(
+            "cannot restore the damaged folder `{MEMBER}` yet: {reason}. Start all other nodes, or remove those that are lost. If \
+             a majority has lost this folder, see `quorate collector recover`. Keep this directory: its traces are intact"
+        );
         if begun.elapsed() > RESTORE_TIMEOUT {
-            return Err(StartError::directory(format!(
-                "{problem}. Start all other nodes, or remove those that are lost. If a majority has such damage, see `quorate \
-                 collector recover`. Keep this directory: its traces are intact"
-            )));
+            return Err(StartError::directory(problem));
         }
         collector.waiting(&problem);
         sleep(RETRY_PAUSE).await;

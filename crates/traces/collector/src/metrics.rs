@@ -10,6 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+use quorate_trace::wire::Refused;
 
 /// One label whose values are fixed in the code, so that no client can make more of them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -87,6 +88,10 @@ impl Metrics {
             gauges: Gauges::default(),
         };
         metrics.register();
+        // An alert on the increase would miss the first refusals of a series that begins with them.
+        for (kind, _) in Refused::default().by_reason() {
+            drop(metrics.spans_refused.get_or_create(&Kind { kind }));
+        }
         Arc::new(metrics)
     }
 

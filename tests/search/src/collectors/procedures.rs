@@ -136,22 +136,39 @@ impl Collectors {
         let nodes = self.world.nodes();
         let is_new =
             |other: &&Node| **other == node || self.world.with(**other, |it| it.is_rebuilt);
-        if nodes.iter().filter(is_new).count() * 2 >= nodes.len() {
-            self.world
-                .count("procedures", "ended with the loss of a majority");
-            self.world.exit(0);
-        }
+        self.end_without_majority(nodes.iter().filter(is_new).count());
         self.traces.lock().lose_outbox(node);
         self.traces.lock().casualties.insert(node);
         self.world.erase_data(node);
         self.configure(node);
     }
 
+    fn end_without_majority(&self, lost: usize) {
+        if lost * 2 >= self.world.nodes().len() {
+            self.world
+                .count("procedures", "ended with the loss of a majority");
+            self.world.exit(0);
+        }
+    }
+
+    /// Whether the node's disk was replaced or its Raft log is damaged, and it has not got the log back yet.
+    fn lacks_raft_log(&self, node: Node, problem: &str) -> bool {
+        self.world.with(node, |it| it.is_rebuilt) && problem.contains("is starting")
+            || problem.contains("the damaged folder `member`")
+    }
+
     /// Acts only while all nodes answer, because a node that is down might otherwise be taken for a lost one.
     pub(super) fn follow_advice(&self) {
         let nodes = self.world.nodes();
-        let statuses = nodes.iter().map(|node| self.status_at(*node));
-        let Ok(statuses) = statuses.collect::<Result<Vec<_>, _>>() else {
+        let statuses = Vec::from_iter(nodes.iter().map(|node| self.status_at(*node)));
+        let lost = nodes.iter().zip(&statuses).filter(|(node, status)| {
+            (status.as_ref()).is_err_and(|problem| self.lacks_raft_log(**node, problem))
+        });
+        let lost = lost.count();
+        let Ok(statuses) = statuses.into_iter().collect::<Result<Vec<_>, _>>() else {
+            if nodes.iter().any(|node| self.world.is_damaged(*node)) {
+                self.end_without_majority(lost);
+            }
             return;
         };
         let status = &statuses[0];

@@ -153,9 +153,9 @@ async fn a_comparison_restores_traces_that_a_store_has_lost_unnoticed() {
     cluster.launch(1);
     cluster.nodes[1].ready().await;
     all_have(&cluster, TRACES, 1, 1).await;
-    // The command waits for the comparison, after which the only copy of some traces is in that store.
-    let lowered = cluster.command(0, &["copies", "1"]);
-    assert!(lowered.status.success(), "{}", said(&lowered));
+    // The command is refused until the store has caught up, after which the only copy of some traces is in that store.
+    let is_lowered = || cluster.command(0, &["copies", "1"]).status.success();
+    until("the number of copies is lowered", is_lowered).await;
     cluster.settled().await;
     assert!(metric(&cluster, 1, "quorate_store_traces") > Some(0));
     assert_all_found(&cluster, 0);
