@@ -272,7 +272,9 @@ impl Node<'_> {
             Kind::Trace(fetch) => {
                 let fetched = fetch.evaluate(&self)?;
                 if self.share.has_stored(fetch.trace) && self.source.store().may_lack(fetch.trace) {
-                    self.report.warn("Spans of this trace may be missing, because stored data is damaged.");
+                    self.report.warn(
+                        "Spans of this trace may be missing, because stored data is damaged.",
+                    );
                 }
                 Data::Trace(Box::new(fetched))
             }
