@@ -193,6 +193,7 @@ impl Tree {
         let mut partitions = Partition::open_all(&db)?;
         let names = Names::open(&names_keyspace, &partitions)?;
         let mark = Mark::open(dir, &partitions)?;
+        Partition::finish_all(&db, &mut partitions)?;
         if partitions.is_empty() {
             partitions.push(Partition::create_first(&db)?);
         }

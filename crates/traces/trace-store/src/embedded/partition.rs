@@ -98,10 +98,7 @@ impl Partition {
         let keyspace = db.keyspace(&name(number), options)?;
         // fjall does not sync the name of the keyspace's directory.
         sync_dir(&keyspace.path().join(".."))?;
-        let since_1970 = begun.duration_since(SystemTime::UNIX_EPOCH);
-        let seconds = since_1970.unwrap_or_default().as_secs();
-        let mut batch = db.batch().durability(Some(fjall::PersistMode::SyncAll));
-        batch.insert(&keyspace, BEGUN, seconds.to_be_bytes());
+        let mut batch = first_write(db, &keyspace, begun);
         more(&mut batch, &keyspace);
         batch.commit()?;
         Ok(Partition {
@@ -127,6 +124,25 @@ impl Partition {
         }
         found.sort_by_key(|partition| partition.number);
         Ok(found)
+    }
+
+    /// Repeats the first write of the partitions, oldest first, whose creation a crash has interrupted. Without it, the store
+    /// would seem to have deleted earlier partitions, and this one would begin anew at every start.
+    pub(crate) fn finish_all(db: &Database, all: &mut [Partition]) -> Result<(), StoreError> {
+        let mut next_begun = SystemTime::now();
+        for partition in all.iter_mut().rev() {
+            if !partition.keyspace.contains_key(BEGUN)? {
+                partition.begun = next_begun;
+                let mut batch = first_write(db, &partition.keyspace, partition.begun);
+                // Each of these numbers is the lowest when it is created, and gets no predecessor without the mark.
+                if partition.number <= FIRST_NUMBER {
+                    mark_lowest(&mut batch, &partition.keyspace);
+                }
+                batch.commit()?;
+            }
+            next_begun = partition.begun;
+        }
+        Ok(())
     }
 
     fn open(db: &Database, number: u32) -> Result<Partition, StoreError> {
@@ -248,6 +264,14 @@ impl Partition {
     }
 }
 
+fn first_write(db: &Database, keyspace: &Keyspace, begun: SystemTime) -> OwnedWriteBatch {
+    let since_1970 = begun.duration_since(SystemTime::UNIX_EPOCH);
+    let seconds = since_1970.unwrap_or_default().as_secs();
+    let mut batch = db.batch().durability(Some(fjall::PersistMode::SyncAll));
+    batch.insert(keyspace, BEGUN, seconds.to_be_bytes());
+    batch
+}
+
 fn mark_lowest(batch: &mut OwnedWriteBatch, keyspace: &Keyspace) {
     batch.insert(keyspace, LOWEST, []);
 }
@@ -264,4 +288,20 @@ fn options() -> KeyspaceCreateOptions {
         .max_memtable_size(MEMTABLE_BYTES)
         .data_block_compression_policy(CompressionPolicy::disabled())
         .with_kv_separation(Some(separation))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crash_in_the_first_start_does_not_look_like_a_deletion() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Database::builder(dir.path()).open().unwrap();
+        db.keyspace(&name(FIRST_NUMBER), options).unwrap();
+        let mut all = Partition::open_all(&db).unwrap();
+        Partition::finish_all(&db, &mut all).unwrap();
+        assert!(all[0].is_lowest().unwrap());
+        assert!(all[0].keyspace.contains_key(BEGUN).unwrap());
+    }
 }
