@@ -32,6 +32,10 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// How long a backfill waits for its source before it begins again with another one.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// How long a backfill waits for the verification of a rebuilt source. A copy that is made earlier inherits its unknown losses,
+/// and can then no longer confirm that there are none.
+const VERIFICATION_WAIT: Duration = Duration::from_secs(15);
+
 /// The state of a backfill.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Progress {
@@ -328,6 +332,7 @@ impl Shared {
 pub(crate) async fn run(shared: Arc<Shared>) {
     // A source that has failed is used again only if there is no other.
     let mut failed = None;
+    let mut waiting_since = None;
     loop {
         shared.cadence.next(BEAT).await;
         if *shared.stage.borrow() != Stage::Running {
@@ -342,6 +347,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let is_usable = |node| shared.monitor.is_reachable(node) && Some(node) != avoided;
         let shortfall = shared.shortfall(&table);
         let Some((source, gaps)) = table.measured_backfill(shared.id, &shortfall, is_usable) else {
+            waiting_since = waiting_since.filter(|_| avoided.is_some());
             let is_behind = !shared.has_caught_up.load(Ordering::Relaxed);
             if is_behind && avoided.is_none() && shared.is_placed(&table) {
                 shared.has_caught_up.store(true, Ordering::Relaxed);
@@ -349,10 +355,23 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             continue;
         };
         let before = shared.monitor.details(source);
+        let mut must_wait = |details: &Option<Arc<Details>>| {
+            let is_rebuilt = |it: &Arc<Details>| it.is_unverified && it.has_unnamed_loss;
+            details.as_ref().is_some_and(is_rebuilt)
+                && waiting_since.get_or_insert_with(Instant::now).elapsed() < VERIFICATION_WAIT
+        };
+        if must_wait(&before) {
+            failed = Some(source);
+            continue;
+        }
         let filled = async {
             shared.fill(source, &gaps).await?;
+            let after = shared.monitor.details(source);
+            if must_wait(&after) {
+                return Err(CallError::new("its store is being verified"));
+            }
             shared.inherit_doubt(before).await?;
-            shared.inherit_doubt(shared.monitor.details(source)).await
+            shared.inherit_doubt(after).await
         };
         match filled.await {
             Ok(()) => {

@@ -207,6 +207,8 @@ impl Inventory {
     pub(crate) fn end_verification(&self, is_whole: bool) -> Result<(), StoreError> {
         if is_whole && self.store.damage().has_unnamed {
             self.store.set_unnamed_loss(false)?;
+            // Other nodes must never see a verified store with a loss, because they would inherit it.
+            self.refresh();
         }
         self.save(|saved| saved.is_unverified = false)?;
         self.refresh();

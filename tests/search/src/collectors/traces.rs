@@ -24,7 +24,7 @@ pub(super) struct Trace {
     pub(super) acknowledged: BTreeSet<u64>,
     /// The spans that every node has shown after a round.
     pub(super) confirmed: BTreeSet<u64>,
-    /// How many spans a search has shown as sealed after a round. After a hand-over, it finds open ones only with a delay.
+    /// How many spans, at least, a search has shown as sealed after a round. After a hand-over, it finds open ones only with a delay.
     pub(super) sealed: usize,
     /// The nodes whose outboxes may have acknowledged spans.
     pub(super) outboxes: BTreeSet<Node>,

@@ -26,8 +26,8 @@ const LOST_OUTBOX: &str = "waited in `outbox` are not delivered";
 /// The number of spans of each trace that a search has found.
 struct Found {
     spans: BTreeMap<TraceNumber, usize>,
-    /// The traces that are sealed.
-    sealed: Vec<TraceNumber>,
+    /// The traces that are sealed, each with its number of revisions. Its other spans may be late ones that are still open.
+    sealed: Vec<(TraceNumber, usize)>,
     /// Why the answer is partial, if it is.
     warnings: Option<Value>,
 }
@@ -218,7 +218,9 @@ impl Collectors {
                 );
                 self.world.fail(Check::History, &finding);
             }
-            sealed.extend(summary["completeness"].get("verdict").map(|_| number));
+            let revisions = summary["revision"].as_u64().unwrap_or(1) as usize;
+            let verdict = summary["completeness"].get("verdict");
+            sealed.extend(verdict.map(|_| (number, revisions.clamp(1, count.max(1)))));
         }
         Ok(Found {
             spans,
@@ -275,8 +277,8 @@ impl Collectors {
                 }
             });
             let all = &mut self.traces.lock().all;
-            for number in found.sealed {
-                all.entry(number).or_default().sealed = found.spans[&number];
+            for (number, revisions) in found.sealed {
+                all.entry(number).or_default().sealed = revisions;
             }
         }
         let settings = self.settings.lock();
