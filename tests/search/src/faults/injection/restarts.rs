@@ -69,11 +69,14 @@ impl Injection<'_> {
             known.extend(changed);
             has_changed
         };
-        while watch(world, WATCH_TIME_MIN, &mut kill_changed) {}
+        // A node that installs an image creates a new store at each attempt.
+        let deadline = world.now() + START_TIME;
+        while world.now() < deadline && watch(world, WATCH_TIME_MIN, &mut kill_changed) {}
         self.slow_syncs(&nodes, false);
     }
 
-    /// Damages the logs of one node or all, and cuts the power of each soon after it has salvaged its log.
+    /// Damages the logs of one node or all, and cuts the power of each soon after it has salvaged its log. Damage on all
+    /// nodes is sometimes beyond repair, so a failure counts only in comparison with another run.
     pub(super) fn power_in_repair(&mut self) {
         let world = self.world;
         let nodes = self.one_or_all(0.5);
