@@ -105,7 +105,11 @@ impl Error {
 
     /// Replaces the error of a service that does not start by that of its repair, if that is the cause; for `map_err`.
     pub(crate) fn or_repair(node: &quorate::Node) -> impl FnOnce(Self) -> Self {
-        |error| node.repair_error().map_or(error, Error::Repair)
+        |error| match node.repair_error() {
+            Some(RepairError::Refused(refusal)) => Error::Refused(refusal),
+            Some(error) => Error::Repair(error),
+            None => error,
+        }
     }
 
     pub(crate) fn node(error: NodeError) -> Self {

@@ -12,7 +12,7 @@ use crate::{GroupError, GroupId, Machine, NodeId, Wire};
 use quorate_driver::{DrivenMachine, StartError};
 use quorate_machine::{Remains, Repair};
 use quorate_storage::{RecordLog, pieces};
-use quorate_transport::{FetchError, Identity, Roster, Stage, Witness};
+use quorate_transport::{FetchError, FoundingError, Identity, Roster, Stage, Witness};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsFd;
 use std::path::PathBuf;
@@ -42,6 +42,9 @@ const LINGER: Duration = Duration::from_secs(3);
 /// The files `damaged/lost-GROUP` keep the remains of the groups that were given up.
 const LOST_PREFIX: &str = "lost-";
 
+/// The refusal after which waiting cannot help.
+const OUTDATED: &str = "it knows a later data directory of this member";
+
 /// The state of a node's repairs.
 #[derive(Default)]
 pub(super) struct Repairs {
@@ -66,6 +69,9 @@ pub enum RepairError {
         /// The lost data, in the terms of the group's protocol.
         what: String,
     },
+    /// The cluster would not accept this data directory even after a repair.
+    #[error(transparent)]
+    Refused(FoundingError),
     /// A member that the repair needs has not answered within five minutes.
     #[error("the records of group {} are damaged, and their repair needs member {}, but {reason}", group.0, member.0)]
     #[non_exhaustive]
@@ -321,6 +327,12 @@ impl Node {
                 let asked = asking.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
                 asked.flatten().map_err(unread)?;
             }
+            let mut reasons = repairs.absent.iter();
+            if let Some((&peer, _)) = reasons.find(|(_, why)| **why == refused(OUTDATED)) {
+                let member = self.id();
+                let refusal = FoundingError::Outdated { member, peer };
+                return Err(self.fail_repair(RepairError::Refused(refusal)));
+            }
             let attempt = (repairs.answered.clone(), repairs.absent.len());
             let is_early = is_starting && self.0.opened.elapsed() < GRACE;
             let waits = is_early && !repairs.absent.is_empty();
@@ -470,9 +482,7 @@ fn check(own: &Identity, known: &Roster, theirs: Identity) -> Result<Roster, Fet
         Stage::Founded(roster) if !roster.has(own.member) => {
             Err(refused("this member is not, or no longer, in its cluster"))
         }
-        Stage::Founded(roster) if own.is_replaced_in(&roster) => Err(refused(
-            "it knows a later data directory of this member; move this one away and run quorate member restore",
-        )),
+        Stage::Founded(roster) if own.is_replaced_in(&roster) => Err(refused(OUTDATED)),
         _ if is_replaced => Err(refused(
             "it has lost its data directory, or runs on an older copy",
         )),
