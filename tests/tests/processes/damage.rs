@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 const PROTOCOLS: [&str; 3] = ["raft", "multi-paxos", "zab"];
 
-/// The time within which a running member finds damage in a small log, and heals it.
+/// The time within which a running member finds damage in a small log, and heals a replicated group.
 const HEALING_TIME: Duration = Duration::from_secs(16);
 
 /// The leader and one follower acknowledge a put while the third member is down. The follower's copy is then damaged.

@@ -3,8 +3,8 @@
 //! The file `reserve` and the unwritten ends of sparse files hold no data, and are left out. The cluster must end complete, with
 //! one exception, which the manual lists: the store for transactions has no second copy.
 
+use super::PROTOCOLS;
 use super::filled::{Filled, flip_bit};
-use super::{HEALING_TIME, PROTOCOLS};
 use quorate_tests::simulated;
 use quorate_tests::wait::eventually;
 use std::fs::{self, File};
@@ -23,6 +23,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The groups of the transactions, whose records only their own member has.
 const TRANSACTION_GROUPS: Range<u64> = 4..7;
+
+/// The time within which a running member heals any group. The store for transactions takes longest, because it needs a checkpoint.
+const HEALING_TIME: Duration = Duration::from_secs(22);
 
 /// The time within which a running member reads its store for transactions.
 const STORE_SCRUB_TIME: Duration = Duration::from_secs(35);
