@@ -34,10 +34,12 @@ pub struct Damage {
     pub has_unnamed: bool,
     /// Whether the damage cannot be cut out while the store is open. The store is rebuilt when it is next opened.
     pub needs_rebuild: bool,
+    /// The latest error of a read that could not reach the files. It stays until a verification has read the whole store.
+    pub read_error: Option<String>,
 }
 
 impl Damage {
-    /// Whether no damage is known.
+    /// Whether no loss is known. A [`Damage::read_error`] does not count as one.
     pub fn is_none(&self) -> bool {
         self.traces.is_empty() && !self.has_unnamed && !self.needs_rebuild
     }

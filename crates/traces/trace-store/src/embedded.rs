@@ -192,7 +192,7 @@ impl Tree {
         sync_keyspaces(dir)?;
         let mut partitions = Partition::open_all(&db)?;
         let names = Names::open(&names_keyspace, &partitions)?;
-        let mark = Mark::open(dir, &partitions)?;
+        let mark = Mark::open(dir, &partitions, &heads)?;
         Partition::finish_all(&db, &mut partitions)?;
         if partitions.is_empty() {
             partitions.push(Partition::create_first(&db)?);

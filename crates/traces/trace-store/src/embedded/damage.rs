@@ -31,7 +31,7 @@ use crate::{Damage, Fragment, Lost, Scan, StoreError};
 pub(super) const MARK: u8 = b'u';
 
 /// The most marks in a partition. Further traces count as an unnamed loss.
-const MARKS_MAX: usize = 16_384;
+pub(super) const MARKS_MAX: usize = 16_384;
 
 /// The stored form of [`Lost`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

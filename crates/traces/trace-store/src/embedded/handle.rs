@@ -39,6 +39,7 @@ pub struct EmbeddedStore {
     /// The latest position that was reported, for the time in which the tree is closed.
     position: AtomicU64,
     needs_rebuild: AtomicBool,
+    read_error: Mutex<Option<String>>,
 }
 
 /// The state of failures.
@@ -97,11 +98,23 @@ impl EmbeddedStore {
             trouble: Mutex::default(),
             position: AtomicU64::new(0),
             needs_rebuild: AtomicBool::new(false),
+            read_error: Mutex::default(),
+        }
+    }
+
+    fn read<T>(&self, ask: impl Fn(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
+        self.run(ask).inspect_err(|error| self.note_read(error))
+    }
+
+    fn note_read(&self, error: &StoreError) {
+        // A read that cuts out damage also writes, so it can meet a full disk.
+        if matches!(error, StoreError::Io { .. }) && !error.is_full() {
+            *self.read_error.lock() = Some(error.to_string());
         }
     }
 
     /// Runs `ask`, and again after the damage that it has met is cut out.
-    fn read<T>(&self, ask: impl Fn(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
+    fn run<T>(&self, ask: impl Fn(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
         self.read_once(|tree| {
             // Another thread may have cut the damage out, so one attempt without a change proves nothing.
             let mut is_last = false;
@@ -169,11 +182,12 @@ impl EmbeddedStore {
     ) -> Result<T, StoreError> {
         drop(self.trouble.lock());
         self.read_once(ask)
+            .inspect_err(|error| self.note_read(error))
     }
 
     fn write<T>(&self, act: impl Fn(&Tree) -> Result<T, StoreError>) -> Result<T, StoreError> {
         self.recover()?;
-        let result = self.read(act);
+        let result = self.run(act);
         if let Err(error) = &result {
             self.trouble.lock().note(error);
         }
@@ -244,13 +258,18 @@ impl TraceStore for EmbeddedStore {
     }
 
     fn verify(&self, from: &Bookmark) -> Result<Option<Bookmark>, StoreError> {
-        self.read(|tree| tree.verify_page(from))
+        let next = self.read(|tree| tree.verify_page(from))?;
+        if next.is_none() {
+            *self.read_error.lock() = None;
+        }
+        Ok(next)
     }
 
     fn damage(&self) -> Damage {
         let tree = self.tree.read_recursive();
         Damage {
             needs_rebuild: self.needs_rebuild.load(Ordering::Relaxed),
+            read_error: self.read_error.lock().clone(),
             ..tree.as_ref().map(Tree::read_damage).unwrap_or_default()
         }
     }

@@ -3,7 +3,8 @@
 //! The latest writes are in a journal and in no other file. The tree treats a directory without journals as one with no
 //! such writes: it would open, and the traces would be lost silently.
 
-use std::fs;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -61,11 +62,13 @@ pub(super) fn check_contents(dir: &Path) -> Result<(), StoreError> {
         return damaged(keyspace);
     }
     let (journals, marked) = (list(dir)?, mark::read(dir)?.map_or(0, |last| last.block));
+    let mut written = BTreeSet::new();
     for (at, (_, path)) in journals.iter().enumerate() {
         // A power failure can tear the writes after the last sync in any order, and each put ends with a sync. So a bad batch is
         // damage if a later put has ended: the mark names that put, or another write follows it.
         let (mut has_put, mut was_synced) = (false, false);
         let is_torn = files::each_batch(&files::read_journal(path)?, |items, follows_damage| {
+            written.extend(items.iter().map(|item| item.keyspace));
             let entries = items.iter().filter_map(|item| match item.key[..] {
                 [kind, ref block @ ..] if kind == Kind::Entry as u8 => block.try_into().ok(),
                 _ => None,
@@ -78,6 +81,32 @@ pub(super) fn check_contents(dir: &Path) -> Result<(), StoreError> {
         if was_synced || is_torn && at + 1 < journals.len() {
             return damaged(path);
         }
+    }
+    for keyspace in keyspaces.iter().filter(|it| it.is_dir()) {
+        keep_if_used(keyspace, &written)?;
+    }
+    Ok(())
+}
+
+/// Gives a keyspace that has data and lacks the file `current` an empty one. `written` are the keyspaces in the journals.
+///
+/// The tree takes a keyspace without that file for an interrupted creation, and deletes it. With an empty file the tree refuses
+/// to open instead. It still completes an interrupted removal, because it has deleted the name of that keyspace first.
+fn keep_if_used(keyspace: &Path, written: &BTreeSet<u64>) -> io::Result<()> {
+    let current = keyspace.join("current");
+    if current.try_exists()? {
+        return Ok(());
+    }
+    let id = keyspace
+        .file_name()
+        .and_then(|it| it.to_str()?.parse().ok());
+    let mut is_used = id.is_some_and(|id: u64| written.contains(&id));
+    for folder in ["tables", "blobs"] {
+        is_used |= !files::list(&keyspace.join(folder))?.is_empty();
+    }
+    if is_used {
+        tracing::warn!(file = %current.display(), "a file of the store is missing");
+        File::create_new(current)?;
     }
     Ok(())
 }

@@ -12,9 +12,14 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use fjall::Keyspace;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::block;
+use super::damage::MARKS_MAX;
+use super::head::Head;
 use super::partition::Partition;
+use super::reader::{Part, Reader};
 use crate::StoreError;
 
 pub(super) const FILE: &str = "last-block";
@@ -61,11 +66,15 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// Opens the file in `dir`, and refuses `partitions`, oldest first, that lack its block.
-    pub(super) fn open(dir: &Path, partitions: &[Partition]) -> Result<Mark, StoreError> {
+    /// Opens the file in `dir`, and refuses `partitions`, oldest first, or `heads` that lack its block.
+    pub(super) fn open(
+        dir: &Path,
+        partitions: &[Partition],
+        heads: &Keyspace,
+    ) -> Result<Mark, StoreError> {
         let last = read(dir)?;
         if let Some(last) = &last {
-            check(dir, partitions, last.partition, last.block)?;
+            check(dir, partitions, heads, last)?;
         }
         // A power failure soon after the first put leaves no contents.
         let is_damaged = || fs::metadata(dir.join(FILE)).is_ok_and(|file| file.len() > 0);
@@ -108,12 +117,37 @@ impl Mark {
     }
 }
 
-fn check(dir: &Path, partitions: &[Partition], number: u32, block: u64) -> Result<(), StoreError> {
+/// Whether the heads lack a trace of `block`. Each keyspace is flushed on its own, so a partition can outlast a cut journal that
+/// had its heads. Other damage is left to the reads, which report it.
+fn lacks_head(partition: &Partition, heads: &Keyspace, block: u64) -> bool {
+    let lacks = || {
+        let table = Reader::default().read_once(&partition.keyspace, Part::Rows { block });
+        let trace = block::rows(&table.ok()?).ok()?.last()?.trace_id().ok()?;
+        let revisions = match heads.get(trace.bytes()).ok()? {
+            Some(bytes) => Head::decode(&bytes).ok()?.revisions,
+            None => Vec::new(),
+        };
+        let losses = partition.losses.read();
+        let was_cut_out = losses.named.contains_key(&trace) || losses.named.len() >= MARKS_MAX;
+        Some(!was_cut_out && revisions.iter().all(|it| it.block < block))
+    };
+    lacks() == Some(true)
+}
+
+fn check(
+    dir: &Path,
+    partitions: &[Partition],
+    heads: &Keyspace,
+    last: &Last,
+) -> Result<(), StoreError> {
+    let (number, block) = (last.partition, last.block);
     let is_there = match partitions
         .iter()
         .find(|partition| partition.number >= number)
     {
-        Some(partition) if partition.number == number => partition.last_block() >= block,
+        Some(partition) if partition.number == number => {
+            partition.last_block() >= block && !lacks_head(partition, heads, block)
+        }
         // Partitions expire from the oldest on.
         newer => newer.is_some(),
     };

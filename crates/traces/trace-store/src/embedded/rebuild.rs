@@ -85,8 +85,13 @@ pub(super) fn rebuild(dir: &Path) -> Result<Tree, StoreError> {
     sync_dir(dir)?;
     clean_up(dir)?;
     let (traces, damage) = (tree.figures().traces, tree.read_damage());
-    let (lost, may_lack_others) = (damage.traces.len(), damage.has_unnamed);
-    tracing::warn!(traces, lost, may_lack_others, "the store is rebuilt");
+    let lost = match (damage.traces.len(), damage.has_unnamed) {
+        (0, false) => "none was lost".to_owned(),
+        (0, true) => "an unknown number may be lost".to_owned(),
+        (named, false) => format!("{named} have lost spans"),
+        (named, true) => format!("at least {named} have lost spans"),
+    };
+    tracing::warn!("the store is rebuilt with {traces} traces; {lost}");
     Ok(tree)
 }
 

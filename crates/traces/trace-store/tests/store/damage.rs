@@ -228,3 +228,71 @@ fn a_rebuild_continues_behind_damage_in_the_journal() {
     assert_eq!(scan(&store).0.len(), TRACES - 40 + 9);
     assert!(store.position() > position);
 }
+
+#[test]
+fn a_missing_list_of_files_is_refused_and_costs_nothing() {
+    // The keyspaces have the others' names, the heads, the services, and the first partition.
+    for (keyspace, is_flushed) in [(0, true), (1, true), (2, true), (3, true), (3, false)] {
+        let temp = tempfile::tempdir().unwrap();
+        match is_flushed {
+            true => drop(fill(temp.path())),
+            false => drop(whole_store(temp.path())),
+        }
+        fs::remove_file(temp.path().join(format!("keyspaces/{keyspace}/current"))).unwrap();
+        let opened = EmbeddedStore::open(temp.path());
+        assert!(
+            matches!(opened, Err(StoreError::Damaged { .. })),
+            "{keyspace}: {opened:?}"
+        );
+        let (found, partial) = scan(&EmbeddedStore::rebuild(temp.path()).unwrap());
+        assert_eq!((found.len(), partial), (TRACES, None), "{keyspace}");
+    }
+}
+
+#[test]
+fn an_interrupted_removal_of_a_partition_is_not_damage() {
+    let temp = tempfile::tempdir().unwrap();
+    let values = fill(temp.path());
+    let bytes = fs::read(&values).unwrap();
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    let nothing = Retention {
+        max_age: Duration::from_secs(1 << 30),
+        max_bytes: 0,
+    };
+    assert_eq!(store.expire(&nothing).unwrap().traces, TRACES as u64);
+    drop(store);
+    let _ = fs::remove_file(temp.path().join("keyspaces/3/current"));
+    fs::create_dir_all(values.parent().unwrap()).unwrap();
+    fs::write(&values, bytes).unwrap();
+    assert!(EmbeddedStore::open(temp.path()).unwrap().damage().is_none());
+    assert!(!values.exists());
+}
+
+#[test]
+fn an_emptied_journal_is_refused_even_if_the_partition_was_flushed() {
+    let temp = tempfile::tempdir().unwrap();
+    fill(temp.path());
+    fs::write(temp.path().join("0.jnl"), "").unwrap();
+    let opened = EmbeddedStore::open(temp.path());
+    assert!(
+        matches!(opened, Err(StoreError::Damaged { .. })),
+        "{opened:?}"
+    );
+    let store = EmbeddedStore::rebuild(temp.path()).unwrap();
+    assert_eq!(scan(&store).0.len(), TRACES);
+    assert!(store.get(trace_id(1)).unwrap().is_some());
+}
+
+#[test]
+fn a_failed_read_is_reported_until_the_store_is_verified() {
+    let temp = tempfile::tempdir().unwrap();
+    let (values, away) = (fill(temp.path()), temp.path().join("away"));
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    fs::rename(&values, &away).unwrap();
+    assert!(store.get(trace_id(1)).is_err());
+    assert!(verify(&store).is_err());
+    fs::rename(&away, &values).unwrap();
+    assert!(store.damage().read_error.is_some());
+    verify(&store).unwrap();
+    assert_eq!(store.damage().read_error, None);
+}
