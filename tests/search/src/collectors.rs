@@ -323,7 +323,7 @@ impl Deployment for Collectors {
             _ if exit.had_disk_error || last.contains("cannot join the cluster") => {
                 Reaction::Restart
             }
-            // A restore of the Raft node waits for a minute for all other nodes.
+            // A restore of the Raft node waits for a minute for all other nodes, and a repair for five.
             _ if last.contains("cannot restore the damaged folder") => Reaction::Restart,
             // A node repairs all damage by itself, unless two of the three files with its identity are hit.
             _ if exit.is_damaged && last.contains("Move the directory away") => Reaction::Repair,

@@ -73,6 +73,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         if verified.is_some_and(|at| at.elapsed() < shared.options.compare_interval) {
             let slots = Slots::ALL - shared.inventory.confirmed();
             shared.compare(slots, &mut pace).await;
+            // Only a complete verification ends the warning about a failed read.
+            if shared.inventory.has_read_error() {
+                verify(&shared.inventory.store, &mut pace).await;
+            }
             continue;
         }
         // Comparing comes first: it is faster, and a store that has just been started may be an old copy.

@@ -28,6 +28,11 @@ pub(crate) struct Details {
     pub(crate) slow_sync_ms: Option<u64>,
     /// The latest error, if writes to the data directory keep failing although the disk has room.
     pub(crate) write_error: Option<String>,
+    /// See [`Damage::read_error`](quorate_trace_store::Damage::read_error).
+    pub(crate) read_error: Option<String>,
+    /// Whether the Raft log has damage that is not repaired yet, and whether the Raft node has repaired any since its start.
+    pub(crate) has_damaged_member: bool,
+    pub(crate) has_repaired_member: bool,
     /// The members whose probes keep failing.
     pub(crate) unreachable: Vec<NodeId>,
     pub(crate) replaces: Vec<Claim>,
@@ -78,6 +83,8 @@ impl Shared {
             clock_ms: clock_ms(),
             slow_sync_ms: self.syncs.slow().map(|time| time.as_millis() as u64),
             write_error: self.write_error(),
+            has_damaged_member: crate::member::has_damage(self.replica.node()),
+            has_repaired_member: crate::member::has_repaired(self.replica.node()),
             unreachable: self.monitor.silent_nodes(),
             replaces: self.replaces.clone(),
             has_outbox: self.options.has_outbox,

@@ -28,6 +28,12 @@ pub fn is_member(dir: &Path) -> bool {
     dir.join(FILE).exists()
 }
 
+/// Whether the Raft node's identity exists, or the copy from which the node restores it.
+pub(crate) fn has_member_files(dir: &Path) -> bool {
+    let exists = |name: &&str| dir.join(MEMBER).join(name).exists();
+    ["identity", "copies/identity"].iter().any(exists)
+}
+
 /// The contents of the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
@@ -121,7 +127,7 @@ impl Identity {
             }
         }
         let needs_member = identity.has_member && !identity.is_restoring;
-        let lacks_member = needs_member && !dir.join(MEMBER).join("identity").exists();
+        let lacks_member = needs_member && !has_member_files(dir);
         match wrong.or(lacks_member.then_some(MEMBER)) {
             Some(folder) => Err(damaged(format!(
                 "the folder `{folder}` of node {node} was deleted or exchanged"

@@ -132,6 +132,24 @@ impl Shared {
                 Level::Warning,
                 details.write_error.as_ref().map(text),
             );
+            let text = |error| format!("node {id} cannot read its store: {error}");
+            add(
+                "failing_disk",
+                Level::Warning,
+                details.read_error.as_ref().map(text),
+            );
+            let text = || format!("node {id} has damage in its Raft log that is not repaired yet");
+            add(
+                "damage",
+                Level::Degraded,
+                details.has_damaged_member.then(text),
+            );
+            let text = || format!("node {id} has repaired damaged files in its folder `member`");
+            add(
+                "damage_repaired",
+                Level::Notice,
+                details.has_repaired_member.then(text),
+            );
             add("settings", Level::Warning, self.settings_warning(*node));
             add("clock", Level::Warning, self.clock_warning(*node));
             let needed = impaired.needed.get(node);

@@ -157,6 +157,8 @@ impl Inventory {
         // The lock keeps an older answer from replacing a newer one.
         let path = self.path.lock();
         let Ok(reach) = self.store.reach() else {
+            let read_error = self.store.damage().read_error;
+            self.state.lock().damage.read_error = read_error;
             return;
         };
         let (damage, position) = (self.store.damage(), self.store.position());
@@ -231,6 +233,10 @@ impl Inventory {
         new
     }
 
+    pub(crate) fn has_read_error(&self) -> bool {
+        self.state.lock().damage.read_error.is_some()
+    }
+
     pub(crate) fn set_aside(&self) -> Vec<PathBuf> {
         self.state.lock().set_aside.clone()
     }
@@ -249,6 +255,7 @@ impl Inventory {
             repaired: state.repaired,
             position: state.position,
             given_up: state.given_up.len(),
+            read_error: state.damage.read_error.clone(),
             has_unnamed_loss: state.damage.has_unnamed,
             is_unverified: state.saved.is_unverified,
             lost_before: Some(state.saved.lost_before)

@@ -1,54 +1,179 @@
-//! Opening the Raft node, and restoring it from the other nodes if its files are damaged.
+//! Starting the Raft node and its groups, also when their files are damaged.
+//!
+//! The library's repair comes first, because it works even if several nodes are damaged. The folder is set aside and restored only
+//! if the library refuses to open it, or cannot repair it although the cluster works without this node.
 
 use crate::call::Introduction;
 use crate::contact::Contact;
-use crate::directory::{Identity, MEMBER};
+use crate::directory::{Identity, MEMBER, has_member_files};
 use crate::peers::peer_tls;
 use crate::start::FIRST;
 use crate::{Collector, Options, StartError, aside, inventory, seeds};
+use quorate::node::RepairError;
 use quorate::storage::OpenError;
 use quorate::transport::FetchError;
-use quorate::{Network, Node, NodeError, NodeId, NodeOptions};
-use std::collections::BTreeSet;
+use quorate::{GroupId, Network, Node, NodeError, NodeId, NodeOptions, Replica, Tuning};
+use quorate_ownership::Table;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::time::sleep;
+
+/// The Raft group of the table, in the node's own log.
+const TABLE: GroupId = GroupId(1);
 
 /// How long a restore waits for the other nodes. The next start tries again.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Opens the Raft node. After a restore, call [`Identity::set_restoring`] once the node is connected.
-pub(crate) async fn open(
+/// Opens the Raft node and starts the table. After a restore, call [`Identity::set_restoring`] once the node is connected.
+pub(crate) async fn start(
+    options: &Options,
+    identity: &mut Identity,
+    listener: TcpListener,
+    collector: &dyn Collector,
+) -> Result<Replica<Table>, StartError> {
+    let start_table = |node: &Node| {
+        // The collector has a budget of its own, which may well use more than the half at which a member warns.
+        node.limit_memory(u64::MAX);
+        Replica::start(node, TABLE, Tuning::default(), Table::default())
+    };
+    let node = open(options, identity, listener, collector).await?;
+    identity.note_member(&options.dir)?;
+    let failure = match start_group(&node, collector, start_table).await {
+        Ok(replica) => return Ok(replica),
+        Err(failure) => failure,
+    };
+    let error = node.repair_error();
+    node.shutdown().await.map_err(StartError::directory)?;
+    let Some(error) = error else {
+        return Err(failure);
+    };
+    let is_lost = matches!(error, RepairError::Lost { .. });
+    if identity.is_restoring || !is_lost || !are_others_intact(options, identity).await {
+        return Err(StartError::directory(advice(&error)));
+    }
+    let node = replace(options, identity, collector, &error).await?;
+    start_group(&node, collector, start_table).await
+}
+
+/// Runs `start`, which starts a group of `node`. If the log is damaged, `start` may wait five minutes for other nodes.
+pub(crate) async fn start_group<T: Send + 'static, E: Display>(
+    node: &Node,
+    collector: &dyn Collector,
+    start: impl FnOnce(&Node) -> Result<T, E> + Send + 'static,
+) -> Result<T, StartError> {
+    if node.log().damaged_groups().is_empty() && !node.log().has_unknown_damage() {
+        return start(node).map_err(StartError::directory);
+    }
+    collector.waiting(&format!(
+        "repairing the Raft log in `{MEMBER}` from the other nodes. If this lasts, start the node that the collector's log names. \
+         If that node is lost and no majority runs, see `quorate collector recover`"
+    ));
+    let (node, runtime, (done, started)) = (node.clone(), Handle::current(), oneshot::channel());
+    let work = move || {
+        let _entered = runtime.enter();
+        let result = start(&node).map_err(StartError::directory);
+        drop(node);
+        // An error means that the start was cancelled.
+        let _ = done.send(result);
+    };
+    // The runtime would wait for a blocking task before the process can end.
+    let thread = std::thread::Builder::new().name("repair".to_owned());
+    thread
+        .spawn(work)
+        .map_err(StartError::io("starting a thread"))?;
+    let failed = |_| StartError::directory("the repair of the Raft log has failed");
+    started.await.map_err(failed)?
+}
+
+/// Whether the log has records that cannot be read any more. The node rewrites them from its memory.
+pub(crate) fn has_damage(node: &Node) -> bool {
+    !node.log().unreadable().is_empty()
+}
+
+/// Whether the node has repaired any of its files since it was opened.
+pub(crate) fn has_repaired(node: &Node) -> bool {
+    let stats = node.damage_stats();
+    stats.local_repairs + stats.peer_repairs > 0
+}
+
+async fn open(
     options: &Options,
     identity: &mut Identity,
     listener: TcpListener,
     collector: &dyn Collector,
 ) -> Result<Node, StartError> {
     let dir = &options.dir;
-    let failed = || StartError::io(format!("setting the folder `{MEMBER}` aside"));
     if identity.is_restoring {
         drop(listener);
         Identity::delete_member(dir)?;
         return restore(options, identity, collector).await;
     }
-    let error = match open_intact(options, identity, listener) {
+    let error = match open_existing(options, identity, listener) {
         Err(NodeError::Log(error)) => error,
         opened => return opened.map_err(StartError::directory),
     };
     match &error {
         OpenError::Damaged { .. } => {}
-        OpenError::Identity { problem, .. } if problem.contains("damaged") => {}
         // The disk has lost writes, which need not have been those of this folder alone.
         OpenError::Identity { problem, .. } if problem.contains("lacks entries") => {
-            inventory::distrust_store(dir).map_err(failed())?;
-            inventory::distrust_log(dir).map_err(failed())?;
+            let noted = inventory::distrust_store(dir).and_then(|()| inventory::distrust_log(dir));
+            noted.map_err(StartError::io("recording that the disk has lost writes"))?;
         }
         _ => return Err(StartError::directory(error)),
     }
-    identity.set_restoring(dir, true)?;
-    aside::set_aside(dir, MEMBER, &error).map_err(failed())?;
+    replace(options, identity, collector, &error).await
+}
+
+/// Sets the folder aside, and restores it from the other nodes.
+async fn replace(
+    options: &Options,
+    identity: &mut Identity,
+    collector: &dyn Collector,
+    error: &(dyn std::error::Error + Sync),
+) -> Result<Node, StartError> {
+    identity.set_restoring(&options.dir, true)?;
+    let moved = aside::set_aside(&options.dir, MEMBER, error);
+    moved.map_err(StartError::io(format!(
+        "setting the folder `{MEMBER}` aside"
+    )))?;
     restore(options, identity, collector).await
+}
+
+/// Whether all other nodes run, or a majority of the cluster does. A node that is being repaired does not answer.
+async fn are_others_intact(options: &Options, identity: &Identity) -> bool {
+    let peers = Contact::read(&options.dir).unwrap_or_default().peers;
+    let others = peers.iter().filter(|it| **it != options.peer).count();
+    let needed = others.min(quorate::majority(others + 1));
+    running_members(options, identity).await.len() >= needed.max(1)
+}
+
+/// The other nodes of this cluster that answer, with their addresses.
+async fn running_members(options: &Options, identity: &Identity) -> BTreeMap<NodeId, String> {
+    let contact = Contact::read(&options.dir).unwrap_or_default();
+    let known = options.join.iter().chain(identity.seeds.values());
+    let known = Vec::from_iter(BTreeSet::from_iter(known.chain(&contact.peers).cloned()));
+    let mut running = BTreeMap::new();
+    for (address, answer) in seeds::ask_all(options, &known).await {
+        if let Ok(Introduction::Member { cluster, node }) = answer
+            && cluster == identity.cluster
+            && node != identity.node
+        {
+            running.entry(node).or_insert(address);
+        }
+    }
+    running
+}
+
+fn advice(reason: &dyn Display) -> String {
+    format!(
+        "cannot restore the damaged folder `{MEMBER}` yet: {reason}. Start all other nodes, or remove those that are lost. If a \
+         majority has lost this folder, see `quorate collector recover`. Keep this directory: its traces are intact"
+    )
 }
 
 fn settings(options: &Options, identity: &Identity) -> (NodeOptions, Network) {
@@ -62,14 +187,17 @@ fn settings(options: &Options, identity: &Identity) -> (NodeOptions, Network) {
     (node, network)
 }
 
-fn open_intact(
+fn open_existing(
     options: &Options,
     identity: &Identity,
     listener: TcpListener,
 ) -> Result<Node, NodeError> {
     let (mut node, mut network) = settings(options, identity);
+    // The Raft node's own record may be damaged until the node is opened. Only a member writes the contact file.
+    let has_run = Contact::read(&options.dir).is_some_and(|it| it.cluster == identity.cluster);
+    let has_joined = node.has_joined() || has_run && has_member_files(&options.dir);
     // Once the node is a member, the roster has the present addresses of the others.
-    network.joins = identity.node != FIRST && !node.has_joined();
+    network.joins = identity.node != FIRST && !has_joined;
     if network.joins {
         // This node may have moved to a seed's address, and a member of release 0.3 may have named one address twice.
         let mut addresses = BTreeSet::from([&options.peer]);
@@ -87,19 +215,12 @@ async fn restore(
     identity: &Identity,
     collector: &dyn Collector,
 ) -> Result<Node, StartError> {
-    let contact = Contact::read(&options.dir).unwrap_or_default();
-    let known = options.join.iter().chain(identity.seeds.values());
-    let known = Vec::from_iter(BTreeSet::from_iter(known.chain(&contact.peers).cloned()));
     let begun = Instant::now();
     loop {
         let (mut node, network) = settings(options, identity);
-        for (address, answer) in seeds::ask_all(options, &known).await {
-            if let Ok(Introduction::Member { cluster, node: id }) = answer
-                && cluster == identity.cluster
-            {
-                node.members.entry(id).or_insert_with(|| address.into());
-            }
-        }
+        let others = running_members(options, identity).await.into_iter();
+        node.members
+            .extend(others.map(|(id, address)| (id, address.into())));
         let reason = match node.members.len() {
             1 => "no other node answers".to_owned(),
             _ => match Node::restore_in(node, network).await {
@@ -114,10 +235,7 @@ async fn restore(
                 ),
             },
         };
-        let problem = format!(
-            "cannot restore the damaged folder `{MEMBER}` yet: {reason}. Start all other nodes, or remove those that are lost. If \
-             a majority has lost this folder, see `quorate collector recover`. Keep this directory: its traces are intact"
-        );
+        let problem = advice(&reason);
         if begun.elapsed() > RESTORE_TIMEOUT {
             return Err(StartError::directory(problem));
         }

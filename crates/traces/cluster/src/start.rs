@@ -15,8 +15,8 @@ use crate::{
     compare, leader, member, mend, monitor, serve, syncs, tasks, zone,
 };
 use quorate::storage::{RecordLog, StorageError};
-use quorate::{DataLoss, FoundingError, GroupId, MembershipStatus, NodeId, Replica, Tuning};
-use quorate_ownership::{Command, Response, Table};
+use quorate::{DataLoss, FoundingError, MembershipStatus, Node, NodeId};
+use quorate_ownership::{Command, Response};
 use quorate_trace_store::TraceStore;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,9 +25,6 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_stream::StreamExt;
-
-/// The Raft group of the table, in the node's own log.
-const TABLE: GroupId = GroupId(1);
 
 pub(crate) const FIRST: NodeId = NodeId(1);
 const COPIES: u8 = 2;
@@ -108,18 +105,15 @@ impl Cluster {
         let opened = blocking(move || Engine::open(id, log, recording)).await;
         let (engine, queue) = opened.map_err(StartError::directory)?;
         let listener = TcpListener::from_std(listener).map_err(listening())?;
-        let node = member::open(&options, &mut identity, listener, &*collector).await?;
-        // The collector has a budget of its own, which may well use more than the half at which a member warns.
-        node.limit_memory(u64::MAX);
+        let replica = member::start(&options, &mut identity, listener, &*collector).await?;
+        let node = replica.node().clone();
+        let detect = |node: &Node| node.detect_failures(monitor::DETECTOR);
+        let detector = member::start_group(&node, &*collector, detect).await?;
         let inventory = Inventory::open(&options.dir, store);
-        identity.note_member(&options.dir)?;
-        let replica = Replica::start(&node, TABLE, Tuning::default(), Table::default());
-        let detector = node.detect_failures(monitor::DETECTOR);
-        let detector = detector.map_err(StartError::directory)?;
         let shared = Arc::new(Shared {
             id,
             collector,
-            replica: replica.map_err(StartError::directory)?,
+            replica,
             table: watch::Sender::default(),
             stage: watch::Sender::new(Stage::Starting),
             engine,

@@ -151,9 +151,11 @@ impl Collectors {
         }
     }
 
-    /// Whether the node's disk was replaced or its Raft log is damaged, and it has not got the log back yet.
+    /// Whether the node's disk was replaced or its Raft log is beyond repair, and it has not got the log back yet.
     fn lacks_raft_log(&self, node: Node, problem: &str) -> bool {
-        self.world.with(node, |it| it.is_rebuilt) && problem.contains("is starting")
+        self.world.with(node, |it| it.is_rebuilt)
+            && problem.contains("is starting")
+            && !problem.contains("repairing the Raft log")
             || problem.contains("the damaged folder `member`")
     }
 
@@ -165,6 +167,10 @@ impl Collectors {
             (status.as_ref()).is_err_and(|problem| self.lacks_raft_log(**node, problem))
         });
         let lost = lost.count();
+        // Damaged logs repair each other, but a repair may need the log that another node has lost.
+        let problems = statuses.iter().filter_map(|status| status.as_ref().err());
+        let waiting = problems.filter(|it| lost > 0 && it.contains("repairing the Raft log"));
+        let lost = lost + waiting.count();
         let Ok(statuses) = statuses.into_iter().collect::<Result<Vec<_>, _>>() else {
             if nodes.iter().any(|node| self.world.is_damaged(*node)) {
                 self.end_without_majority(lost);

@@ -125,6 +125,14 @@ fn flip(dir: &Path, kind: &str, percent: usize) {
 }
 
 const VALUES: &str = "store/keyspaces//blobs/";
+const RAFT_LOG: &str = "member/segments/.raftlog";
+
+/// Whether a node has given up its Raft node's folder.
+fn has_set_member_aside(node: &Collector) -> bool {
+    let folders = fs::read_dir(node.data().join("set-aside")).into_iter();
+    let mut names = folders.flatten().map(|it| it.unwrap().file_name());
+    names.any(|name| name.to_string_lossy().starts_with("member"))
+}
 
 /// Waits until every node has read its whole store and has nothing left to repair.
 async fn repaired(cluster: &CollectorCluster) {
@@ -171,19 +179,58 @@ async fn bits_in_the_stores_of_two_nodes_and_the_logs_of_one_are_repaired() {
     flush_disks();
     (0..3).for_each(|node| cluster.nodes[node].kill());
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].data());
-    for kind in [VALUES, "cluster.json", "log/log-id", "member/identity"] {
+    for kind in [
+        VALUES,
+        "cluster.json",
+        "log/log-id",
+        "member/identity",
+        RAFT_LOG,
+    ] {
         flip(&first, kind, 20);
     }
-    for kind in ["store/version", "store/node", "epochs.json"] {
+    for kind in [
+        "store/version",
+        "store/node",
+        "epochs.json",
+        "member/identity",
+        RAFT_LOG,
+    ] {
         flip(&second, kind, 60);
     }
     (0..3).for_each(|node| cluster.launch(node));
     repaired(&cluster).await;
     assert!(metric(&cluster, 0, "quorate_cluster_repaired_traces_total") > Some(0));
     assert!(has_finding(&cluster.status(0).unwrap(), "set_aside"));
+    assert!(has_finding(&cluster.status(2).unwrap(), "damage_repaired"));
+    assert!(!cluster.nodes.iter().any(has_set_member_aside));
     assert!(cluster.command(0, &["status"]).status.success());
     assert_open_traces_survived(&cluster).await;
     assert_two_copies(&mut cluster, 2..3, false).await;
+}
+
+#[simulated]
+async fn a_raft_log_waits_for_its_repair_and_is_restored_only_if_it_cannot_be_opened() {
+    let mut cluster = CollectorCluster::with(3, SECTIONS, "").await;
+    flush_disks();
+    (0..3).for_each(|node| cluster.nodes[node].kill());
+    flip(&cluster.nodes[0].data(), RAFT_LOG, 40);
+    cluster.launch(0);
+    let waits = |node: &Collector| matches!(node.get("/readyz"), Ok((503, text)) if text.contains("repairing the Raft log"));
+    until("the node says that it waits", || waits(&cluster.nodes[0])).await;
+    sleep(Duration::from_secs(10)).await;
+    assert!(waits(&cluster.nodes[0]));
+    assert_eq!(cluster.nodes[0].get("/healthz").unwrap().0, 200);
+    (1..3).for_each(|node| cluster.launch(node));
+    cluster.settled().await;
+    assert!(!has_set_member_aside(&cluster.nodes[0]));
+
+    cluster.nodes[1].kill();
+    for kind in ["member/identity", "member/copies/identity"] {
+        flip(&cluster.nodes[1].data(), kind, 60);
+    }
+    cluster.launch(1);
+    cluster.settled().await;
+    assert!(has_set_member_aside(&cluster.nodes[1]));
 }
 
 #[simulated]
@@ -218,12 +265,6 @@ async fn every_kind_of_file(nodes: usize) {
     // A rebuild replaces all files of a store, and the new ones of these kinds appear only later.
     all.sort_by_key(|kind| (!kind.contains("blobs"), !kind.contains("tables")));
     for kind in all {
-        // Two Raft logs of three are a lost majority.
-        let nodes = if kind.starts_with("member/") {
-            1
-        } else {
-            nodes
-        };
         let nodes = (0..nodes).take_while(|node| kinds(&cluster, *node).contains(&kind));
         let nodes = nodes.count();
         if nodes == 0 {
