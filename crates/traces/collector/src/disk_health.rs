@@ -10,7 +10,7 @@ use quorate_trace_store::TraceStore;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The pause between two readings of the whole store of a collector that runs alone, and the one before the first.
+/// The pause between two readings of the whole store of a collector that runs alone, and the one before the first or after a failed read.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
 const SCRUB_DELAY: Duration = Duration::from_secs(5);
 
@@ -22,6 +22,7 @@ const STALL: Duration = Duration::from_secs(4);
 pub(crate) struct DamageWatch {
     losses: Mutex<(usize, bool)>,
     needs_rebuild: watch::Sender<bool>,
+    read_error: watch::Sender<Option<String>>,
 }
 
 impl DamageWatch {
@@ -29,6 +30,9 @@ impl DamageWatch {
     pub(crate) fn refresh(&self, store: &dyn TraceStore, before_rebuild: impl FnOnce()) {
         let damage = store.damage();
         *self.losses.lock() = (damage.traces.len(), damage.has_unnamed);
+        if *self.read_error.borrow() != damage.read_error {
+            self.read_error.send_replace(damage.read_error);
+        }
         if damage.needs_rebuild {
             before_rebuild();
             self.needs_rebuild.send_replace(true);
@@ -40,6 +44,11 @@ impl DamageWatch {
         *self.losses.lock()
     }
 
+    /// See [`Damage::read_error`](quorate_trace_store::Damage::read_error).
+    pub(crate) fn read_error(&self) -> watch::Receiver<Option<String>> {
+        self.read_error.subscribe()
+    }
+
     /// Returns when the collector must start again, so that its store is rebuilt.
     pub(crate) async fn needs_rebuild(&self) {
         // The sender is in `self`, so this cannot fail.
@@ -48,11 +57,20 @@ impl DamageWatch {
 }
 
 /// Reads the store again and again, to find damage before a query does. A node does this together with its comparisons.
-pub(crate) async fn scrub(store: Arc<dyn TraceStore>) {
+pub(crate) async fn scrub(
+    store: Arc<dyn TraceStore>,
+    mut read_error: watch::Receiver<Option<String>>,
+) {
     sleep(SCRUB_DELAY).await;
     loop {
         quorate_cluster::scrub(&store).await;
-        sleep(SCRUB_INTERVAL).await;
+        sleep(SCRUB_DELAY).await;
+        // Only a complete reading ends the warning about a failed read.
+        let _ = timeout(
+            SCRUB_INTERVAL - SCRUB_DELAY,
+            read_error.wait_for(Option::is_some),
+        )
+        .await;
     }
 }
 

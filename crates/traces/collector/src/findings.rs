@@ -29,6 +29,9 @@ fn own(pipeline: &Pipeline) -> Vec<Finding> {
         let (traces, has_unnamed) = pipeline.damage.losses();
         let loss = describe_loss("the store", traces, has_unnamed);
         findings.extend(loss.map(|text| Finding::new("lost_traces", Level::Notice, text)));
+        let error = pipeline.damage.read_error().borrow().clone();
+        let text = error.map(|error| format!("the collector cannot read its store: {error}"));
+        findings.extend(text.map(|text| Finding::new("failing_disk", Level::Warning, text)));
     }
     findings
 }
@@ -93,14 +96,16 @@ fn refusal(pipeline: &Pipeline) -> Option<(&'static str, String)> {
     Some((kind, text.to_owned()))
 }
 
-/// Describes an export that does not keep up. Spans are taken all the same.
+/// Describes an export that fails or does not keep up. Spans are taken all the same.
 fn behind(export: &Export) -> Option<String> {
-    let problem = export.problem.as_deref();
-    let problem = problem.unwrap_or("the export is too slow");
-    let (name, traces) = (export.name, export.stored_traces);
-    (traces > 0).then(|| {
-        format!("[{name}] is behind: its queue is full, and {traces} traces wait in the store ({problem})")
-    })
+    let (name, problem) = (export.name, export.problem.as_deref());
+    match export.stored_traces {
+        0 => problem.map(|problem| format!("[{name}] is failing: {problem}")),
+        traces => Some(format!(
+            "[{name}] is behind: its queue is full, and {traces} traces wait in the store ({})",
+            problem.unwrap_or("the export is too slow")
+        )),
+    }
 }
 
 /// The status of the cluster, with all findings.

@@ -153,6 +153,7 @@ fn budget(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
     for (part, bytes) in [
         ("open_traces", pipeline.config.assembly.memory.as_u64()),
         ("requests", pipeline.budget.requests),
+        ("metrics_and_logs", pipeline.budget.requests / 4),
         ("cache", pipeline.budget.cache),
         ("queries", pipeline.budget.queries),
     ] {

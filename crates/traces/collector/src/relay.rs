@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_export::forward::{self, ForwardError, Protocol, Relay};
@@ -69,7 +69,7 @@ struct Backend {
     signal: Signal,
     protocol: Protocol,
     relay: Relay,
-    /// Set while the latest request got no answer.
+    /// Set while the latest request got no answer, or a [refusal] that is not about its contents.
     problem: Mutex<Option<String>>,
 }
 
@@ -96,7 +96,7 @@ impl Relays {
         self.0.iter().map(|backend| backend.signal)
     }
 
-    /// One text for each destination that does not answer.
+    /// One text for each destination that does not answer, or refuses all requests.
     pub(crate) fn problems(&self) -> Vec<String> {
         let problems = self.0.iter().map(|backend| backend.problem.lock().clone());
         problems.flatten().collect()
@@ -133,6 +133,18 @@ impl Backend {
     }
 }
 
+/// The status of a response that points to a wrong address or wrong credentials, which only the operator can fix.
+fn refusal(response: &Response<Bytes>) -> Option<String> {
+    let code = response.headers().get("grpc-status");
+    match (response.status().as_u16(), code.map(|it| it.as_bytes())) {
+        (status @ (300..=399 | 401 | 403..=405 | 501), _) => Some(format!("status {status}")),
+        (_, Some(b"7")) => Some("PERMISSION_DENIED".to_owned()),
+        (_, Some(b"12")) => Some("UNIMPLEMENTED".to_owned()),
+        (_, Some(b"16")) => Some("UNAUTHENTICATED".to_owned()),
+        _ => None,
+    }
+}
+
 impl Destination for Backend {
     fn is_grpc(&self) -> bool {
         self.protocol == Protocol::Grpc
@@ -141,13 +153,18 @@ impl Destination for Backend {
     fn send(&self, message: Bytes, headers: HeaderMap) -> Sending<'_> {
         Box::pin(async move {
             let (response, name) = (self.relay.send(message, headers).await, self.signal.name());
-            let problem = response.as_ref().err().map(|error| {
-                format!("the destination for {name} does not answer, so clients are asked to retry: {error}")
-            });
+            let problem = match &response {
+                Ok(response) => refusal(response).map(|status| {
+                    format!("the destination for {name} refuses requests with {status}; check the endpoint and the headers in [relay.{name}]")
+                }),
+                Err(error) => Some(format!(
+                    "the destination for {name} does not answer, so clients are asked to retry: {error}"
+                )),
+            };
             let before = std::mem::replace(&mut *self.problem.lock(), problem.clone());
             match (before, problem) {
                 (None, Some(problem)) => tracing::warn!("{problem}"),
-                (Some(_), None) => tracing::info!("the destination for {name} answers again"),
+                (Some(_), None) => tracing::info!("the destination for {name} works again"),
                 _ => {}
             }
             response

@@ -189,7 +189,8 @@ impl Collector {
             let forget = move || retention::forget(&own, Some(Duration::ZERO));
             let forgotten = tokio::task::spawn_blocking(forget).await;
             forgotten.map_err(StartError::data("deleting old traces"))?;
-            others.spawn(disk_health::scrub(Arc::clone(&pipeline.store)));
+            let read_error = pipeline.damage.read_error();
+            others.spawn(disk_health::scrub(Arc::clone(&pipeline.store), read_error));
         }
         starting.shutdown().await;
         let sealers = Sealers::start(&pipeline)?;
@@ -429,8 +430,8 @@ fn open(
         commit_interval: config.intake.commit_interval,
         ..quorate_storage::Options::default()
     };
-    let log = quorate_cluster::open_log(dir, &options)
-        .map_err(StartError::data("the log of accepted spans"))?;
+    let log =
+        quorate_cluster::open_log(dir, &options).map_err(|error| unusable_log(dir, &error))?;
     let store = quorate_cluster::open_store(dir).map_err(|error| unusable_store(dir, &error))?;
     let store: Arc<dyn TraceStore> = Arc::new(store);
     let open_region = || Region::open(config, region, &store, runtime);
@@ -462,15 +463,28 @@ fn open(
     Ok((parts, prepared.cors, prepared.tls))
 }
 
+fn unusable_log(dir: &Path, error: &quorate_storage::OpenError) -> StartError {
+    StartError::Data(match error {
+        quorate_storage::OpenError::Damaged { .. } => format!(
+            "the log of accepted spans: {error}. Move {} away to start without its open traces; stored traces are kept",
+            dir.join("log").display()
+        ),
+        _ => format!("the log of accepted spans: {error}"),
+    })
+}
+
 /// A collector that runs alone has no other copy, so the operator chooses between a backup and a rebuild.
 fn unusable_store(dir: &Path, error: &StoreError) -> StartError {
-    let request = dir.join("store").join("rebuild");
+    let (request, text) = (dir.join("store").join("rebuild"), error.to_string());
+    // The store's own advice lacks the rebuild, which loses less than an empty store.
+    let problem = text.split("; restore ").next().unwrap_or_default();
     StartError::Data(match error {
         StoreError::Damaged { .. } => format!(
-            "the store of traces: {error}. To keep the traces that are intact, create the file {} and start again",
+            "the store of traces: {problem}. To keep the traces that are intact, create the file {} and start again. Or \
+             restore a backup, or move the directory away to begin with an empty store",
             request.display()
         ),
-        _ => format!("the store of traces: {error}"),
+        _ => format!("the store of traces: {problem}"),
     })
 }
 

@@ -24,6 +24,10 @@ pub(crate) enum Problem {
         "the message is larger than {limit} bytes when decompressed, the collector's limit (intake.decompressed)"
     )]
     Bomb { limit: usize },
+    #[error(
+        "the message is larger than {limit} bytes, the collector's limit for metrics and logs, which follows from assembly.memory and intake.buffered"
+    )]
+    TooLargeToRelay { limit: usize },
     #[error("the request did not arrive within {} seconds", .after.as_secs_f32())]
     Slow { after: Duration },
     #[error("the request ended early")]
@@ -68,9 +72,10 @@ impl From<Refusal> for Problem {
 impl Problem {
     pub(crate) fn code(&self) -> Code {
         match self {
-            Problem::TooLarge { .. } | Problem::Bomb { .. } | Problem::Busy { .. } => {
-                Code::ResourceExhausted
-            }
+            Problem::TooLarge { .. }
+            | Problem::TooLargeToRelay { .. }
+            | Problem::Bomb { .. }
+            | Problem::Busy { .. } => Code::ResourceExhausted,
             Problem::Slow { .. } => Code::DeadlineExceeded,
             Problem::Broken => Code::Cancelled,
             Problem::Malformed(_) => Code::InvalidArgument,
@@ -87,7 +92,9 @@ impl Problem {
 
     pub(crate) fn http_status(&self) -> StatusCode {
         match self {
-            Problem::TooLarge { .. } | Problem::Bomb { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Problem::TooLarge { .. } | Problem::TooLargeToRelay { .. } | Problem::Bomb { .. } => {
+                StatusCode::PAYLOAD_TOO_LARGE
+            }
             Problem::Malformed(_) => StatusCode::BAD_REQUEST,
             Problem::Encoding(_) | Problem::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Problem::Method(_) => StatusCode::METHOD_NOT_ALLOWED,

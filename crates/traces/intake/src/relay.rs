@@ -84,6 +84,11 @@ impl<S: Sink> Shared<S> {
         };
         let answer = match message {
             Ok(message) => pass_on(destination, signal, headers, format, message).await,
+            Err(Problem::TooLarge { limit } | Problem::Bomb { limit })
+                if limit == fitted(usize::MAX) =>
+            {
+                Err(Problem::TooLargeToRelay { limit })
+            }
             Err(problem) => Err(problem),
         };
         let outcome = answer

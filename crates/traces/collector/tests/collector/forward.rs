@@ -66,7 +66,7 @@ async fn the_store_carries_on_while_a_backend_takes_nothing_and_the_backend_gets
     })
     .await;
     until("nothing waits", || waiting() == 0).await;
-    assert_eq!(collector.get("/readyz").1, "ready\n");
+    until("nothing fails", || collector.get("/readyz").1 == "ready\n").await;
     let lost = "quorate_export_lost_traces_total{export=\"forward\"}";
     assert_eq!(collector.metric(lost), 0);
     collector.collector.stop().await.unwrap();

@@ -12,7 +12,7 @@ use quorate_collector::serve_http;
 use quorate_export::forward::{Config, Protocol, Relay};
 use tokio::net::TcpListener;
 
-use crate::support::{Running, start, trace};
+use crate::support::{Running, start, trace, until};
 
 /// A response that rejects one item.
 const PARTIAL: &[u8] = b"\x0a\x07\x08\x01\x12\x03old";
@@ -188,5 +188,50 @@ async fn a_silent_destination_asks_for_a_retry_and_does_not_hold_up_spans() {
     );
     collector.send(vec![trace(1, 0)]).await;
     assert_eq!(collector.get("/readyz").0, 200);
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn destinations_that_refuse_everything_are_findings() {
+    for (status, is_relay_finding) in [
+        (StatusCode::UNAUTHORIZED, true),
+        (StatusCode::BAD_REQUEST, false),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, dir) = (listener.local_addr().unwrap(), tempfile::tempdir().unwrap());
+        let refuse = move |_: Bytes| std::future::ready(status);
+        tokio::spawn(serve_http(listener, None, Router::new().fallback(refuse)));
+        let forward = format!("\n[forward]\nendpoint = \"http://{address}\"\nprotocol = \"http\"");
+        let collector = start(dir.path(), &(relaying_to(address) + &forward)).await;
+        let has = |text| collector.get("/api/quorate/findings").1.contains(text);
+        let answer = send(&collector, "logs", Protocol::Http, &[], "any").await;
+        assert_eq!(answer.status(), status);
+        assert_eq!(has("[relay.logs]"), is_relay_finding);
+        collector.send(vec![trace(1, 0)]).await;
+        until("the export is reported", || has("[forward] is failing")).await;
+        collector.collector.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_refusal_of_large_logs_names_their_limit() {
+    let ((address, _), dir) = (backend().await, tempfile::tempdir().unwrap());
+    let sections = "memory = \"64 MiB\"\n".to_owned() + &relaying_to(address);
+    let collector = start(dir.path(), &sections).await;
+    let mut config = Config::new(
+        format!("http://{}", collector.collector.addresses().http),
+        Protocol::Http,
+    );
+    config.gzip = true;
+    let client = Relay::of_logs(&config).unwrap();
+    let answer = client
+        .send(vec![0; 5 << 20].into(), HeaderMap::new())
+        .await
+        .unwrap();
+    let text = String::from_utf8_lossy(answer.body());
+    assert!(
+        answer.status() == 413 && text.contains("limit for metrics and logs"),
+        "{text}"
+    );
     collector.collector.stop().await.unwrap();
 }

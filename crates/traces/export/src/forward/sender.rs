@@ -280,6 +280,8 @@ impl Sender {
             {
                 Ok(file) => {
                     tracing::warn!(reason, file = %file.display(), "the OTLP backend refused a trace");
+                    let problem = format!("the backend has refused the latest trace: {reason}");
+                    *self.counters.problem.lock() = Some(problem);
                     let refused = &self.counters.refused_traces;
                     refused.fetch_add(parts.len() as u64, Ordering::Relaxed);
                     self.queue.settle(batches(parts));
