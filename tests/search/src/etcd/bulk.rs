@@ -15,6 +15,8 @@ impl Etcd {
     /// A member that is stopped during the load needs an image afterwards.
     pub(super) fn load(&self, rng: &mut Rng) {
         let absent = (rng.u32(0..3) == 0).then(|| self.any_node(rng));
+        // The repair of another member's damage could need the stopped one.
+        let absent = absent.map(|node| self.world.choose_casualty(node));
         absent.inspect(|node| self.world.stop(*node, Signal::TERM));
         for _ in 0..REQUESTS {
             let _: pb::TxnResponse = self.world.wait_for("a long request is answered", || {

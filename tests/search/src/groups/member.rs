@@ -148,8 +148,9 @@ impl Member {
             let started = start_group(group.node(), group.id(), &group.dir(), &own);
             // The set would repeat the start for ever, which does not help a damaged store.
             started.inspect_err(|error| {
-                if error.to_string().contains("damaged") {
-                    exit(&error.to_string());
+                let error = error.to_string();
+                if error.contains("damaged") && !error.contains("their repair needs member") {
+                    exit(&error);
                 }
             })
         })?;

@@ -72,6 +72,8 @@ impl Members {
     /// Writes enough for a snapshot. A member that is stopped meanwhile must receive it from the leader.
     fn cause_snapshot(&self, rng: &mut Rng) {
         let absent = rng.bool().then(|| self.any_node(rng));
+        // The repair of another member's damage could need the stopped one.
+        let absent = absent.map(|node| self.world.choose_casualty(node));
         absent.inspect(|node| self.world.stop(*node, Signal::TERM));
         self.workload.write_ballast(SNAPSHOT_AFTER_BYTES);
         absent.inspect(|node| self.world.start(*node));
