@@ -187,7 +187,7 @@ groups:
           summary: The collector cannot write to its store
           runbook: docs/operations/runbook.md#quoratestorefailing
       - alert: QuorateTracesDamaged
-        expr: quorate_store_damaged_traces > 0 or quorate_collector_findings{kind="set_aside"} > 0
+        expr: quorate_store_damaged_traces > 0 or quorate_collector_findings{kind=~"set_aside|damage"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:

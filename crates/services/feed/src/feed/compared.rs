@@ -144,12 +144,16 @@ mod tests {
                     number: 1,
                 },
             );
-            assert!(ledger.take(Arc::new(Batch {
-                sender,
-                first: ledger.delivered().get(sender) + 1,
-                after: Clock::new(),
-                payloads: Post::of_request(origin, "", &[Bytes::from(*body)]).unwrap(),
-            })));
+            assert!(
+                ledger.take(Arc::new(Batch {
+                    sender,
+                    first: ledger.delivered().get(sender) + 1,
+                    after: Clock::new(),
+                    payloads: Post::of_request(origin, "", &[Bytes::from(*body)])
+                        .unwrap()
+                        .into(),
+                }))
+            );
         }
         let ranges = [1, 2].map(|sender| Range {
             sender,
