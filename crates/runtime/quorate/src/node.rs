@@ -12,6 +12,7 @@
 //! Groups may run unrelated protocols: a [`Machine`](crate::Machine) is all that the driver knows of any of them. A
 //! group has the same number on all nodes.
 
+mod clients;
 mod copies;
 mod damage;
 mod data_loss;
@@ -38,6 +39,7 @@ mod upkeep;
 
 #[allow(deprecated)]
 pub use crate::compat::{Applicant, Standing};
+pub use clients::{serve_clients, serve_clients_by};
 pub use damage::DamageStats;
 pub use data_loss::DataLoss;
 pub use detector::PeerState;
@@ -46,7 +48,7 @@ pub use findings::{Finding, Severity};
 pub use memory::{MemoryFull, MemoryUse};
 pub use options::{Member, Network, NodeOptions};
 pub(crate) use probes::OVERDUE;
-pub(crate) use protocols::RAFT;
+pub(crate) use protocols::{RAFT, stored as stored_protocol};
 pub use quorate_transport::tls::{KeyPair, Tls, TlsError};
 pub use quorate_transport::{
     Address, FoundingError, Incarnation, Joiner, MembershipStatus, Missing, PeerTls, ReadmitError,
@@ -80,9 +82,6 @@ use tokio::sync::{OwnedMutexGuard, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tonic::service::Routes;
-
-/// Requests that a client's connection may have under way; more wait at the client.
-const STREAMS_MAX: u32 = 4096;
 
 /// How long requests that wait may hold up the end of a node. A majority that is there answers in milliseconds.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -768,36 +767,4 @@ fn keep(dir: &Path, identity: &Identity, failure: &Failure) -> io::Result<()> {
         }
         reason
     })
-}
-
-/// Serves `services` to the clients that connect to `listener`, until `stop` is ready and the requests in flight have
-/// been answered.
-///
-/// # Errors
-///
-/// If connections can no longer be accepted.
-pub async fn serve_clients(
-    services: Routes,
-    listener: TcpListener,
-    stop: impl Future<Output = ()>,
-) -> Result<(), tonic::transport::Error> {
-    serve_clients_by(services, listener, None, stop).await
-}
-
-/// [`serve_clients`] with `tls`, see [`Tls::of_server`], or in plain text if it is `None`.
-///
-/// # Errors
-///
-/// If connections can no longer be accepted.
-pub async fn serve_clients_by(
-    services: Routes,
-    listener: TcpListener,
-    tls: Option<Tls>,
-    stop: impl Future<Output = ()>,
-) -> Result<(), tonic::transport::Error> {
-    let router = quorate_transport::server_for_clients()
-        .max_concurrent_streams(Some(STREAMS_MAX))
-        .add_routes(services);
-    let incoming = quorate_transport::incoming(listener);
-    quorate_transport::serve(router, incoming, tls, stop).await
 }

@@ -141,7 +141,10 @@ pub(crate) fn readiness(pipeline: &Pipeline, level: Level) -> Result<(), String>
 
 /// The body of `/readyz` for a collector that takes spans: its own findings, one a line.
 pub(crate) fn ready_text(pipeline: &Pipeline) -> String {
-    let lines = own(pipeline).into_iter().map(|finding| finding.text + "\n");
+    // Earlier releases answer only "ready" while the queue of a failing export has room.
+    let is_listed = |it: &Finding| it.kind != "export" || !it.text.contains("] is failing: ");
+    let listed = own(pipeline).into_iter().filter(is_listed);
+    let lines = listed.map(|finding| finding.text + "\n");
     std::iter::once("ready\n".to_owned()).chain(lines).collect()
 }
 

@@ -118,6 +118,8 @@ pub(crate) struct Pipeline {
     pub(crate) runtime: Handle,
     pub(crate) query_waits: Waits,
     stage: AtomicU8,
+    /// When all that was accepted before the start had been taken up.
+    pub(crate) serving_since: OnceLock<Millis>,
 }
 
 /// The components of a pipeline, besides the configuration.
@@ -182,6 +184,7 @@ impl Pipeline {
             query_waits: Waits::new(Handle::current()),
             started: Instant::now(),
             stage: AtomicU8::new(Stage::Recovering as u8),
+            serving_since: OnceLock::new(),
             config,
         })
     }
@@ -195,6 +198,9 @@ impl Pipeline {
     }
 
     pub(crate) fn set_stage(&self, stage: Stage) {
+        if stage == Stage::Serving {
+            let _ = self.serving_since.set(self.now());
+        }
         self.stage.store(stage as u8, Ordering::Relaxed);
     }
 

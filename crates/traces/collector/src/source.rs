@@ -57,9 +57,14 @@ impl Answers {
         let Some(before) = pipeline.now().0.checked_sub(millis(age)) else {
             return;
         };
+        // Traces from before the start are listed once they are stored, so that the data of earlier releases gives the same answers.
+        let Some(&since) = pipeline.serving_since.get() else {
+            return;
+        };
         let waiting = pipeline.assembly.waiting(Millis(before), usize::MAX);
         for trace in &waiting {
-            if let Some(open) = pipeline.assembly.open(trace) {
+            let open = pipeline.assembly.open(trace);
+            if let Some(open) = open.filter(|open| open.began > since) {
                 let spans = open.spans.iter().map(|span| span.payload.span());
                 each(*trace, &spans.collect::<Vec<_>>());
             }

@@ -37,7 +37,7 @@ fn read(dir: &Path) -> io::Result<BTreeMap<GroupId, String>> {
 }
 
 /// The protocol that wrote the records of `group` in `dir`.
-pub(super) fn stored(dir: &Path, group: GroupId) -> io::Result<String> {
+pub(crate) fn stored(dir: &Path, group: GroupId) -> io::Result<String> {
     Ok(read(dir)?.remove(&group).unwrap_or_else(|| RAFT.to_owned()))
 }
 

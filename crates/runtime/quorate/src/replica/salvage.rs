@@ -1,6 +1,6 @@
 //! The state in the data directory of a member whose cluster is lost.
 
-use crate::node::StoppedMember;
+use crate::node::{StoppedMember, stored_protocol};
 use crate::replica::{Replica, Unsupported};
 use crate::{GroupId, Index, StateMachine, Wire};
 use quorate_raft::Raft;
@@ -54,8 +54,13 @@ where
             let data = data.to_owned();
             return Err(SalvageError::Nothing { data, group });
         }
+        let protocol = stored_protocol(data, group).map_err(|source| OpenError::Io {
+            action: "reading",
+            path: data.to_owned(),
+            source,
+        })?;
+        Unsupported::check(&protocol, Unsupported::SALVAGE)?;
         let stopped = StoppedMember::open(data)?;
-        Unsupported::check(&stopped.protocol(group)?, Unsupported::SALVAGE)?;
         let state = stopped.state::<Raft<S>, S>(group, genesis)?;
         match stopped.losses().pop() {
             Some(lost) => Err(SalvageError::Incomplete(lost)),

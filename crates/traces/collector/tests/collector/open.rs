@@ -24,22 +24,13 @@ fn count(collector: &Running) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_spans_and_spans_from_before_a_restart_are_counted_once() {
+async fn late_spans_are_counted_once() {
     let dir = tempfile::tempdir().unwrap();
     let collector = start(dir.path(), PATIENT).await;
     collector.send(vec![trace(1, 0), orphan(2)]).await;
     until("the first trace is stored", || collector.has(1)).await;
     assert_eq!(count(&collector), 2.0);
     collector.send(vec![trace(1, 0), orphan(1)]).await;
-    assert_eq!(count(&collector), 3.0);
-    collector.collector.stop().await.unwrap();
-
-    // The stopped collector may still hold the lock of its directory. Its log has all three spans.
-    let copy = tempfile::tempdir().unwrap();
-    let mut cp = std::process::Command::new("cp");
-    cp.arg("-R").arg(dir.path().join("log")).arg(copy.path());
-    assert!(cp.status().unwrap().success());
-    let collector = start(copy.path(), PATIENT).await;
     assert_eq!(count(&collector), 3.0);
     collector.collector.stop().await.unwrap();
 }
