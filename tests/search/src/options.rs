@@ -149,12 +149,8 @@ mod tests {
 
     #[test]
     fn options_switch_kinds_on_and_off() {
-        assert!(!parse("").kinds("members").contains(&Kind::Damage));
-        assert!(
-            parse("--with damage")
-                .kinds("members")
-                .contains(&Kind::Damage)
-        );
+        let has_stuck_stores = |line| parse(line).kinds("groups").contains(&Kind::StuckStore);
+        assert!(!has_stuck_stores("") && has_stuck_stores("--with stuck-store"));
         let kinds = parse("--only cut,kill --with damage --without kill").kinds("members");
         assert_eq!(kinds, [Kind::Damage, Kind::Cut]);
     }
