@@ -2,7 +2,7 @@
 
 use crate::log::Shared;
 use crate::salvage::{DAMAGED, OLD_SEGMENTS, Remainder, UNKNOWN};
-use crate::{GroupId, OpenError, ReadError, RecordLog, Refusal, frame, pieces, scan, survey};
+use crate::{GroupId, ReadError, RecordLog, Refusal, frame, pieces, scan, survey};
 use bytes::Bytes;
 use quorate_machine::Piece;
 use quorate_process::disk;
@@ -258,10 +258,9 @@ impl RecordLog {
 /// Counts the batches of deleted files as unreadable. The engine still reads and writes such files through its descriptors.
 fn find_deleted_files(shared: &Shared) {
     let (_, last) = shared.engine.file_span(LogQueue::Append);
-    let files = match scan::segments(&shared.directory.segments()) {
-        Ok(files) => files,
-        Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Vec::new(),
-        Err(_) => return,
+    // A test may delete its whole directory without stopping the node, and a new file could not be created then.
+    let Ok(files) = scan::segments(&shared.directory.segments()) else {
+        return;
     };
     let (first, _) = shared.engine.file_span(LogQueue::Append);
     for number in (first..=last).filter(|number| files.iter().all(|file| file.0 != *number)) {

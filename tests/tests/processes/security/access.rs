@@ -548,11 +548,13 @@ async fn refuses_strangers(address: &str, path: &str) -> bool {
 /// A server with rules lists every method in its descriptors and every route of its router when it starts.
 #[simulated]
 async fn every_method_and_route_has_a_rule() {
-    const OPEN: [&str; 5] = [
+    const OPEN: [&str; 7] = [
         "/grpc.health.v1.Health/Check",
         "/grpc.health.v1.Health/Watch",
         "/healthz",
         "/readyz",
+        "/readyz/caught-up",
+        "/readyz/queries",
         "/tempo/ready",
     ];
     const VERBOSE: &str = "info,quorate_access=debug";
