@@ -102,7 +102,7 @@ impl Witness {
                     merged.slots.merge(run);
                 }
                 Piece::Record(Record::SnapshotBegun { at }) => {
-                    // The same step writes all later votes again.
+                    // The batch of this record repeats all votes after the snapshot.
                     witness.limit_gaps(at);
                     merged.snapshots.end_copy();
                 }

@@ -207,7 +207,7 @@ impl FileSystem for LogFiles {
         let file = File::open(path);
         self.0
             .attempt("deleting a file", || match std::fs::remove_file(path) {
-                // Somebody else has deleted the file, and its groups have healed.
+                // Another program has deleted the file, and its records were written again.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 removed => removed,
             })?;

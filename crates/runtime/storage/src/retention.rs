@@ -323,7 +323,7 @@ impl Retention {
         }
     }
 
-    /// Records that somebody else has deleted the file `number`. If it `is_active`, a new file is due.
+    /// Records that another program has deleted the file `number`. If it `is_active`, a new file is due.
     pub(crate) fn set_deleted(&mut self, number: u64, is_active: bool) {
         let file = self.segments.iter().find(|file| file.number == number);
         for (group, last) in file.map(|file| file.needed.clone()).unwrap_or_default() {

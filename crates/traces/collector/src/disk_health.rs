@@ -1,4 +1,4 @@
-//! What the collector measures about its own disk: damage in the store, and spans that wait for a sync.
+//! The collector's measurements of its own disk: damage in the store, and spans that wait for a sync.
 
 use std::pin::pin;
 use std::sync::Arc;

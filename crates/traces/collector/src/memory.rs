@@ -13,7 +13,7 @@ const SHARE: u64 = 4;
 /// what the allocator keeps.
 const FIXED_BYTES: u64 = 176 << 20;
 
-/// What a node needs in addition: the revisions that it holds for other owners, and the buffers of its connections to them.
+/// The additional memory of a node: the revisions that it holds for other owners, and the buffers of its connections to them.
 const NODE_BYTES: u64 = 32 << 20;
 
 /// In a cluster, a request is in memory as it was received, as the parts for its owners, and on the way to their holders.

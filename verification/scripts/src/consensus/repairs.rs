@@ -134,7 +134,7 @@ impl<P: ScriptedConsensus> Group<P> {
         pieces.collect()
     }
 
-    /// The same log after a clean stop, with an exact outline.
+    /// Returns this log as a clean stop leaves it, with an exact outline.
     fn stopped(&self, member: usize, damaged: &[usize]) -> Pieces<P> {
         let machine = self.cluster.machine(id(member)).expect("the member runs");
         let mut pieces = self.crashed(member, damaged);

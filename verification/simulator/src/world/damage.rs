@@ -170,7 +170,7 @@ impl<S: Subject> World<S> {
         )
     }
 
-    /// Repairs `node` with the answers of all peers. After a loss the damage is undone, so that the run can go on.
+    /// Repairs `node` with the answers of all peers. After a loss the damage is undone, so that the run can continue.
     fn decide(&mut self, node: usize, answers: &BTreeMap<usize, StepLog<Record<S>>>) -> Step {
         let id = self.nodes[node].id;
         let are_peers_intact = !answers.is_empty() && !answers.values().any(StepLog::is_damaged);

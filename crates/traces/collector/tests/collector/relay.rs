@@ -56,7 +56,7 @@ async fn backend() -> (SocketAddr, Received) {
     (address, received)
 }
 
-/// Metrics go on over gRPC, and logs over HTTP.
+/// Metrics are relayed over gRPC, and logs over HTTP.
 fn relaying_to(address: SocketAddr) -> String {
     format!(
         "[relay.metrics]\nendpoint = \"http://{address}\"\n\

@@ -127,7 +127,7 @@ impl Partition {
     }
 
     /// Repeats the first write of the partitions, oldest first, whose creation a crash has interrupted. Without it, the store
-    /// would seem to have deleted earlier partitions, and this one would begin anew at every start.
+    /// would seem to have deleted earlier partitions, and this one would be created again at every start.
     pub(crate) fn finish_all(db: &Database, all: &mut [Partition]) -> Result<(), StoreError> {
         let mut next_begun = SystemTime::now();
         for partition in all.iter_mut().rev() {
