@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::partition::Partition;
 use super::room;
@@ -152,8 +152,14 @@ impl Tree {
         // Even a time far beyond the retention takes only a few partitions.
         let step = step.unwrap_or(PARTITION_AGE_DEFAULT).max(missing / AGES);
         let step = step.max(Duration::from_secs(1));
-        while let Some(oldest) = oldest().filter(|oldest| oldest.begun >= time) {
-            let Some(previous) = oldest.create_previous(&self.db, oldest.begun - step)? else {
+        while let Some(oldest) = oldest().filter(|it| it.begun >= time && it.begun > UNIX_EPOCH) {
+            // Listings of all traces begin in 1970, and the files cannot record an earlier time.
+            let begun = oldest
+                .begun
+                .checked_sub(step)
+                .unwrap_or(UNIX_EPOCH)
+                .max(UNIX_EPOCH);
+            let Some(previous) = oldest.create_previous(&self.db, begun)? else {
                 break;
             };
             self.oldest.store(previous.number, Ordering::Release);

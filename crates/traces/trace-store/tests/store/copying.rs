@@ -76,6 +76,18 @@ fn the_position_survives_a_restart_after_everything_has_expired() {
 }
 
 #[test]
+fn copies_are_listed_when_the_retention_reaches_back_before_1970() {
+    let temp = tempfile::tempdir().unwrap();
+    let store = EmbeddedStore::open(temp.path()).unwrap();
+    store.expire(&hours(1000 * 365 * 24)).unwrap();
+    for (number, stored_at) in [(1, SystemTime::now() - HOUR), (2, SystemTime::UNIX_EPOCH)] {
+        store.put_copies(&[fragment(number, 1)], stored_at).unwrap();
+    }
+    let listed = store.changes(0..u64::MAX, &|_| true).unwrap();
+    assert_eq!(listed.traces, [(trace_id(1), 1), (trace_id(2), 1)]);
+}
+
+#[test]
 fn a_copy_has_the_spans_and_the_decisions_of_all_revisions() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [source, target] = [0, 1].map(|at| EmbeddedStore::open(dirs[at].path()).unwrap());
