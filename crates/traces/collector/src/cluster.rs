@@ -185,10 +185,26 @@ pub(crate) async fn route_earlier_spans(
     cluster: Cluster,
 ) -> Result<(), String> {
     let (read, mut requests) = mpsc::channel(1);
-    let log = pipeline.log.clone();
+    let (log, limit) = (pipeline.log.clone(), pipeline.request_bytes_max());
     let reading = tokio::task::spawn_blocking(move || {
-        let mut pass_on = |body| Ok(read.blocking_send(body).map_err(|_| "stopped")?);
-        log.replay(REQUESTS, &mut pass_on)
+        // Requests are joined, so that the parts of a trace arrive together, and it is not sealed between them.
+        let pass_on = |joined: &mut Vec<u8>| {
+            let sent = read.blocking_send(Bytes::from(std::mem::take(joined)));
+            sent.map_err(|_| "stopped")
+        };
+        let mut joined = Vec::new();
+        let replayed = log.replay(REQUESTS, &mut |body| {
+            if !joined.is_empty() && joined.len() + body.len() > limit {
+                pass_on(&mut joined)?;
+            }
+            joined.extend_from_slice(&body);
+            Ok(())
+        });
+        replayed.map_err(|error| error.to_string())?;
+        match joined.is_empty() {
+            true => Ok(()),
+            false => pass_on(&mut joined).map_err(str::to_owned),
+        }
     });
     while let Some(body) = requests.recv().await {
         let scan = || Batch::scan(Bytes::clone(&body), &Limits::NONE).map_err(|it| it.to_string());
@@ -196,8 +212,7 @@ pub(crate) async fn route_earlier_spans(
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
-    let read = reading.await.map_err(|error| error.to_string())?;
-    read.map_err(|error| error.to_string())?;
+    reading.await.map_err(|error| error.to_string())??;
     pipeline.earlier_bytes.store(0, Ordering::Relaxed);
     // Only the number of a new batch tells where the group ends.
     let (written, durable) = oneshot::channel();
