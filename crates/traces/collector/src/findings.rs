@@ -13,11 +13,14 @@ use crate::cluster::IntakeOutbox;
 use crate::export::State as Export;
 use crate::pipeline::{Pipeline, Stage};
 
+/// The kind of the finding about an export that fails while its queue has room.
+const EXPORT_FAILING: &str = "export_failing";
+
 /// The findings about a collector that is no node, or about a node apart from its cluster.
 fn own(pipeline: &Pipeline) -> Vec<Finding> {
     let mut findings = obstacles(pipeline);
     for export in pipeline.exports.states() {
-        findings.extend(behind(&export).map(|text| Finding::new("export", Level::Notice, text)));
+        findings.extend(export_finding(&export));
     }
     let markers = crate::cluster::overdue_markers(pipeline).into_iter();
     findings.extend(markers.map(|text| Finding::new("archive", Level::Notice, text.trim_end())));
@@ -97,15 +100,17 @@ fn refusal(pipeline: &Pipeline) -> Option<(&'static str, String)> {
 }
 
 /// Describes an export that fails or does not keep up. Spans are taken all the same.
-fn behind(export: &Export) -> Option<String> {
+fn export_finding(export: &Export) -> Option<Finding> {
     let (name, problem) = (export.name, export.problem.as_deref());
-    match export.stored_traces {
-        0 => problem.map(|problem| format!("[{name}] is failing: {problem}")),
-        traces => Some(format!(
-            "[{name}] is behind: its queue is full, and {traces} traces wait in the store ({})",
-            problem.unwrap_or("the export is too slow")
-        )),
-    }
+    let (kind, text) = match export.stored_traces {
+        0 => (EXPORT_FAILING, format!("[{name}] is failing: {}", problem?)),
+        traces => {
+            let problem = problem.unwrap_or("the export is too slow");
+            let state = format!("its queue is full, and {traces} traces wait in the store");
+            ("export", format!("[{name}] is behind: {state} ({problem})"))
+        }
+    };
+    Some(Finding::new(kind, Level::Notice, text))
 }
 
 /// The status of the cluster, with all findings.
@@ -142,7 +147,7 @@ pub(crate) fn readiness(pipeline: &Pipeline, level: Level) -> Result<(), String>
 /// The body of `/readyz` for a collector that takes spans: its own findings, one a line.
 pub(crate) fn ready_text(pipeline: &Pipeline) -> String {
     // Earlier releases answer only "ready" while the queue of a failing export has room.
-    let is_listed = |it: &Finding| it.kind != "export" || !it.text.contains("] is failing: ");
+    let is_listed = |it: &Finding| it.kind != EXPORT_FAILING;
     let listed = own(pipeline).into_iter().filter(is_listed);
     let lines = listed.map(|finding| finding.text + "\n");
     std::iter::once("ready\n".to_owned()).chain(lines).collect()
