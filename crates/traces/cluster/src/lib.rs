@@ -17,7 +17,7 @@
 //! | file | job |
 //! |---|---|
 //! | `start.rs`, `member.rs`, `directory.rs` | starting and stopping, the Raft node, and the files that bind a data directory to its cluster |
-//! | `aside.rs`, `checked.rs`, `mend.rs` | starting with damaged files, and getting lost traces back |
+//! | `aside.rs`, `checked.rs`, `refetch.rs` | starting with damaged files, and getting lost traces back |
 //! | `admission.rs`, `seeds.rs`, `announce.rs` | founding or joining a cluster, and finding it again |
 //! | `call.rs`, `peers.rs`, `exchange.rs`, `serve.rs` | calls between nodes |
 //! | `route.rs`, `stalls.rs` | splitting a request by owner, and noticing owners that do not take their parts |
@@ -63,13 +63,13 @@ mod inventory;
 mod journal;
 mod leader;
 mod member;
-mod mend;
 mod monitor;
 mod options;
 mod peers;
 mod reads;
 mod recording;
 mod recover;
+mod refetch;
 mod route;
 mod seeds;
 mod serve;

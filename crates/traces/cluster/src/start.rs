@@ -12,7 +12,7 @@ use crate::seeds::is_named;
 use crate::traces::Traces;
 use crate::{
     Cluster, Collector, LedgerId, Options, Shared, StartError, announce, backfill, blocking,
-    compare, leader, member, mend, monitor, serve, syncs, tasks, zone,
+    compare, leader, member, monitor, refetch, serve, syncs, tasks, zone,
 };
 use quorate::storage::{RecordLog, StorageError};
 use quorate::{DataLoss, FoundingError, MembershipStatus, Node, NodeId};
@@ -155,7 +155,7 @@ impl Cluster {
         running.spawn(announce::run(own()));
         running.spawn(compare::run(own()));
         running.spawn(compare::repair(own()));
-        running.spawn(mend::run(own()));
+        running.spawn(refetch::run(own()));
         running.spawn(syncs::run(own()));
         running.spawn(zone::run(own()));
         drop(running);
