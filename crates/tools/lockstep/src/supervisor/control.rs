@@ -108,7 +108,9 @@ impl World<'_> {
         }
         self.hosts[host].device.calls_until_power_failure = None;
         self.report.power_failures += 1;
-        self.report.lost_changes += self.disk.lose_power(host)?;
+        let (lost, freed) = self.disk.lose_power(host)?;
+        self.report.lost_changes += lost;
+        self.hosts[host].device.release(freed);
         Ok(())
     }
 

@@ -179,18 +179,21 @@ impl Disk {
         }
     }
 
-    /// Undoes some of a host's unsynced changes, and returns their number.
-    pub(super) fn lose_power(&mut self, host: usize) -> Result<u64> {
+    /// Undoes some of a host's unsynced changes. Returns their number, and the bytes by which the files have shrunk.
+    pub(super) fn lose_power(&mut self, host: usize) -> Result<(u64, u64)> {
         let files = self.files.extract_if(.., |_, it| it.first.host == host);
         let mut files = Vec::from_iter(files.map(|(_, contents)| contents));
         // Inode numbers differ between runs.
         files.sort_by_key(|contents| contents.first.number);
-        let mut lost = 0;
+        let (mut lost, mut freed) = (0, 0);
         for contents in files {
-            lost += contents.lose(&contents.path(), &mut self.dice)?;
+            let path = contents.path();
+            let blocks = path.metadata()?.blocks();
+            lost += contents.lose(&path, &mut self.dice)?;
+            freed += 512 * blocks.saturating_sub(path.metadata()?.blocks());
         }
         let undone = (self.entries).lose(|change| change.stamp.host == host, &mut self.dice);
-        Ok(lost + undone.len() as u64)
+        Ok((lost + undone.len() as u64, freed))
     }
 
     /// Copies a directory as it is, or as a power failure would leave it. Returns the number of changes that the copy lacks.

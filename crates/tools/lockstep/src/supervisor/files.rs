@@ -72,7 +72,7 @@ impl Device {
         self.size_bytes = self.size_bytes.max(free_bytes.unwrap_or(0)).max(1 << 26);
     }
 
-    fn release(&mut self, bytes: u64) {
+    pub(super) fn release(&mut self, bytes: u64) {
         self.free_bytes = self.free_bytes.map(|free| free + bytes);
     }
 
