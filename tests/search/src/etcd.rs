@@ -276,7 +276,7 @@ impl Deployment for Etcd {
             COMPACT => self.compact(rng),
             REPLACE_MEMBER => self.replace_member(rng),
             REPLACE_DISK => {
-                let node = self.world.casualty().unwrap_or_else(|| self.any_node(rng));
+                let node = self.world.choose_casualty(self.any_node(rng));
                 self.world.stop(node, Signal::KILL);
                 self.replace_disk(node, rng);
                 self.world.start(node);

@@ -214,6 +214,11 @@ impl World {
     pub(crate) fn choose_casualty(&self, preferred: Node) -> Node {
         let node = self.casualty().unwrap_or(preferred);
         self.state().machines[node].is_rebuilt = true;
+        // The repair of a second damaged node may need this one. As the manual says, the operator waits for a green status.
+        let has_rot = |other: &Node| *other != node && self.with(*other, |it| it.rot.is_some());
+        if self.nodes().iter().any(has_rot) {
+            self.wait_until_green();
+        }
         node
     }
 

@@ -29,6 +29,9 @@ const PROCEDURES: [(&str, Procedure, Condition); 8] = [
 /// A member takes a snapshot when it has applied 8 MiB. No setting changes that.
 const SNAPSHOT_AFTER_BYTES: usize = 9 << 20;
 
+/// The records of transactions have no second copy. While a member has lost them, the removal of another one is refused.
+const LOST_TRANSACTIONS: &str = "has lost its store for transactions";
+
 /// A file that `backup save` has reported as complete.
 pub(super) struct Backup {
     file: String,
@@ -202,7 +205,22 @@ impl Members {
     /// Runs `quorate member`, and switches the member that is `leaving` off as soon as that succeeds.
     fn change_members(&self, change: &str, leaving: Option<Node>) {
         self.operator().leaving.extend(leaving);
-        self.operate_until_done(None, &format!("member {change} --timeout 3"));
+        let line = format!("member {change} --timeout 3");
+        let what = format!("`quorate {line}` succeeds");
+        let is_done = self
+            .world
+            .wait_for(&what, || match self.attempt(None, &line) {
+                Err(error) if error.contains(LOST_TRANSACTIONS) && self.workload.is_disk_hurt() => {
+                    Ok(false)
+                }
+                result => result.map(|()| true),
+            });
+        if !is_done {
+            self.operator()
+                .leaving
+                .retain(|node| Some(*node) != leaving);
+            return self.world.count("procedures", "refused removal");
+        }
         leaving.inspect(|node| self.world.retire(*node));
         let expected = self.world.nodes().len();
         let summary = self

@@ -302,6 +302,11 @@ impl Workload {
         records.disk_hurt = Some(self.world.now());
     }
 
+    /// Whether a disk has been damaged or lost in this run.
+    pub(super) fn is_disk_hurt(&self) -> bool {
+        self.records().disk_hurt.is_some()
+    }
+
     fn transact(&self, rng: &mut Rng) -> Result<(), String> {
         let (key, founders) = (self.fresh_number().to_string(), self.settings.founders);
         let first = rng.usize(0..founders);
