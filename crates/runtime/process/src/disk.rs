@@ -85,6 +85,16 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync_dir(parent(to))
 }
 
+/// Deletes a file, so that it does not return after a power failure.
+///
+/// # Errors
+///
+/// If the file cannot be deleted, or its directory cannot be synced.
+pub fn remove(path: &Path) -> io::Result<()> {
+    fs::remove_file(path)?;
+    sync_dir(parent(path))
+}
+
 /// Makes the names in a directory durable.
 ///
 /// # Errors

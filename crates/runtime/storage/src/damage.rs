@@ -115,7 +115,7 @@ impl RecordLog {
         Ok(())
     }
 
-    /// Durably takes `group` off the damaged groups. Its remains are deleted, or moved to the file `keep`.
+    /// Durably takes `group` off the damaged groups. Its remains are deleted, or renamed to `keep`, a file in the same directory.
     ///
     /// # Errors
     ///
@@ -126,10 +126,9 @@ impl RecordLog {
         }
         let remains = pieces::path(&self.damaged_dir(), group);
         match keep {
-            Some(keep) => fs::rename(remains, keep)?,
-            None => fs::remove_file(remains)?,
+            Some(keep) => disk::rename(&remains, keep)?,
+            None => disk::remove(&remains)?,
         }
-        disk::sync_dir(&self.damaged_dir())?;
         self.shared().waiting.lock().groups.remove(&group);
         Ok(())
     }

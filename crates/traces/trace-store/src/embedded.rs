@@ -63,7 +63,9 @@ mod scan;
 
 use bytes::{Bytes, BytesMut};
 use fjall::config::CompressionPolicy;
-use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{
+    AbstractTree, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode,
+};
 use parking_lot::{Mutex, RwLock};
 use quorate_storage::{open_fjall, sync_keyspaces, write_journal_anew};
 use quorate_trace::wire::{SpanKind, Value, encode, encoded_size};
@@ -133,6 +135,11 @@ struct Tree {
     unreadable_blocks: Mutex<HashSet<u64>>,
     /// Whether the head of a trace could not be read because of damage.
     has_damaged_head: AtomicBool,
+}
+
+/// A batch that is on the disk when its commit returns.
+fn durable_batch(db: &Database) -> OwnedWriteBatch {
+    db.batch().durability(Some(PersistMode::SyncData))
 }
 
 fn new_id() -> u64 {

@@ -53,8 +53,7 @@ pub(super) fn load(dir: &Path, group: GroupId) -> io::Result<Option<Vec<Vec<Byte
 
 /// Durably deletes the saved records, which must not be applied again once the group has run.
 pub(super) fn delete(dir: &Path, group: GroupId) -> io::Result<()> {
-    fs::remove_file(GroupFile::Restore.path(dir, group))?;
-    quorate_process::disk::sync_dir(dir)
+    quorate_process::disk::remove(&GroupFile::Restore.path(dir, group))
 }
 
 impl Node {

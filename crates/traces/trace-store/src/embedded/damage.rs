@@ -14,12 +14,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use fjall::{Keyspace, OwnedWriteBatch, PersistMode};
+use fjall::{Keyspace, OwnedWriteBatch};
 use quorate_trace::TraceId;
 use quorate_trace::wire::encode;
 use serde::{Deserialize, Serialize};
 
 use super::block::{self, Kind};
+use super::durable_batch;
 use super::head::{Head, Location};
 use super::members::Members;
 use super::partition::Partition;
@@ -150,10 +151,6 @@ impl Tree {
 
 /// The changes. Those that affect the index lock `unreadable_blocks` before the writer, as the indexing does.
 impl Tree {
-    fn durable_batch(&self) -> OwnedWriteBatch {
-        self.db.batch().durability(Some(PersistMode::SyncData))
-    }
-
     /// Cuts out the parts that reads have reported. Returns whether it has changed anything.
     pub(super) fn excise(&self) -> Result<bool, StoreError> {
         let mut unreadable = self.unreadable_blocks.lock();
@@ -193,7 +190,7 @@ impl Tree {
         if !exists && suspects.is_empty() {
             return Ok(false);
         }
-        let (mut writer, mut batch) = (self.writer.lock(), self.durable_batch());
+        let (mut writer, mut batch) = (self.writer.lock(), durable_batch(&self.db));
         let mut traces = 0usize;
         for trace in suspects {
             traces += usize::from(self.shorten_head(&mut batch, partition, trace, parts)?);
@@ -314,7 +311,7 @@ impl Tree {
     }
 
     pub(super) fn mark_lost(&self, traces: &[Lost]) -> Result<(), StoreError> {
-        let (writer, mut batch) = (self.writer.lock(), self.durable_batch());
+        let (writer, mut batch) = (self.writer.lock(), durable_batch(&self.db));
         for lost in traces {
             let partition = match self.marked(lost.trace) {
                 Some(partition) => partition,
@@ -333,7 +330,7 @@ impl Tree {
 
     /// Marks traces in the latest partition.
     pub(super) fn mark_in_latest(&self, losses: &Losses) -> Result<(), StoreError> {
-        let (writer, mut batch) = (self.writer.lock(), self.durable_batch());
+        let (writer, mut batch) = (self.writer.lock(), durable_batch(&self.db));
         let partition = self.partition_for(&writer, None)?;
         let mut own = partition.losses.write();
         for (trace, mark) in &losses.named {
@@ -353,7 +350,7 @@ impl Tree {
                 ..Losses::default()
             });
         }
-        let (_writer, mut batch) = (self.writer.lock(), self.durable_batch());
+        let (_writer, mut batch) = (self.writer.lock(), durable_batch(&self.db));
         for partition in self.all_partitions() {
             if partition.losses.write().unnamed_until_ns.take().is_some() {
                 batch.remove(&partition.keyspace, [MARK]);

@@ -82,7 +82,7 @@ impl Partition {
             return Ok(None);
         }
         // The mark is removed first, so that a crash cannot leave it on a partition that has a predecessor.
-        let mut batch = db.batch().durability(Some(fjall::PersistMode::SyncData));
+        let mut batch = super::durable_batch(db);
         batch.remove(&self.keyspace, LOWEST);
         batch.commit()?;
         Partition::create(db, self.number - 1, begun, mark_lowest).map(Some)

@@ -2,7 +2,6 @@
 
 use ahash::{HashMap, HashSet, HashSetExt};
 use bytes::Bytes;
-use fjall::PersistMode;
 use quorate_trace::TraceId;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -105,7 +104,7 @@ impl<'s, 'f> Put<'s, 'f> {
             finished: Vec::new(),
             amendments: Vec::new(),
             names: names::News::default(),
-            batch: store.db.batch().durability(Some(PersistMode::SyncData)),
+            batch: super::durable_batch(&store.db),
         }
     }
 

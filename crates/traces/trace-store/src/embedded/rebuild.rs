@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate_process::disk::{replace, sync_dir};
+use quorate_process::disk::{create_private_dir, remove, replace, sync_dir};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, Span, encode};
 use zstd::bulk::Decompressor;
@@ -81,8 +81,7 @@ pub(super) fn rebuild(dir: &Path) -> Result<Tree, StoreError> {
     if salvage.partitions.is_empty() && tree.figures().traces == 0 {
         tree.set_unnamed(true)?;
     }
-    fs::remove_file(dir.join(REQUEST))?;
-    sync_dir(dir)?;
+    remove(&dir.join(REQUEST))?;
     clean_up(dir)?;
     let (traces, damage) = (tree.figures().traces, tree.read_damage());
     let lost = match (damage.traces.len(), damage.has_unnamed) {
@@ -116,8 +115,7 @@ fn move_files(dir: &Path, aside: &Path) -> io::Result<()> {
     if aside.join(MOVED).exists() {
         return Ok(());
     }
-    fs::create_dir_all(aside)?;
-    sync_dir(dir)?;
+    create_private_dir(aside)?;
     let named = [journals::KEYSPACES, journals::CREATED, mark::FILE].map(|name| dir.join(name));
     let journals = journals::list(dir)?.into_iter().map(|(_, path)| path);
     for path in journals.chain(named).filter(|path| path.exists()) {
