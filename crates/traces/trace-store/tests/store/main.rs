@@ -8,6 +8,7 @@ mod equivalence;
 mod expiring;
 mod indexing;
 mod late;
+mod power;
 mod prepared;
 mod random;
 mod searching;

@@ -1,0 +1,64 @@
+//! Power failures during and after a repair, in the simulation.
+
+use crate::support::{Trace, trace_id};
+use quorate_lockstep::{Host, simulate};
+use quorate_trace_store::{EmbeddedStore, Lost, TraceStore};
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+use std::{env, fs, thread};
+
+const TRACES: u64 = 3;
+
+fn filled(dir: &Path) -> EmbeddedStore {
+    let store = EmbeddedStore::open(dir).unwrap();
+    let fragments = (1..=TRACES).map(|number| Trace::new(number, 2, number).fragment(1));
+    store.put(&Vec::from_iter(fragments)).unwrap();
+    store
+}
+
+#[test]
+fn the_names_of_lost_traces_survive_a_power_failure() {
+    simulate(4, || {
+        let (host, root) = (Host::named("node"), env::temp_dir());
+        let (dir, copy) = (root.join("data"), root.join("copy"));
+        let store = host.run(|| filled(&dir));
+        let lost = Lost::new(trace_id(9), 1, 0..=1, SystemTime::now());
+        host.run(|| store.note_lost(&[lost])).unwrap();
+        host.copy_files(&dir, &copy, true);
+        let damage = EmbeddedStore::open(&copy).unwrap().damage();
+        let names = Vec::from_iter(damage.traces.iter().map(|it| it.trace));
+        assert_eq!(names, [trace_id(9)]);
+    });
+}
+
+#[test]
+fn a_power_failure_during_any_sync_of_a_rebuild_loses_no_trace() {
+    simulate(1, || {
+        let (host, root) = (Host::named("node"), env::temp_dir());
+        let dir = root.join("data");
+        drop(filled(&dir));
+        host.slow_disk(Duration::from_secs(1));
+        let own = dir.clone();
+        let rebuild = move || drop(EmbeddedStore::rebuild(&own).unwrap());
+        let rebuilding = host.run(|| thread::spawn(rebuild));
+        let mut copies = Vec::new();
+        thread::sleep(Duration::from_millis(500));
+        while !rebuilding.is_finished() {
+            let copy = root.join(format!("copy-{}", copies.len()));
+            host.copy_files(&dir, &copy, true);
+            copies.push(copy);
+            thread::sleep(Duration::from_secs(1));
+        }
+        rebuilding.join().unwrap();
+        assert!(copies.len() > 10, "{}", copies.len());
+        for copy in copies {
+            let store = EmbeddedStore::open(&copy).unwrap();
+            for number in 1..=TRACES {
+                let found = store.get(trace_id(number)).unwrap();
+                assert!(found.is_some(), "{}: trace {number}", copy.display());
+            }
+            drop(store);
+            fs::remove_dir_all(copy).unwrap();
+        }
+    });
+}
