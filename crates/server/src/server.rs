@@ -345,7 +345,7 @@ impl Server {
 }
 
 async fn listen(callers: &'static str, address: &str) -> Result<TcpListener, Error> {
-    let bound = TcpListener::bind(address).await;
+    let bound = quorate::process::bind(address).await;
     bound.map_err(|source| Error::Listen {
         callers,
         address: address.to_owned(),

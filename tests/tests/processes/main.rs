@@ -39,6 +39,7 @@ mod founding;
 mod health;
 mod histories;
 mod history;
+mod host;
 mod hostile;
 mod identities;
 mod levels;

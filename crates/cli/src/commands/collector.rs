@@ -241,6 +241,7 @@ impl ConfigAction {
 }
 
 async fn serve(settings: Settings) -> Result<Outcome, Failure> {
+    quorate::process::raise_open_files_limit();
     let mut signals = Signals::new().map_err(Failure::local("listening to signals"))?;
     let config = &settings.config;
     let data = config.data.dir.clone();
@@ -285,6 +286,8 @@ async fn serve(settings: Settings) -> Result<Outcome, Failure> {
         certificates.iter().for_each(Tls::reload);
         access.iter().for_each(|access| access.reload());
     };
+    // A node of a cluster cannot be ready before the others run, and their start may wait for this one.
+    quorate::process::notify_ready();
     let report_readiness = async {
         if let Some(cluster) = &cluster {
             cluster

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate::{Node, NodeId};
-use quorate_server::{Config, Server, Start};
+use quorate_server::{Config, Event, Server, Start};
 use quorate_tool_support::{Failure, Outcome, Runtime, write};
 
 /// Options of `quorate node`.
@@ -87,9 +87,15 @@ impl NodeArgs {
             [] => Start::Normal,
             absent => Start::FoundWithout(absent.iter().copied().map(NodeId).collect()),
         };
+        quorate::process::raise_open_files_limit();
         Runtime::with_threads(config.threads())?.block_on(async {
             let mut server = Server::open_with(config, start).await?;
-            server.on_event(|event| eprintln!("quorate: {event}"));
+            server.on_event(|event| {
+                eprintln!("quorate: {event}");
+                if matches!(event, Event::Ready { .. }) {
+                    quorate::process::notify_ready();
+                }
+            });
             let node = server.node().clone();
             tokio::select! {
                 ended = server.run() => ended,

@@ -1,5 +1,6 @@
 //! The routes of each port.
 
+mod auth;
 pub(crate) mod cluster;
 mod http;
 mod kv;
@@ -9,6 +10,7 @@ pub(crate) mod watch;
 
 use crate::server::{Reply, Server};
 use futures_util::stream::BoxStream;
+use services::auth_server::AuthServer;
 use services::cluster_server::ClusterServer;
 use services::kv_server::KvServer;
 use services::lease_server::LeaseServer;
@@ -41,6 +43,7 @@ pub(crate) fn routes(server: &Server) -> Routes {
         .add_service(LeaseServer::new(server.clone()))
         .add_service(ClusterServer::new(server.clone()))
         .add_service(MaintenanceServer::new(server.clone()))
+        .add_service(AuthServer::new(server.clone()))
         .add_service(health)
 }
 

@@ -6,7 +6,7 @@ use crate::identity::{self, Identity};
 use crate::server::{Phase, Server};
 use crate::{Fatal, api, chores};
 use quorate::stored::{StoreOptions, StoredReplica};
-use quorate::{GroupId, MembershipStatus, Network, Node, NotReady, transport};
+use quorate::{GroupId, MembershipStatus, Network, Node, NotReady, process, transport};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::pb;
 use std::io::{IsTerminal, stderr};
@@ -41,6 +41,7 @@ pub(crate) fn start_logging(level: &str) -> Result<(), Fatal> {
 pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    process::raise_open_files_limit();
     let _lock = identity::lock_directory(&config.data)?;
     let clients = bind(&config.listen_clients).await?;
     let monitors = bind(&config.listen_metrics).await?;
@@ -56,6 +57,7 @@ pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
         listen(&mut ports, &server, clients, api::routes(&server));
         let urls: Vec<_> = (server.config.listen_clients.iter().map(Url::to_string)).collect();
         tracing::info!("ready to serve client requests at {}", urls.join(", "));
+        process::notify_ready();
         tokio::join!(chores::run(&server), follow_leader(&server));
         Ok::<(), Fatal>(())
     };
@@ -77,7 +79,7 @@ pub(crate) async fn serve(config: Config) -> Result<(), Fatal> {
 async fn bind(urls: &[Url]) -> Result<Vec<(TcpListener, bool)>, Fatal> {
     let mut listeners = Vec::new();
     for url in urls {
-        let listener = TcpListener::bind(&url.address).await;
+        let listener = process::bind(&url.address).await;
         let listener = listener.map_err(|why| format!("cannot listen on {url}: {why}"))?;
         listeners.push((listener, url.is_https));
     }

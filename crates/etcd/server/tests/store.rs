@@ -6,6 +6,9 @@
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 #[path = "store/damage.rs"]
 mod damage;
+#[cfg(target_os = "linux")]
+#[path = "store/host.rs"]
+mod host;
 
 use bytes::Bytes;
 use quorate::GroupId;

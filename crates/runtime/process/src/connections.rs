@@ -16,6 +16,10 @@ use tokio::time::{Sleep, sleep};
 
 use crate::descriptors::{Callers, connection_limit};
 
+/// An HTTP/2 connection is closed when its client has cancelled this many calls that the server has not seen yet. More are an
+/// attack (CVE-2023-44487). The default of 20 is reached when a few calls time out while the server stalls.
+pub const ABANDONED_CALLS_MAX: usize = 2048;
+
 /// The pause after a failed accept. Without a free descriptor, the next one would fail again at once.
 const PAUSE: Duration = Duration::from_millis(200);
 

@@ -1,6 +1,6 @@
 //! The file descriptors of the process, and how connections and files share them.
 
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// Connections also cost memory, so the limit is capped even if descriptors are unlimited.
 const DESCRIPTORS_MAX: u64 = 64 << 10;
@@ -27,6 +27,19 @@ pub enum Callers {
 /// The soft limit on open files; `None` if there is no limit.
 pub fn limit() -> Option<u64> {
     getrlimit(Resource::Nofile).current
+}
+
+/// Raises the soft limit on open files as far as the hard limit allows, up to 65 536. The usual soft limit of 1024 exists for
+/// programs that use `select`. Child processes inherit the new limit. A failure is logged.
+pub fn raise_open_files_limit() {
+    let mut limits = getrlimit(Resource::Nofile);
+    let wanted = limits.maximum.unwrap_or(u64::MAX).min(DESCRIPTORS_MAX);
+    if limits.current.is_some_and(|current| current < wanted) {
+        limits.current = Some(wanted);
+        if let Err(error) = setrlimit(Resource::Nofile, limits) {
+            tracing::warn!(%error, "cannot raise the limit on open files to {wanted}");
+        }
+    }
 }
 
 /// The number of open files, if the system reports it.

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::connections::{HTTP_BUSY, Listener};
+use crate::connections::{ABANDONED_CALLS_MAX, HTTP_BUSY, Listener};
 use crate::descriptors::{Callers, TLS_BUSY, connection_limit};
 
 /// The time for a new connection to send its first byte.
@@ -103,6 +103,7 @@ async fn serve_connection(stream: TcpStream, handshake: Option<Handshake>, route
     let mut http2 = builder.http2();
     http2
         .timer(TokioTimer::new())
+        .max_pending_accept_reset_streams(ABANDONED_CALLS_MAX)
         .keep_alive_interval(PING_EVERY);
     let routes = TowerToHyperService::new(routes);
     let requested = Notify::new();

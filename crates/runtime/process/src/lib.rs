@@ -14,6 +14,8 @@ pub mod duration;
 pub mod exposition;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "net")]
+pub mod listen;
 pub mod memory;
 #[cfg(feature = "http")]
 pub mod metrics;
@@ -23,4 +25,5 @@ pub mod outcome;
 pub mod ports;
 #[cfg(feature = "net")]
 pub mod signals;
+pub mod systemd;
 pub mod text;

@@ -24,6 +24,7 @@ pub mod checksums;
 mod compat;
 pub mod node;
 mod pending;
+pub mod process;
 pub mod replica;
 #[cfg(feature = "check")]
 mod scenario;

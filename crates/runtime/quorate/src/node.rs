@@ -246,7 +246,7 @@ impl Node {
     async fn listen(options: &NodeOptions, network: &Network) -> Result<TcpListener, NodeError> {
         let own = options.check()?;
         let address = network.listen.as_deref().unwrap_or(own);
-        let listening = TcpListener::bind(address).await;
+        let listening = crate::process::bind(address).await;
         listening.map_err(|source| NodeError::Listen {
             address: address.to_owned(),
             source,

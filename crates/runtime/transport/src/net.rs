@@ -3,6 +3,7 @@
 use crate::accept::Incoming;
 use crate::config::{PeerTls, Place};
 use crate::secured::Secured;
+use quorate_process::connections::ABANDONED_CALLS_MAX;
 use quorate_process::descriptors::Callers;
 use quorate_tls::Tls;
 use std::pin::Pin;
@@ -38,6 +39,7 @@ pub fn server() -> Server {
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(HTTP2_FRAME)
+        .http2_max_pending_accept_reset_streams(Some(ABANDONED_CALLS_MAX))
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
 }

@@ -78,8 +78,7 @@ impl Cluster {
     ) -> Result<Cluster, StartError> {
         let address = options.listen.as_ref().unwrap_or(&options.peer);
         let listening = || StartError::io(format!("listening for peers on {address}"));
-        let listener = std::net::TcpListener::bind(address).map_err(listening())?;
-        listener.set_nonblocking(true).map_err(listening())?;
+        let listener = quorate_process::listen::bind_std(address).map_err(listening())?;
         let listen = || TcpListener::from_std(listener.try_clone()?);
 
         let known = Identity::read(&options.dir)?;

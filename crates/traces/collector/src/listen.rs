@@ -4,7 +4,7 @@
 //! listens on only one refuses half of its clients. So a port that listens on the first also listens on the second.
 
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsFd;
 
 use tokio::net::TcpListener;
@@ -56,9 +56,13 @@ pub(crate) struct Port {
 impl Port {
     async fn bind(address: SocketAddr) -> Result<Self, StartError> {
         let refused = |source| StartError::Listen { address, source };
-        let listener = TcpListener::bind(address).await.map_err(refused)?;
+        let listener = quorate_process::listen::bind(&address.to_string())
+            .await
+            .map_err(refused)?;
+        let mut bound = address;
+        bound.set_port(listener.local_addr().map_err(refused)?.port());
         Ok(Port {
-            address: listener.local_addr().map_err(refused)?,
+            address: bound,
             listener,
             ipv6: None,
         })
@@ -66,10 +70,7 @@ impl Port {
 
     /// Listens on `::1` as well if the address has `127.0.0.1`.
     async fn bind_ipv6(&mut self) {
-        let IpAddr::V4(address) = self.address.ip() else {
-            return;
-        };
-        if !address.is_unspecified() && address != std::net::Ipv4Addr::LOCALHOST {
+        if self.address.ip() != Ipv4Addr::LOCALHOST {
             return;
         }
         let address = SocketAddr::from((Ipv6Addr::LOCALHOST, self.address.port()));

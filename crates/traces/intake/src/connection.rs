@@ -38,10 +38,7 @@ const FRAME: u32 = 256 << 10;
 /// A client that vanished silently is noticed after this interval plus the ping's timeout.
 const PING_EVERY: Duration = Duration::from_secs(20);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Streams that were reset before they were handled; more are an attack (CVE-2023-44487), and the connection
-/// is closed.
-const PENDING_RESETS: usize = 32;
-/// Streams that were reset for errors of the client; likewise (CVE-2025-8671).
+/// A connection is closed after this many streams were reset for errors of the client (CVE-2025-8671).
 const ERROR_RESETS: usize = 256;
 /// Between looks at a connection whose first bytes come one by one.
 const PREFACE_PAUSE: Duration = Duration::from_millis(10);
@@ -186,7 +183,7 @@ fn http2_settings(limits: &Limits) -> http2::Builder<TokioExecutor> {
         .max_frame_size(FRAME)
         .max_concurrent_streams(limits.streams)
         .max_header_list_size(limits.header_bytes)
-        .max_pending_accept_reset_streams(PENDING_RESETS)
+        .max_pending_accept_reset_streams(quorate_process::connections::ABANDONED_CALLS_MAX)
         .max_local_error_reset_streams(ERROR_RESETS)
         .keep_alive_interval(PING_EVERY)
         .keep_alive_timeout(PING_TIMEOUT);
