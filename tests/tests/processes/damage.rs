@@ -109,6 +109,28 @@ async fn a_damaged_member_recovers_while_another_is_down_for_good() {
     }
 }
 
+/// The registers pass to the new members only with the records of two old ones, and member 3 has left.
+#[simulated]
+async fn a_member_is_repaired_during_a_change_that_waits_for_it() {
+    for services in [&["value"][..], &ON_DISK] {
+        let mut it = Filled::start("raft").await;
+        it.stop_members(&[2]).await;
+        for service in services {
+            flip(&it.cluster.data(2), &format!("{service} 2"));
+        }
+        it.cluster.join_member(&[1, 2, 3]);
+        let mut replace = Cluster::quorate();
+        replace.env("QUORATE_ENDPOINTS", it.cluster.endpoints().join(","));
+        replace.args(["member", "replace", "3", "4", "--force"]);
+        let mut replacing = replace.spawn().unwrap();
+        assert_eq!(it.cluster.ended(3).await.code, Some(0));
+        assert!(replacing.try_wait().unwrap().is_none(), "the change waits");
+        it.start_members(&[2]);
+        assert!(replacing.wait().unwrap().success());
+        it.assert_has_everything(2).await;
+    }
+}
+
 /// No disk has an intact copy of these records, so only the members' memories can have repaired them.
 #[simulated]
 async fn running_members_find_damage_and_heal_it_from_memory() {

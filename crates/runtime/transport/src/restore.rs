@@ -87,6 +87,11 @@ impl Answer {
         groups.copied().map(GroupId).collect()
     }
 
+    /// Whether the requesting member has kept its data directory, and repairs damaged records.
+    pub fn is_for_repair(&self) -> bool {
+        self.wanted.as_ref().is_some_and(|wanted| wanted.is_repair)
+    }
+
     /// Whether the requesting member understands gaps, which releases up to 0.4 do not.
     pub fn accepts_gaps(&self) -> bool {
         self.wanted.is_some()

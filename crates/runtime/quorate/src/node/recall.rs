@@ -70,7 +70,9 @@ impl RestoreSource for Remembering {
         let node = self.node();
         Box::pin(async move {
             let node = node?;
-            node.wait_for_stable_members().await?;
+            if !node.knows(member, incarnation) {
+                node.wait_for_stable_members().await?;
+            }
             if let Some(difference) = node.0.difference.get().and_then(|find| find(member)) {
                 return Err(format!("{DIFFERING}{difference}"));
             }
@@ -123,6 +125,13 @@ impl Node {
             sleep(CHANGE_WAIT / 100).await;
         }
         self.check_stable_members()
+    }
+
+    /// Whether this is the data directory that the cluster has admitted for `member`.
+    fn knows(&self, member: NodeId, incarnation: Incarnation) -> bool {
+        let identity = self.0.transport.identity();
+        let roster = identity.as_ref().and_then(|it| it.stage.roster());
+        roster.and_then(|roster| roster.incarnation(member)) == Some(incarnation)
     }
 
     fn is_connected(&self) -> bool {
@@ -188,13 +197,16 @@ impl Node {
         mut answer: Answer,
     ) -> Result<(), String> {
         let identity = self.0.transport.identity().ok_or("no identity")?;
-        let roster = identity.stage.roster();
-        if roster.and_then(|roster| roster.incarnation(member)) != Some(incarnation) {
+        if !self.knows(member, incarnation) {
             return Err(
                 "another data directory of this member has been readmitted since".to_owned(),
             );
         }
-        self.wait_for_stable_members().await?;
+        // A change may need the damaged member, so a repair must not wait for its end. The machines' repairs allow for changes.
+        let is_restore = !answer.is_for_repair();
+        if is_restore {
+            self.wait_for_stable_members().await?;
+        }
         self.write_down().await?;
         let node = self.clone();
         let told = tokio::task::spawn_blocking(move || {
@@ -223,7 +235,9 @@ impl Node {
                 });
                 read.map_err(|error| error.to_string())?;
             }
-            node.check_stable_members()?;
+            if is_restore {
+                node.check_stable_members()?;
+            }
             // The requesting member detects from the latest roster that a whole change has passed meanwhile.
             let identity = node.0.transport.identity().unwrap_or(identity);
             answer.finish(identity).map_err(|error| error.to_string())
