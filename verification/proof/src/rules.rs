@@ -1,7 +1,8 @@
 //! The definition of a transition system.
 
 use crate::formula::{Atom, Operand, Tree, indices};
-use crate::{Expr, Formula, Sort, equal, exists, implies};
+use crate::sorts::{Meaning, Role};
+use crate::{Expr, Formula, Sort, equal, implies};
 
 /// The number of arguments of a relation, at most.
 pub(crate) const ARITY_MAX: usize = 5;
@@ -25,6 +26,10 @@ pub(crate) const ARITY_MAX: usize = 5;
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
     pub(crate) sorts: Vec<&'static str>,
+    /// The role of each sort.
+    pub(crate) roles: Vec<Role>,
+    /// The names of the symbols that have a standard meaning.
+    pub(crate) meanings: Vec<(&'static str, Meaning)>,
     pub(crate) variables: Vec<(&'static str, Sort)>,
     pub(crate) symbols: Vec<Symbol>,
     pub(crate) axioms: Vec<(&'static str, Tree)>,
@@ -102,6 +107,7 @@ impl Rules {
     /// Declares a sort. The proof holds for any number of values, from one to infinitely many.
     pub fn sort(&mut self, name: &'static str) -> Sort {
         self.sorts.push(name);
+        self.roles.push(Role::Plain);
         Sort(self.sorts.len() - 1)
     }
 
@@ -110,7 +116,7 @@ impl Rules {
         names.map(|name| self.variable(sort, name))
     }
 
-    fn variable(&mut self, sort: Sort, name: &'static str) -> Expr {
+    pub(crate) fn variable(&mut self, sort: Sort, name: &'static str) -> Expr {
         self.variables.push((name, sort));
         Expr::new(Operand::Variable(self.variables.len() - 1))
     }
@@ -206,34 +212,7 @@ impl Rules {
         relation(self.symbol(name, &sorts, Kind::History))
     }
 
-    /// Declares the fixed relation "less than or equal" on a sort, with the axioms of a total order.
-    pub fn total_order(
-        &mut self,
-        name: &'static str,
-        sort: Sort,
-    ) -> impl Fn([Expr; 2]) -> Formula + Copy + use<> {
-        let le = relation(self.symbol(name, &[sort, sort], Kind::Order));
-        let [x, y, z] = self.variables(sort, ["x", "y", "z"]);
-        let is_transitive = implies(le([x, y]) & le([y, z]), le([x, z]));
-        let is_antisymmetric = implies(le([x, y]) & le([y, x]), equal(x, y));
-        self.axiom("the order is transitive", is_transitive);
-        self.axiom("the order is antisymmetric", is_antisymmetric);
-        self.axiom("the order is total", le([x, y]) | le([y, x]));
-        le
-    }
-
-    /// Declares the sort `Quorum` and the fixed relation `member(node, quorum)`, with the axiom that any two quorums
-    /// share a node. Majorities are such quorums.
-    pub fn quorums(&mut self, node: Sort) -> (Sort, impl Fn([Expr; 2]) -> Formula + Copy + use<>) {
-        let quorum = self.sort("Quorum");
-        let member = self.fixed("member", [node, quorum]);
-        let (n, [q, r]) = (self.variable(node, "n"), self.variables(quorum, ["q", "r"]));
-        let intersect = exists([n], member([n, q]) & member([n, r]));
-        self.axiom("any two quorums share a node", intersect);
-        (quorum, member)
-    }
-
-    fn symbol(&mut self, name: &'static str, arguments: &[Sort], kind: Kind) -> usize {
+    pub(crate) fn symbol(&mut self, name: &'static str, arguments: &[Sort], kind: Kind) -> usize {
         let arguments = arguments.to_vec();
         self.symbols.push(Symbol {
             name,
@@ -304,7 +283,7 @@ impl Rules {
     }
 }
 
-fn relation<const N: usize>(symbol: usize) -> impl Fn([Expr; N]) -> Formula + Copy {
+pub(crate) fn relation<const N: usize>(symbol: usize) -> impl Fn([Expr; N]) -> Formula + Copy {
     const { assert!(N <= ARITY_MAX, "a relation has at most five arguments") };
     move |arguments| atom(symbol, &arguments)
 }

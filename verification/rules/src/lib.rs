@@ -8,7 +8,6 @@
 #![warn(missing_docs)]
 
 mod commit;
-mod logs;
 mod multi_paxos;
 mod paxos;
 mod raft;
@@ -20,10 +19,7 @@ pub use paxos::paxos;
 pub use raft::raft;
 pub use zab::zab;
 
-use quorate_proof::{Expr, Formula, implies};
-
-/// A relation that is passed between functions.
-type Relation<const N: usize> = Box<dyn Fn([Expr; N]) -> Formula>;
+use quorate_proof::{Formula, Relation, implies};
 
 /// Both formulas are true, or both are false.
 fn same(one: Formula, other: Formula) -> Formula {

@@ -3,7 +3,6 @@
 //! A node's term, vote and log are those on its disk. A leader also has a log in memory, which followers may store
 //! before the leader's own disk has it.
 
-use crate::logs::Logs;
 use quorate_proof::{Rules, all, equal, exists, implies};
 
 /// The rules of Raft.
@@ -11,7 +10,7 @@ pub fn raft() -> Rules {
     let mut rules = Rules::new();
     let node = rules.sort("Node");
     let (quorum, member) = rules.quorums(node);
-    let logs = Logs::declare(&mut rules, "Term");
+    let logs = rules.logs("Term");
     let (zero, empty, last) = (logs.zero, logs.empty, &logs.last);
     let (le, lt, covers) = (&logs.le, &logs.lt, &logs.covers);
     let (prefix, agree, extends) = (&logs.prefix, &logs.agree, &logs.extends);

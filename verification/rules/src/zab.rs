@@ -4,7 +4,6 @@
 //! take part in a later discovery after each of them. The leader election has no rule, because safety does not depend
 //! on it.
 
-use crate::logs::Logs;
 use crate::same;
 use quorate_proof::{Rules, all, equal, exists, implies};
 
@@ -13,7 +12,7 @@ pub fn zab() -> Rules {
     let mut rules = Rules::new();
     let node = rules.sort("Node");
     let (quorum, member) = rules.quorums(node);
-    let logs = Logs::declare(&mut rules, "Epoch");
+    let logs = rules.logs("Epoch");
     let (epoch, zero, empty, last) = (logs.term, logs.zero, logs.empty, &logs.last);
     let (le, lt, covers) = (&logs.le, &logs.lt, &logs.covers);
     let (prefix, agree, extends) = (&logs.prefix, &logs.agree, &logs.extends);

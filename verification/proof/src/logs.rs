@@ -1,35 +1,48 @@
-//! Terms and logs, for Raft and ZAB.
-//!
-//! A whole log is one value, and all logs form a tree under `prefix`. So the rules need no indices and no arithmetic.
+//! Terms and logs, for protocols such as Raft and ZAB.
 
-use crate::Relation;
-use quorate_proof::{Expr, Formula, Rules, Sort, equal, implies};
+use crate::sorts::{Meaning, Role};
+use crate::{Expr, Formula, Rules, Sort, equal, implies};
 
-/// The sorts and fixed symbols of terms and logs.
-pub(crate) struct Logs {
-    pub(crate) term: Sort,
-    pub(crate) log: Sort,
-    pub(crate) zero: Expr,
-    pub(crate) empty: Expr,
-    pub(crate) le: Relation<2>,
-    pub(crate) lt: Relation<2>,
+/// A relation that can be stored, or passed between functions.
+pub type Relation<const N: usize> = Box<dyn Fn([Expr; N]) -> Formula>;
+
+/// The sorts and fixed symbols of terms and logs. See [`Rules::logs`].
+///
+/// A whole log is one value, and all logs form a tree under `prefix`. So the rules need no indices and no arithmetic.
+#[non_exhaustive]
+pub struct Logs {
+    /// The sort of terms, which is totally ordered.
+    pub term: Sort,
+    /// The sort `Log`.
+    pub log: Sort,
+    /// The lowest term.
+    pub zero: Expr,
+    /// The log without entries. Its last term is `zero`.
+    pub empty: Expr,
+    /// The first term is at most the second.
+    pub le: Relation<2>,
+    /// The first term is below the second.
+    pub lt: Relation<2>,
     /// The first log is the second one or a beginning of it.
-    pub(crate) prefix: Relation<2>,
+    pub prefix: Relation<2>,
     /// One of the logs is a prefix of the other.
-    pub(crate) agree: Relation<2>,
+    pub agree: Relation<2>,
     /// The first log has at most as many entries as the second.
-    pub(crate) not_longer: Relation<2>,
+    pub not_longer: Relation<2>,
     /// The first log is the second one with one more entry.
-    pub(crate) extends: Relation<2>,
+    pub extends: Relation<2>,
     /// The first log is at least as up to date as the second: by its last term, and then by its length.
-    pub(crate) covers: Relation<2>,
+    pub covers: Relation<2>,
     /// The term of a log's last entry.
-    pub(crate) last: Box<dyn Fn(Expr) -> Expr>,
+    pub last: Box<dyn Fn(Expr) -> Expr>,
 }
 
-impl Logs {
-    /// Declares the symbols with their axioms. `term` is the protocol's name for the sort of terms.
-    pub(crate) fn declare(rules: &mut Rules, term: &'static str) -> Self {
+impl Rules {
+    /// Declares a sort of terms with the name `term`, the sort `Log`, and their fixed symbols with the axioms.
+    ///
+    /// The symbols have the names `le`, `zero`, `empty`, `prefix`, `not_longer`, `extends` and `last`.
+    pub fn logs(&mut self, term: &'static str) -> Logs {
+        let rules = self;
         let (term, log) = (rules.sort(term), rules.sort("Log"));
         let [t] = rules.variables(term, ["t"]);
         let [x, y, z] = rules.variables(log, ["x", "y", "z"]);
@@ -39,6 +52,16 @@ impl Logs {
         let not_longer = rules.fixed("not_longer", [log, log]);
         let extends = rules.fixed("extends", [log, log]);
         let last = rules.function("last", log, term);
+        rules.meanings.extend([
+            ("zero", Meaning::Zero),
+            ("empty", Meaning::EmptyLog),
+            ("prefix", Meaning::Prefix),
+            ("not_longer", Meaning::NotLonger),
+            ("extends", Meaning::Extends),
+            ("last", Meaning::LastTerm),
+        ]);
+        rules.roles[term.0] = Role::Terms;
+        rules.roles[log.0] = Role::Logs;
         let lt = move |[a, b]: [Expr; 2]| !le([b, a]);
         let agree = move |[a, b]: [Expr; 2]| prefix([a, b]) | prefix([b, a]);
         let covers = move |[a, b]: [Expr; 2]| -> Formula {
