@@ -81,6 +81,12 @@ pub trait Task {
         None
     }
 
+    /// The model for the explorer, if this is the safety check of a plain model.
+    #[doc(hidden)]
+    fn plain_explorable(self: Box<Self>) -> Option<Explorable> {
+        None
+    }
+
     /// The simulation, if this is one: any seed of it can be run alone.
     fn simulation(&self) -> Option<Simulation<'_>> {
         None
@@ -391,6 +397,13 @@ impl Checks {
     pub fn liveness_explorables(self) -> impl Iterator<Item = Explorable> {
         let tasks = self.tasks.into_iter();
         tasks.filter_map(|task| task.liveness_explorable())
+    }
+
+    /// The plain models of the safety checks, for the explorer.
+    #[doc(hidden)]
+    pub fn plain_explorables(self) -> impl Iterator<Item = Explorable> {
+        let tasks = self.tasks.into_iter();
+        tasks.filter_map(|task| task.plain_explorable())
     }
 
     /// The results before any task has run, in which every property is undecided.

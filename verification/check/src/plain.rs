@@ -3,7 +3,7 @@
 use crate::safety::{options, told};
 use crate::{CheckError, Checks, Engine, Run, Settings, Task};
 use quorate_model::{Bound, Counterexample, Declared, LivenessCheck, ModelScenario, PlainCheck};
-use quorate_model::{Replay, ReplayMismatch, SharedModel, Tuning};
+use quorate_model::{Explorable, Replay, ReplayMismatch, SharedModel, Tuning};
 
 impl Checks {
     /// Adds a stateright `Model` of any kind: every state, and every fair behaviour if it has liveness properties. There is
@@ -38,6 +38,10 @@ impl Task for PlainTask {
 
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
         self.0.change_bound(name, limit)
+    }
+
+    fn plain_explorable(self: Box<Self>) -> Option<Explorable> {
+        self.0.safety_explorable()
     }
 
     fn replay(

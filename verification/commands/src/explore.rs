@@ -8,8 +8,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
 
-use quorate_check::Checks;
-use quorate_model::actors::explore_in_stateright;
+use quorate_check::{Checks, Engine};
+use quorate_model::actors::explore_in_stateright_as;
 use quorate_model::{Configuration, Explorable, Scope, explore_all};
 
 use crate::bounds::BoundArgs;
@@ -63,8 +63,15 @@ impl ExploreArgs {
     /// Serves the explorer until the process is interrupted.
     pub(crate) fn run(self, protocols: Protocols<'_>) -> Result<Outcome, Failure> {
         let (mut protocol, configurations) = self.explorables(protocols)?;
+        if self.stateright && !configurations[0].has_nodes() {
+            return Err(Failure::Usage(format!(
+                "`{}` is a plain model, which has no actor model; explore it without --stateright",
+                configurations[0].title()
+            )));
+        }
+        let name = protocol.clone();
         if self.stateright {
-            // That page shows one configuration, and not its name.
+            // That page shows only one configuration.
             protocol += &format!(", configuration `{}`", configurations[0].title());
         }
         let tell = |address| {
@@ -74,9 +81,9 @@ impl ExploreArgs {
         let attempt = format!("serving the explorer at {}", self.address);
         let served = if self.stateright {
             let network = self.network.unwrap_or_default().into();
-            explore_in_stateright(&configurations[0], network, self.address, tell)
+            explore_in_stateright_as(&name, &configurations[0], network, self.address, tell)
         } else {
-            explore_all(&protocol, configurations, self.address, tell)
+            explore_all(&name, configurations, self.address, tell)
         };
         served.map_err(Failure::local(attempt))?;
         Ok(Outcome::Holds)
@@ -85,21 +92,22 @@ impl ExploreArgs {
     /// The protocol's name, and its configurations for safety and for liveness. The one to show comes first.
     fn explorables(&self, protocols: Protocols<'_>) -> Result<(String, Vec<Explorable>), Failure> {
         let protocol = || self.protocol(protocols(self.scope.into()));
-        let mut liveness = Vec::from_iter(protocol()?.liveness_explorables());
+        let mut others = Vec::from_iter(protocol()?.plain_explorables());
+        others.extend(protocol()?.liveness_explorables());
         let failure = match self.configurations(protocols) {
             Ok((name, safety)) => {
                 let safety = safety.into_iter().map(Configuration::explorable);
-                return Ok((name, safety.chain(liveness).collect()));
+                return Ok((name, safety.chain(others).collect()));
             }
             Err(failure) => failure,
         };
         let protocol = protocol()?;
         let is_named = protocol.titles_with(self.configuration.as_deref().unwrap_or_default());
-        let first = liveness.iter().position(|one| is_named(one.title()));
-        liveness[..=first.ok_or(failure)?].rotate_right(1);
+        let first = others.iter().position(|one| is_named(one.title()));
+        others[..=first.ok_or(failure)?].rotate_right(1);
         let name = protocol.name().to_owned();
-        liveness.extend(protocol.configurations().map(Configuration::explorable));
-        Ok((name, liveness))
+        others.extend(protocol.configurations().map(Configuration::explorable));
+        Ok((name, others))
     }
 
     /// The protocol and its configurations, beginning with the one that the options name; without a name one that shows much.
@@ -108,6 +116,14 @@ impl ExploreArgs {
         let name = protocol.name().to_owned();
         let tour = protocol.first_shown().map(str::to_owned);
         let is_named = protocol.titles_with(self.configuration.as_deref().unwrap_or_default());
+        let has_rules = protocol.has_rules();
+        let mut titles = Vec::new();
+        for task in protocol.tasks() {
+            let is_searched = matches!(task.engine(), Engine::Safety | Engine::Liveness);
+            if is_searched && !titles.iter().any(|title| title == task.part()) {
+                titles.push(task.part().to_owned());
+            }
+        }
         let mut all: Vec<_> = protocol.configurations().collect();
         let find = |all: &[Box<dyn Configuration>], wanted: &dyn Fn(&dyn Configuration) -> bool| {
             all.iter().position(|one| wanted(&**one))
@@ -115,7 +131,7 @@ impl ExploreArgs {
         let first = if let Some(part) = &self.configuration {
             let first = find(&all, &|one| is_named(one.title()));
             first.ok_or_else(|| {
-                let known: Vec<_> = all.iter().map(|one| one.title()).collect();
+                let known: Vec<_> = titles.iter().map(String::as_str).collect();
                 let known = some_titles(&known, self.protocol.as_deref(), self.scope);
                 Failure::Usage(format!(
                     "no configuration in this scope is called {part:?}; known: {known}"
@@ -136,9 +152,10 @@ impl ExploreArgs {
             first.unwrap_or(0)
         };
         if all.is_empty() {
-            let text = format!(
-                "{name} has no nodes to explore in this scope; a plain stateright `Model` has stateright's own explorer"
-            );
+            let mut text = format!("{name} has no configuration to explore in this scope");
+            if has_rules {
+                text += "; `prove --explore` shows the counterexamples of its rules";
+            }
             return Err(Failure::Usage(text));
         }
         all[..=first].rotate_right(1);

@@ -15,6 +15,8 @@ mod view;
 
 pub(crate) use erased::{NodeStates, QuorateProtocol};
 pub use explore::explore_in_stateright;
+#[doc(hidden)]
+pub use explore::explore_in_stateright_as;
 pub(crate) use model::{Actors, Snapshot, Stepper};
 pub use scenario::{ActorHistory, ActorScenario, ActorScenarioError, ModelActor, ModelHistory};
 pub use system::{ActorState, ActorSystem};

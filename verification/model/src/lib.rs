@@ -116,6 +116,8 @@ pub use coverage::{Category, Coverage, Covered};
 pub use damage::{DAMAGE_REQUESTS, DiskFault};
 pub use damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
 pub use declared::Declared;
+#[doc(hidden)]
+pub use explore::RecordedRun;
 pub use explore::{Explorable, explore, explore_all};
 pub use known_bad_design::{KnownBadDesign, Specimen};
 pub use links::{DUPLICATING, NARROWED, ORDERED};

@@ -1,5 +1,6 @@
 //! Any stateright `Model`, checked as it is: without nodes, disks or a network of Quorate's.
 
+mod explore;
 mod liveness;
 mod original;
 mod replay;
@@ -11,7 +12,7 @@ pub(crate) use original::confirm;
 pub(crate) use trace::MODEL;
 
 use crate::{Bound, CheckError, Counterexample, Covered, Declared, LivenessCheck, LivenessReport};
-use crate::{Options, Replay, ReplayMismatch, Report, Tuning};
+use crate::{Explorable, Options, Replay, ReplayMismatch, Report, Tuning};
 use quorate_fair::{Fairness, Form};
 use stateright::{Expectation, Model};
 use std::collections::HashSet;
@@ -307,6 +308,10 @@ impl<M: SharedModel> LivenessCheck for ModelScenario<M> {
         liveness::check(*self, options, tuning).map(Covered::from)
     }
 
+    fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
+        Some(explore::for_liveness(*self))
+    }
+
     fn replay_liveness(
         self: Box<Self>,
         counterexample: &Counterexample,
@@ -335,6 +340,11 @@ pub trait PlainCheck: LivenessCheck + Send {
         self: Box<Self>,
         counterexample: &Counterexample,
     ) -> Result<Replay, ReplayMismatch>;
+
+    /// The model with its properties of states, for the explorer.
+    fn safety_explorable(self: Box<Self>) -> Option<Explorable> {
+        None
+    }
 }
 
 impl<M: SharedModel> PlainCheck for ModelScenario<M> {
@@ -351,6 +361,10 @@ impl<M: SharedModel> PlainCheck for ModelScenario<M> {
         counterexample: &Counterexample,
     ) -> Result<Replay, ReplayMismatch> {
         replay::safety(*self, counterexample)
+    }
+
+    fn safety_explorable(self: Box<Self>) -> Option<Explorable> {
+        Some(explore::for_safety(*self))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Which configuration is explored.
 
 use clap::Parser;
+use quorate_model::ModelScenario;
 
 use super::*;
 use crate::echo::echo;
@@ -79,4 +80,44 @@ fn liveness_configurations_can_be_explored() {
         "fast, slow, safe"
     );
     assert_eq!(titles(&[], false), "slow, fast");
+}
+
+#[test]
+fn plain_models_are_explored_but_not_in_stateright() {
+    struct Switch;
+    impl stateright::Model for Switch {
+        type State = bool;
+        type Action = ();
+        fn init_states(&self) -> Vec<bool> {
+            vec![false]
+        }
+        fn actions(&self, _: &bool, actions: &mut Vec<()>) {
+            actions.push(());
+        }
+        fn next_state(&self, is_on: &bool, (): ()) -> Option<bool> {
+            Some(!is_on)
+        }
+    }
+    let protocols = |_| {
+        let switch =
+            ModelScenario::new("switch", Switch).always_eventually("on", |_, is_on| *is_on);
+        vec![Checks::new("both").safety(echo("nodes")).model(switch)]
+    };
+    let args = |arguments: &[&str]| Line::parse_from([&["explore"], arguments].concat()).args;
+    let titles = |arguments| {
+        let (_, all) = args(arguments).explorables(&protocols)?;
+        Ok::<_, Failure>(Vec::from_iter(all.iter().map(Explorable::title)).join(", "))
+    };
+    assert_eq!(titles(&[]).unwrap(), "nodes, switch, switch");
+    assert_eq!(
+        titles(&["--configuration", "swi"]).unwrap(),
+        "switch, switch, nodes"
+    );
+    let unknown = titles(&["--configuration", "x"]).unwrap_err().to_string();
+    assert!(
+        unknown.ends_with(r#"known: "nodes", "switch""#),
+        "{unknown}"
+    );
+    let refused = args(&["--configuration", "swi", "--stateright"]).run(&protocols);
+    assert!(matches!(refused, Err(Failure::Usage(text)) if text.contains("plain model")));
 }

@@ -12,7 +12,7 @@ use std::fmt::{self, Write};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Any [`ActorSystem`]. stateright's page shows the name of this type as that of the model.
+/// Any [`ActorSystem`].
 pub(crate) struct QuorateProtocol {
     typed: Arc<dyn Typed>,
     reached: Option<Arc<NodeStates>>,

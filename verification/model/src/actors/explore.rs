@@ -1,16 +1,27 @@
 //! stateright's own explorer on the actor model of a protocol.
+//!
+//! stateright's page has no settings: it names the model by its Rust type, and opens before the initial state, with the
+//! steps below all properties. So stateright listens on a port of the loopback interface, and a small server in front of
+//! it replaces the name and adds a script to the page. All other answers pass through unchanged.
 
 use super::ActorNetwork;
-use crate::Explorable;
+use crate::explore::{Answer, content};
+use crate::{Explorable, escape};
+use serde_json::Value;
 use stateright::Model;
-use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
+use tiny_http::{Request, Response, Server};
 
 /// How long stateright may take to begin listening.
 const START_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The script that rearranges stateright's page. It must run before stateright's own.
+const OPEN_ON_STEPS: &str = include_str!("open_on_steps.js");
+const THEIR_SCRIPT: &str = "<script src=\"app.js\">";
 
 /// Serves stateright's explorer for the actor model of `configuration` at `address`, until the process ends.
 ///
@@ -18,16 +29,61 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 ///
 /// # Errors
 ///
-/// If the address cannot be bound, or if stateright's server ends.
+/// If the configuration is a plain model, if the address cannot be bound, or if stateright's server ends.
 pub fn explore_in_stateright(
     configuration: &Explorable,
     network: ActorNetwork,
     address: SocketAddr,
     ready: impl FnOnce(SocketAddr),
 ) -> io::Result<()> {
+    explore_in_stateright_as(
+        configuration.title(),
+        configuration,
+        network,
+        address,
+        ready,
+    )
+}
+
+/// Like [`explore_in_stateright`], for a configuration of the protocol called `name`.
+///
+/// # Errors
+///
+/// As [`explore_in_stateright`].
+pub fn explore_in_stateright_as(
+    name: &str,
+    configuration: &Explorable,
+    network: ActorNetwork,
+    address: SocketAddr,
+    ready: impl FnOnce(SocketAddr),
+) -> io::Result<()> {
+    let listener = TcpListener::bind(address)?;
+    let address = listener.local_addr()?;
+    let stateright = start(configuration, network)?;
+    let title = match configuration.title() {
+        title if title == name => title.to_owned(),
+        title => format!("{name}: {title}"),
+    };
+    let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
+    ready(address);
+    for request in server.incoming_requests() {
+        // stateright's server ends only by a panic, which has printed its reason.
+        let Ok((status, body)) = forward(&request, stateright) else {
+            break;
+        };
+        let response = adapted(request.url(), body, &title).with_status_code(status);
+        // The browser may have closed the connection.
+        let _ = request.respond(response);
+    }
+    Err(io::Error::other("stateright's explorer has stopped"))
+}
+
+/// Starts stateright's server, and returns its address once it accepts connections.
+fn start(configuration: &Explorable, network: ActorNetwork) -> io::Result<SocketAddr> {
+    let model = configuration.actors(network);
+    let model = model.ok_or_else(|| io::Error::other("a plain model has no actor model"))?;
     // stateright panics if it cannot bind an address, and does not report the port that it got.
-    let address = TcpListener::bind(address)?.local_addr()?;
-    let model = configuration.system.actors(network);
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     let server = thread::spawn(move || drop(model.checker().serve(address)));
     let began = Instant::now();
     while let Err(error) = TcpStream::connect(address) {
@@ -36,8 +92,43 @@ pub fn explore_in_stateright(
         }
         thread::sleep(POLL_INTERVAL);
     }
-    ready(address);
-    // The thread ends only by a panic, which has printed its reason.
-    let _ = server.join();
-    Err(io::Error::other("stateright's explorer has stopped"))
+    Ok(address)
+}
+
+/// The status and the body of stateright's answer. None of its routes reads a request's headers or body, and an answer
+/// in HTTP/1.0 is never chunked.
+fn forward(request: &Request, stateright: SocketAddr) -> io::Result<(u16, String)> {
+    let mut stream = TcpStream::connect(stateright)?;
+    let (method, url) = (request.method(), request.url());
+    stream.write_all(format!("{method} {url} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let parts = answer.split_once("\r\n\r\n").and_then(|(head, body)| {
+        let status = head.split(' ').nth(1)?.parse().ok()?;
+        Some((status, body.to_owned()))
+    });
+    parts.ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// stateright's answer for `url`, with the `title` of the configuration.
+fn adapted(url: &str, body: String, title: &str) -> Answer {
+    match url {
+        "/" => {
+            let title = escape(title);
+            let script = format!("<script>{OPEN_ON_STEPS}</script>{THEIR_SCRIPT}");
+            let page = body
+                .replacen(THEIR_SCRIPT, &script, 1)
+                .replacen("Stateright Explorer</a>", &format!("{title}</a>"), 1)
+                .replacen("</title>", &format!(" – {title}</title>"), 1);
+            Response::from_data(page).with_header(content("text/html; charset=utf-8"))
+        }
+        "/.status" => match serde_json::from_str(&body) {
+            Ok(Value::Object(mut status)) => {
+                status.insert("model".to_owned(), title.into());
+                Response::from_data(Value::Object(status).to_string())
+            }
+            _ => Response::from_data(body),
+        },
+        _ => Response::from_data(body),
+    }
 }

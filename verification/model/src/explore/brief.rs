@@ -60,7 +60,7 @@ fn changed_fields(before: &str, after: &str, shows_equal: bool) -> Option<String
 }
 
 /// The name of a struct, and the name and value of each field.
-fn split(text: &str) -> Option<(&str, Vec<(&str, &str)>)> {
+pub(crate) fn split(text: &str) -> Option<(&str, Vec<(&str, &str)>)> {
     let (name, body) = text.split_once(" { ")?;
     let mut rest = body.strip_suffix(" }")?;
     if name.contains([' ', '(', '[', '{', '"']) {

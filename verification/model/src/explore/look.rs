@@ -10,7 +10,7 @@ use serde::Serialize;
 use stateright::Model;
 
 /// What there is to see of a state.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(crate) struct Look {
     pub(crate) nodes: Vec<NodeLook>,
     pub(crate) clients: String,
@@ -19,7 +19,7 @@ pub(crate) struct Look {
     pub(crate) properties: Vec<Judged>,
 }
 
-/// What there is to see of a node.
+/// A node, or another named part of a state.
 #[derive(Serialize)]
 pub(crate) struct NodeLook {
     pub(crate) name: String,
@@ -50,12 +50,24 @@ pub(crate) struct Fault {
 /// A property in one state.
 #[derive(Serialize)]
 pub(crate) struct Judged {
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     pub(crate) expectation: Expectation,
     /// Whether its condition is true here.
     pub(crate) holds: bool,
     /// Why it is false, if the property says so.
     pub(crate) reason: Option<String>,
+}
+
+impl NodeLook {
+    /// A part of a state that has only a name and a value.
+    pub(crate) fn part(name: &str, line: &str) -> Self {
+        NodeLook {
+            name: name.to_owned(),
+            line: line.to_owned(),
+            details: String::new(),
+            faults: Vec::new(),
+        }
+    }
 }
 
 impl Look {
@@ -91,7 +103,7 @@ impl<P: Protocol> System<P> {
             choices: self.choices(state),
             properties: properties
                 .map(|property| Judged {
-                    name: property.name,
+                    name: property.name.to_owned(),
                     expectation: property.expectation,
                     holds: property.holds(state, protocol),
                     reason: self.reason(property.name(), state),

@@ -15,21 +15,21 @@ const MEMORY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The progress and the findings of a search.
 #[derive(Clone, Default, Serialize)]
-pub(super) struct Searched {
+pub(crate) struct Searched {
     /// Whether the search has ended.
-    pub(super) done: bool,
+    pub(crate) done: bool,
     /// Whether it has ended before it had seen all states.
-    pub(super) stopped: bool,
+    pub(crate) stopped: bool,
     /// The limit or error that has ended it, if any.
-    pub(super) reason: Option<String>,
-    pub(super) states: usize,
+    pub(crate) reason: Option<String>,
+    pub(crate) states: usize,
     /// For each property, the steps of its example or counterexample.
-    pub(super) found: Vec<Option<Vec<String>>>,
+    pub(crate) found: Vec<Option<Vec<String>>>,
     /// For each liveness property that a bound leaves undecided, the steps that show why.
-    pub(super) stalls: Vec<Option<Vec<String>>>,
+    pub(crate) stalls: Vec<Option<Vec<String>>>,
     /// For each property, the verdict in words, and whether it is the expected one. The text is empty for a property of
     /// states unless the bounds leave it undecided.
-    pub(super) verdicts: Vec<(String, bool)>,
+    pub(crate) verdicts: Vec<(String, bool)>,
 }
 
 /// A search in the background.

@@ -1,7 +1,12 @@
 //! The explorer, over HTTP.
 
+mod automatic;
+mod plain;
+
 use crate::toys::*;
-use quorate_model::{Explorable, Protocol, Scenario, explore, explore_all};
+use quorate_model::actors::{ActorNetwork, explore_in_stateright_as};
+use quorate_model::{Explorable, Protocol, RecordedRun, Scenario, explore, explore_all};
+use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc;
@@ -24,6 +29,33 @@ fn ask(address: SocketAddr, method: &str, path: &str, body: &str) -> String {
         thread::sleep(Duration::from_millis(20));
     }
     panic!("no explorer at {address}");
+}
+
+fn body(response: &str) -> Value {
+    let (_, body) = response.split_once("\r\n\r\n").expect("a head");
+    serde_json::from_str(body).expect(response)
+}
+
+/// The answer of the route `path` for these steps of a configuration.
+fn after(address: SocketAddr, path: &str, title: &str, steps: &[&str]) -> Value {
+    let file = format!(
+        "configuration: {title}\nviolates: unknown\n{}",
+        steps.join("\n")
+    );
+    body(&ask(address, "POST", path, &file))
+}
+
+fn texts(list: &Value) -> Vec<&str> {
+    let list = list.as_array().expect("a list");
+    list.iter().filter_map(Value::as_str).collect()
+}
+
+/// The rows of a state, as `name: value`.
+fn rows(look: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().expect("a text").to_owned();
+    let rows = look["nodes"].as_array().expect("a list").iter();
+    rows.map(|row| format!("{}: {}", text(&row["name"]), text(&row["line"])))
+        .collect()
 }
 
 #[test]
@@ -172,6 +204,106 @@ fn search_names_a_bound_that_leaves_it_undecided() {
         searched.contains("undecided: the bound `unsynced batches a node: 0`"),
         "{searched}"
     );
+}
+
+#[test]
+fn menu_groups_configurations_by_engine_and_faults() {
+    let address = serve(|| {
+        let alarm = |name: &str, crashes, duplications| {
+            let group = |me, all: &[_]| Group {
+                me,
+                all: all.to_vec(),
+            };
+            let bounds = quorate_model::Bounds {
+                crashes,
+                duplications,
+                ..Default::default()
+            };
+            Scenario::<Alarm>::new(name, 1, group).bounds(bounds)
+        };
+        vec![
+            Explorable::new(alarm("a", 1, 1)),
+            Explorable::for_liveness(alarm("a", 1, 0)),
+            Explorable::new(alarm("b", 0, 0)),
+            Explorable::new(alarm("c", 0, 1)),
+            Explorable::new(alarm("d", 1, 0)),
+        ]
+    });
+    let start = body(&ask(address, "POST", "/state", ""));
+    let groups = json!([
+        {"name": "Safety, without crashes or duplicates", "titles": ["b"]},
+        {"name": "Safety, with duplicated messages", "titles": ["c"]},
+        {"name": "Safety, with crashes", "titles": ["a", "d"]},
+        {"name": "Liveness", "titles": ["a (liveness)"]},
+    ]);
+    assert_eq!(start["groups"], groups);
+    assert_eq!(
+        texts(&start["titles"]),
+        ["a", "a (liveness)", "b", "c", "d"]
+    );
+    assert_eq!(start["title"], "a");
+}
+
+#[test]
+fn recorded_run_shows_its_facts_by_relation() {
+    let address = serve(|| {
+        let facts = |facts: &[&str]| Vec::from_iter(facts.iter().map(|fact| fact.to_string()));
+        let mut run = RecordedRun::default();
+        (run.title, run.violates) = ("run".to_owned(), "one holder".to_owned());
+        run.given = facts(&["owner = a"]);
+        run.first = facts(&["holds(a)", "waits(b)"]);
+        run.steps = vec![("take(b)".to_owned(), facts(&["holds(a)", "holds(b)"]))];
+        vec![run.into()]
+    });
+    let start = after(address, "/state", "run", &[]);
+    assert_eq!(start["now"]["choices"][0]["step"], "take(b)");
+    assert_eq!(start["now"]["properties"][0]["holds"], true);
+    assert_eq!(body(&search(address, "run"))["found"], json!([["take(b)"]]));
+
+    let end = after(address, "/state", "run", &["take(b)", "take(c)"]);
+    let facts = [
+        "holds: holds(a)\nholds(b)",
+        "waits: ",
+        "owner (given): owner = a",
+    ];
+    assert_eq!(rows(&end["now"]), facts);
+    assert_eq!(end["before"], start["now"]);
+    assert_eq!(texts(&end["changes"]), ["adds holds(b); removes waits(b)"]);
+    assert_eq!(end["now"]["properties"][0]["holds"], false);
+    assert_eq!(end["wrong"], "Step 2 is not possible here: take(c)");
+}
+
+#[test]
+fn stateright_page_has_the_protocol_name_and_opens_on_the_steps() {
+    let (tell, address) = mpsc::channel();
+    thread::spawn(move || {
+        let toy = Explorable::new(Toy::<Register<false>>::new(2).script(vec![(N1, 1)]));
+        let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
+        let ready = move |address| tell.send(address).unwrap();
+        explore_in_stateright_as("a<b", &toy, ActorNetwork::Unordered, anywhere, ready).unwrap();
+    });
+    let address = address.recv().unwrap();
+    let page = ask(address, "GET", "/", "");
+    assert!(page.contains(" – a&lt;b: toy</title>"), "{page}");
+    assert!(page.contains(">a&lt;b: toy</a></h1>"), "{page}");
+    // The added script relies on these parts of stateright's page.
+    let (before, _) = page.split_once("<script src=\"app.js\">").unwrap();
+    for part in [
+        "\"#/steps/0\"",
+        "<nav",
+        "<h2>Path of Actions</h2>",
+        "<h2>Next Action Choices</h2>",
+    ] {
+        assert!(before.contains(part), "{part}");
+    }
+    assert_eq!(
+        body(&ask(address, "GET", "/.status", ""))["model"],
+        "a<b: toy"
+    );
+    let steps = body(&ask(address, "GET", "/.states/0", ""));
+    assert_eq!(steps[0]["action"], "client 1 asks n1: 1");
+    assert!(ask(address, "POST", "/.runtocompletion", "").contains(" 200 "));
+    assert!(ask(address, "GET", "/.states/x", "").contains(" 404 "));
 }
 
 /// The result of a search, once it has ended.

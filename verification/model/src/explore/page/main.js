@@ -1,11 +1,13 @@
 // The page: what its controls do, and what is drawn when a state is reached.
 
 import { arrived } from "./properties.js";
-import { byId, keepFocus, onWidth, showChoices, showDiagram, showNodes, showWords } from "./show.js";
-import { at, followAddress, go, here, length, move, onArrival, onFailure, open, walk } from "./walk.js";
+import { byId, keepFocus, onWidth, showChoices, showDiagram, showNodes, showPast, showWords } from "./show.js";
+import { at, followAddress, go, here, length, move, onArrival, onFailure, open, runUntilQuiet, skipSyncs, walk } from "./walk.js";
 
 onArrival((place) => {
   byId("wrong").textContent = place.wrong ?? "";
+  byId("notice").textContent = place.notice ?? "";
+  document.body.className = place.kind;
   showWords(place);
   keepFocus(() => {
     byId("one-back").disabled = byId("restart").disabled = at() === 0;
@@ -14,6 +16,7 @@ onArrival((place) => {
     showNodes(place);
   });
   showDiagram(place);
+  showPast(place);
   arrived();
 });
 onFailure((reason) => {
@@ -29,6 +32,8 @@ byId("open").onchange = async (event) => {
   event.target.value = ""; // the same file may be opened again
 };
 byId("title").onchange = (event) => go(event.target.value, []);
+byId("quiet").onclick = runUntilQuiet;
+byId("skip").onchange = (event) => skipSyncs(event.target.checked);
 byId("one-back").onclick = () => move(-1);
 byId("one-on").onclick = () => move(1);
 byId("restart").onclick = () => walk(0);
@@ -43,4 +48,5 @@ addEventListener("keydown", (event) => {
   if (event.key === "Home") walk(0);
 });
 addEventListener("hashchange", followAddress);
+skipSyncs(byId("skip").checked); // a browser may restore the box after a reload
 followAddress();

@@ -15,7 +15,10 @@ const isWhole = (search) => Boolean(search?.done && !search.stopped);
 const states = (search) => `${search.states.toLocaleString("en")} ${search.states === 1 ? "state" : "states"}`;
 
 /** The bounds of the configuration. Faults with the limit 0 are listed too, because the search leaves them out. */
-const bounds = () => here.bounds.map((bound) => `${bound.name}: ${bound.limit}`).join(", ");
+function bounds() {
+  const limits = here.bounds.map((bound) => `${bound.name}: ${bound.limit}`);
+  return (here.kind === "plain" ? ["the model’s own boundary", ...limits] : limits).join(", ");
+}
 
 /** The steps that a search has for a property: its example, its counterexample, or the way to a stall. */
 const stepsOf = (search, number) => search?.found[number] ?? search?.stalls[number];
@@ -61,7 +64,8 @@ export function showProperties() {
     byId("search").textContent = isRunning ? "Stop the search" : "Search all states";
     byId("search").disabled = isWhole(search);
     byId("mistake").hidden = !here.breaks;
-    byId("mistake").textContent = here.breaks && wanted === mistake() ? "Searching for the mistake…" : "Show the mistake";
+    const show = here.kind === "recorded" ? "Show the violation" : "Show the mistake";
+    byId("mistake").textContent = here.breaks && wanted === mistake() ? "Searching for the mistake…" : show;
   });
   const extent = isRunning ? "so far" : isWhole(search) ? "all within the bounds" : `until it was stopped${search?.reason ? ` (${search.reason})` : ""}`;
   byId("searched").textContent = search ? `${states(search)}, ${extent}` : "for examples and counterexamples";

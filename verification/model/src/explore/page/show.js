@@ -1,6 +1,6 @@
 // Draws a state: its nodes, what may happen next, and how it was come to.
 
-import { at, take, walk } from "./walk.js";
+import { at, here, take, walk } from "./walk.js";
 
 export const byId = (id) => document.getElementById(id);
 
@@ -25,16 +25,17 @@ export function keepFocus(draw) {
   (same ?? left[Math.min(place, left.length - 1)] ?? byId("one-back")).focus();
 }
 
-/** A line with the words that `other` lacks inside elements called `tag`. */
+/** A line with the words that `other` lacks inside elements called `tag`. Each fact of a recorded run counts as one word. */
 function marked(line, other, tag = "mark") {
   if (other === undefined || other === line) return [line];
   const bare = (word) => word.replace(/,$/, "");
+  const space = here.kind === "recorded" ? "\n" : " ";
   const left = new Map();
-  for (const word of other.split(" ").map(bare)) left.set(word, (left.get(word) ?? 0) + 1);
-  return line.split(" ").flatMap((word) => {
+  for (const word of other.split(space).map(bare)) left.set(word, (left.get(word) ?? 0) + 1);
+  return line.split(space).flatMap((word) => {
     const known = left.get(bare(word)) ?? 0;
     left.set(bare(word), known - 1);
-    return [known > 0 ? word : element(tag, word), " "];
+    return [known > 0 || !word ? word : element(tag, word), space];
   });
 }
 
@@ -58,24 +59,27 @@ export function showChoices({ now, before }) {
   byId("choices").replaceChildren(...(choices.length ? choices : [element("p", "Nothing: this run ends here.")]));
 }
 
-export function showNodes({ now, before }) {
+/** Shows the parts of a state: nodes and clients, the fields of a plain model, or the relations of a recorded run. */
+export function showNodes({ kind, now, before }) {
   const open = [...document.querySelectorAll("#nodes details")].map((details) => details.open);
   const rows = now.nodes.map((node, number) => {
-    const was = before?.nodes[number].line;
-    const parts = [element("summary", [...marked(node.line, was), ...earlier(node.line, was)]), element("pre", node.details)];
-    const details = element("details", parts, { open: open[number] ?? false });
-    return element("tr", [node.name, details, faults(node.faults)].map((cell) => element("td", cell)));
+    const was = before?.nodes.find((one) => one.name === node.name)?.line;
+    const line = [...node.line ? marked(node.line, was) : [element("span", "none", { className: "soft" })], ...earlier(node.line, was)];
+    const value = node.details ? element("details", [element("summary", line), element("pre", node.details)], { open: open[number] ?? false }) : line;
+    return element("tr", [node.name, value, faults(node.faults)].map((cell) => element("td", cell)));
   });
   const clients = now.clients ? marked(now.clients, before?.clients) : "nothing asked yet";
-  byId("nodes").replaceChildren(...rows, element("tr", [element("td", "clients"), element("td", clients, { colSpan: 2 })]));
+  if (kind === "nodes") rows.push(element("tr", [element("td", "clients"), element("td", clients, { colSpan: 2 })]));
+  byId("nodes").replaceChildren(...rows);
 }
 
 /** Whether there is no room for the text beside the arrows. The steps are listed below them instead. */
 const isNarrow = matchMedia("(max-width: 700px)");
 
-export function showDiagram({ svg, steps }) {
+export function showDiagram({ svg }) {
   const diagram = byId("diagram");
   diagram.innerHTML = svg; // drawn by the server, which escapes what protocols say
+  if (!svg) return;
   const drawing = diagram.firstElementChild;
   let [left, , width, height] = drawing.getAttribute("viewBox").split(" ").map(Number);
   if (isNarrow.matches) {
@@ -98,18 +102,24 @@ export function showDiagram({ svg, steps }) {
   names.append(...[...drawing.querySelectorAll(".name")].map((name) => name.cloneNode(true)));
   diagram.prepend(element("div", names, { id: "lanes" }));
   diagram.scrollTop = diagram.scrollHeight;
-  const past = steps.map((step, number) => element("li", element("button", step, { onclick: () => walk(number + 1) })));
-  byId("steps").replaceChildren(...past);
+}
+
+/** Lists the steps so far. Without nodes there is no diagram, so the list also has the effect of each step. */
+export function showPast({ steps, changes }) {
+  const item = (step, number) => [element("button", step, { onclick: () => walk(number + 1) }), element("div", changes[number] ?? "", { className: "soft" })];
+  byId("steps").replaceChildren(...steps.map((step, number) => element("li", item(step, number))));
+  byId("past").scrollTop = byId("past").scrollHeight;
 }
 
 /** Draws the diagram again whenever it becomes narrow or wide. */
 export const onWidth = (draw) => isNarrow.addEventListener("change", draw);
 
 /** What the configuration is about, and the notation of its protocol. */
-export function showWords({ name, title, titles, about, notation }) {
+export function showWords({ name, title, groups, about, notation }) {
   document.title = `${name}: ${title}, step ${at()}`;
   byId("name").textContent = name;
-  byId("title").replaceChildren(...titles.map((one) => element("option", one, { selected: one === title })));
+  const option = (one) => element("option", one, { value: one, selected: one === title });
+  byId("title").replaceChildren(...groups.map((group) => element("optgroup", group.titles.map(option), { label: group.name })));
   byId("about").firstElementChild.textContent = about;
   byId("notation").replaceChildren(...notation.flatMap(([sign, meaning]) => [element("dt", sign), element("dd", meaning)]));
 }

@@ -12,6 +12,9 @@ let run = { title: "", steps: [] };
 /** Where quick keys lead, while earlier ones are still carried out. */
 let aim;
 
+/** Whether syncs complete by themselves. The steps of a link or a counterexample are always taken as they are. */
+let skipsSyncs = false;
+
 const arrivals = [];
 const failures = [];
 
@@ -28,7 +31,8 @@ export const length = () => run.steps.length;
 export async function ask(path, body) {
   const answer = await fetch(path, { method: "POST", body }).catch(() => null);
   if (answer?.ok) return answer.json();
-  throw new Error("The explorer’s program does not answer. Once it runs again, this page goes on from here.");
+  if (answer?.status === 500) throw new Error(await answer.text());
+  throw new Error("The explorer’s program does not answer. Once it runs again, this page continues from here.");
 }
 
 let last = Promise.resolve();
@@ -43,9 +47,10 @@ const address = (title, steps) => `#${[title, ...steps].map(encodeURIComponent).
 const decoded = (part) => { try { return decodeURIComponent(part); } catch { return part; } };
 const file = (title, steps) => [`configuration: ${title}`, "violates: unknown", ...steps].join("\n");
 
-/** Shows the state that a counterexample's file leads to. */
-async function arrive(text, isNew = true) {
-  const place = await ask("/state", text);
+/** Shows the state that a counterexample's file leads to, after the steps that the route `path` adds. */
+async function arrive(text, { isNew = true, path = "/state" } = {}) {
+  const place = await ask(path, text);
+  if (skipsSyncs) place.before = place.before_syncs ?? place.before;
   const there = address(place.title, place.steps);
   if (isNew && there !== location.hash) history.pushState(null, "", there);
   else history.replaceState(null, "", there);
@@ -59,7 +64,16 @@ async function arrive(text, isNew = true) {
 export const go = (title, steps) => inTurn(() => arrive(file(title, steps)));
 
 /** Takes one more step. */
-export const take = (step) => inTurn(() => arrive(file(here.title, [...here.steps, step])));
+export const take = (step) => inTurn(() => arrive(file(here.title, [...here.steps, step]), { path: skipsSyncs ? "/sync" : "/state" }));
+
+/** Completes syncs and delivers messages, until none is left or the program's limit is reached. */
+export const runUntilQuiet = () => inTurn(() => arrive(file(here.title, here.steps), { path: "/quiet" }));
+
+/** Turns the skipping of syncs on or off. At the end of the run, the pending syncs complete at once. */
+export const skipSyncs = (isOn) => inTurn(async () => {
+  skipsSyncs = isOn;
+  if (isOn && here && at() === length()) await arrive(file(here.title, here.steps), { path: "/sync" });
+});
 
 /** Opens the text of a file. */
 export const open = (text) => inTurn(() => arrive(text));
@@ -78,15 +92,21 @@ export function walk(to) {
   });
 }
 
-/** Goes so many steps on, or back. */
-export const move = (steps) => walk((aim ?? at()) + steps);
+const isSkipped = (step) => skipsSyncs && here?.kind === "nodes" && /^\S+ disk has synced$/.test(step ?? "");
+
+/** Goes one step forward (1) or back (-1), and past the states in which the run continues with a skipped sync. */
+export function move(direction) {
+  let to = (aim ?? at()) + direction;
+  while (isSkipped(run.steps[to])) to += direction;
+  return walk(to);
+}
 
 /** Shows the state that the address names. */
 export function followAddress() {
   const [title, ...steps] = location.hash.slice(1).split("/").map(decoded);
   return inTurn(async () => {
     try {
-      await arrive(title && file(title, steps), false);
+      await arrive(title && file(title, steps), { isNew: false });
     } catch (error) {
       if (here) history.replaceState(null, "", address(here.title, here.steps));
       throw error;

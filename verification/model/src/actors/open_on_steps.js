@@ -1,0 +1,10 @@
+// Opens stateright's page in the initial state, with the next steps and the path above the status and the properties.
+{
+  if (!location.hash) history.replaceState(null, "", "#/steps/0");
+  const column = document.querySelector("nav");
+  const headings = [...column.querySelectorAll("h2")];
+  for (const text of ["Path of Actions", "Next Action Choices"]) {
+    const heading = headings.find((one) => one.textContent === text);
+    column.prepend(heading, heading.nextElementSibling);
+  }
+}
