@@ -1,5 +1,6 @@
 //! The checks of a protocol, and their settings.
 
+use crate::link::LinkedRules;
 use crate::liveness::LivenessTask;
 use crate::pace::Pace;
 use crate::plan::{Assignments, Plan};
@@ -189,7 +190,7 @@ pub struct Checks {
     is_optional: bool,
     tasks: Vec<Box<dyn Task>>,
     assignments: Assignments,
-    rules: Option<fn() -> Rules>,
+    pub(crate) rules: Vec<LinkedRules>,
 }
 
 impl Checks {
@@ -204,7 +205,7 @@ impl Checks {
             is_optional: false,
             tasks: Vec::new(),
             assignments: Assignments::default(),
-            rules: None,
+            rules: Vec::new(),
         }
     }
 
@@ -281,29 +282,32 @@ impl Checks {
         checks.simulation(part, move |random| pace.run(&make, random))
     }
 
-    /// Sets the rules that the command `prove` proves. No check reads them, so `check` never needs a solver.
+    /// Adds rules for the command `prove`. [`Checks::link`] tests that the machine follows them, which needs no solver.
     #[must_use]
     pub fn rules(mut self, make: fn() -> Rules) -> Self {
-        self.rules = Some(make);
+        self.rules.push(LinkedRules::new(make));
         self
     }
 
     /// Adds a simulation whose steps are compared with rules.
     #[doc(hidden)]
-    pub fn linked(self, simulation: LinkedSimulation) -> Self {
+    pub fn linked(mut self, simulation: LinkedSimulation) -> Self {
+        if let Some(rules) = self.rules.last_mut() {
+            rules.has_link = true;
+        }
         self.task(SimulationTask::linked(simulation))
     }
 
     /// Whether the protocol has [rules](Checks::rules).
     #[doc(hidden)]
     pub fn has_rules(&self) -> bool {
-        self.rules.is_some()
+        !self.rules.is_empty()
     }
 
     /// See [`Checks::rules`].
     #[doc(hidden)]
     pub fn make_rules(&self) -> Option<Rules> {
-        self.rules.map(|make| make())
+        self.rules.last().map(|rules| (rules.make)())
     }
 
     /// Adds a task of any kind.

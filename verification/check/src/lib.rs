@@ -61,7 +61,7 @@ mod entry;
 mod html;
 mod in_test;
 mod junit;
-mod link;
+pub mod link;
 mod liveness;
 mod markdown;
 mod matrix;

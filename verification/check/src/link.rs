@@ -1,54 +1,214 @@
-//! Simulations whose steps are compared with a protocol's proved rules.
+//! The link between a machine and its proved [rules](quorate_proof::Rules).
+//!
+//! `prove` proves rules, whatever the machine does. A [`Mapping`] translates the machine's records, messages and outputs
+//! into steps of the rules, and [`Checks::link`] tests in a search and in the simulator
+//!
+//! - that the guards of each step are true ([`FOLLOWS_RULES`]),
+//! - that the axioms are true for the real nodes, quorums and values ([`AXIOMS_HOLD`]), and
+//! - that the machine takes every action, so that the mapping cannot pass by doing nothing.
+//!
+//! This is testing within the bounds of a model: it does not prove the machine. The manual has a tutorial,
+//! `docs/verification/proving.md`, and a reference, `docs/verification/linking.md`.
 
-use crate::{Evidence, Finding};
-use quorate_model::Verdict;
-use quorate_proof::Rules;
-use quorate_simulator::{Campaign, Plan, RunReport};
+mod built_in;
+mod follower;
+mod mapping;
 
-const EVERY_ACTION: &str = "runs take every action of the proved rules";
-
-/// A run costs more than a plain one, and finds a wrong step without waiting for its consequences. So there is one for
-/// this many plain runs.
-const PLAIN_RUNS: u64 = 20;
-/// The number of runs that is needed to take every action.
-const RUNS_MIN: u64 = 24;
-
-/// A simulation that checks `property` by evaluating `rules`. Its coverage counts the steps of each action.
 #[doc(hidden)]
-#[derive(Clone, Copy)]
-pub struct LinkedSimulation {
-    /// The simulation's name on the command line.
-    pub name: &'static str,
-    /// One line on the runs.
-    pub about: &'static str,
-    /// The property that is violated if the rules refuse a step.
-    pub property: &'static str,
-    /// Returns the rules.
-    pub rules: fn() -> Rules,
-    /// Executes one run.
-    pub run: fn(&Plan) -> RunReport,
+pub use built_in::LinkedSimulation;
+pub use mapping::{Any, Argument, Arguments, Link, Mapping};
+pub use quorate_proof::concrete::Value;
+
+use self::follower::Follower;
+use crate::pace::Pace;
+use crate::simulation::SimulationTask;
+use crate::{Checks, Evidence, Finding, Task};
+use quorate_model::monitor::Monitored;
+use quorate_model::{Protocol, Verdict};
+use quorate_proof::Rules;
+use quorate_simulator::Campaign;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The name of the property that the rules allow every step that a mapping takes.
+pub const FOLLOWS_RULES: &str = "every step follows the proved rules";
+/// The name of the property that the axioms of the rules are true for the values of every run.
+pub const AXIOMS_HOLD: &str = "the axioms hold for the real values";
+/// The name of the property that keeps a simulation from passing without any step.
+const TAKES_A_STEP: &str = "the machine takes a step of the rules";
+
+/// The part of a simulation that tests a link.
+pub(crate) struct SimulatedLink {
+    /// The property that holds if no run fails.
+    pub(crate) property: &'static str,
+    /// The number of runs, from that of other simulations.
+    pub(crate) runs: fn(u64) -> u64,
+    /// The results beside `property`.
+    pub(crate) findings: Findings,
 }
 
-impl LinkedSimulation {
-    pub(crate) fn runs(plain_runs: u64) -> u64 {
-        (plain_runs / PLAIN_RUNS).max(RUNS_MIN)
-    }
+type Findings = Box<dyn Fn(&Campaign) -> Vec<Finding>>;
 
-    /// Whether the runs have taken every action. An action that the code never takes suggests a wrong mapping.
-    pub(crate) fn coverage(&self, campaign: &Campaign) -> Finding {
-        let is_missing = |action: &&str| campaign.coverage.get(*action).is_none_or(|n| *n == 0);
-        let missing = Vec::from_iter((self.rules)().actions().filter(is_missing));
-        let verdict = match (missing.is_empty(), campaign.failures.is_empty()) {
-            (true, _) => Verdict::Found,
-            (false, true) => Verdict::NotFound,
-            (false, false) => Verdict::Undecided,
-        };
-        let text = || Evidence::Text(format!("no run took: {}\n", missing.join(", ")));
-        Finding {
-            property: EVERY_ACTION.to_owned(),
-            verdict,
-            length: None,
-            evidence: (verdict == Verdict::NotFound).then(text),
+/// Rules, and what is known about their links.
+#[derive(Clone)]
+pub(crate) struct LinkedRules {
+    pub(crate) make: fn() -> Rules,
+    pub(crate) has_link: bool,
+    /// The positions of the actions that some search must take. Simulations read this when they run, because a search
+    /// may be added after them.
+    searched: Arc<Mutex<BTreeSet<usize>>>,
+}
+
+impl LinkedRules {
+    pub(crate) fn new(make: fn() -> Rules) -> Self {
+        LinkedRules {
+            make,
+            has_link: false,
+            searched: Arc::default(),
         }
     }
+
+    fn searched(&self) -> MutexGuard<'_, BTreeSet<usize>> {
+        self.searched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The position of each action that is `wanted`, with the name of the property that it is taken.
+    fn goals(&self, wanted: impl Fn(&str) -> bool) -> Vec<(usize, &'static str)> {
+        let rules = (self.make)();
+        let actions = rules.actions().enumerate().filter(|one| wanted(one.1));
+        // The names of properties are static, and a program has only a few links.
+        let name = |action| &*format!("the machine takes the action `{action}`").leak();
+        actions.map(|(at, action)| (at, name(action))).collect()
+    }
+}
+
+impl Checks {
+    /// Links the latest [rules](Checks::rules) to the machine of the model that `make` returns. This adds a search and a
+    /// simulation with the model's nodes, clients and bounds, which check the [link](crate::link) in place of the
+    /// model's properties.
+    ///
+    /// The search must take every action, except those that the model [omits](quorate_model::Scenario::omit) as
+    /// `"action NAME"`. If all searches omit an action, the simulations must take it.
+    ///
+    /// # Panics
+    ///
+    /// If there are no rules yet.
+    pub fn link<P: Protocol>(
+        mut self,
+        make: impl Fn() -> P + Send + Sync + 'static,
+        mapping: Mapping<P::Machine>,
+    ) -> Self {
+        let (model, rules) = (make(), self.link_latest_rules());
+        let omitted = model.omitted();
+        let omitted = omitted
+            .iter()
+            .filter_map(|step| step.strip_prefix("action "));
+        let omitted = BTreeSet::from_iter(omitted);
+        let goals = rules.goals(|action| !omitted.contains(action));
+        rules.searched().extend(goals.iter().map(|(at, _)| at));
+        let follower = Follower::new(rules.make, model.nodes(), mapping.clone(), goals);
+        let search = Monitored::new(title(&model), model, Arc::new(follower));
+        self.safety(search).link_simulation(make, mapping)
+    }
+
+    /// [`Checks::link`] without the search, for a model with more nodes or longer scripts than a search can finish.
+    ///
+    /// # Panics
+    ///
+    /// If there are no rules yet.
+    pub fn link_simulation<P: Protocol>(
+        mut self,
+        make: impl Fn() -> P + Send + Sync + 'static,
+        mapping: Mapping<P::Machine>,
+    ) -> Self {
+        let (model, rules) = (make(), self.link_latest_rules());
+        let goals = rules.goals(|_| true);
+        let follower = Arc::new(Follower::new(
+            rules.make,
+            model.nodes(),
+            mapping,
+            goals.clone(),
+        ));
+        let (name, pace) = (title(&model), Pace::default());
+        let task = SimulationTask::new(name.clone(), move |random| {
+            let monitored = || Monitored::new(name.clone(), make(), Arc::clone(&follower));
+            pace.run(monitored, random)
+        });
+        self.task(task.of_link(SimulatedLink {
+            property: FOLLOWS_RULES,
+            runs: |runs| runs,
+            findings: Box::new(move |campaign| findings(campaign, &goals, &rules.searched())),
+        }))
+    }
+
+    fn link_latest_rules(&mut self) -> LinkedRules {
+        let rules = self.rules.last_mut();
+        let rules = rules.expect("a link needs rules: call `Checks::rules` before it");
+        rules.has_link = true;
+        rules.clone()
+    }
+
+    /// A line of text for each set of rules that has no link.
+    #[doc(hidden)]
+    pub fn unlinked_notes(&self) -> String {
+        let unlinked = self.rules.iter().zip(1..).filter(|one| !one.0.has_link);
+        let note = |(_, number): (_, usize)| {
+            let which = match self.rules.len() {
+                1 => String::new(),
+                all => format!(" (set {number} of {all})"),
+            };
+            format!(
+                "note: the rules of {}{which} have no link to a machine, so their proof says nothing about the code; add one with `Checks::link`\n",
+                self.name()
+            )
+        };
+        unlinked.map(note).collect()
+    }
+}
+
+fn title(model: &impl Protocol) -> String {
+    format!("{}, linked to the rules", model.name())
+}
+
+pub(crate) fn is_linked_search(task: &dyn Task) -> bool {
+    task.declared()
+        .safety
+        .iter()
+        .any(|name| name == AXIOMS_HOLD)
+}
+
+/// The results of a simulation in which no run has failed: the axioms, and the actions that no search has to take.
+fn findings(
+    campaign: &Campaign,
+    goals: &[(usize, &str)],
+    searched: &BTreeSet<usize>,
+) -> Vec<Finding> {
+    if campaign.runs == 0 || !campaign.failures.is_empty() {
+        return Vec::new();
+    }
+    let is_taken = |goal: &str| campaign.coverage.get(goal).is_some_and(|runs| *runs > 0);
+    let finding = |property: &str, verdict| Finding {
+        property: property.to_owned(),
+        verdict,
+        length: None,
+        evidence: (verdict == Verdict::NotFound).then(|| {
+            let text =
+                "no run has such a step; does the mapping take it, and do the clients cause it?\n";
+            Evidence::Text(text.to_owned())
+        }),
+    };
+    let goal = |name, is_taken| match is_taken {
+        true => finding(name, Verdict::Found),
+        false => finding(name, Verdict::NotFound),
+    };
+    let mut findings = vec![finding(AXIOMS_HOLD, Verdict::Holds)];
+    let demanded = goals.iter().filter(|(at, _)| !searched.contains(at));
+    findings.extend(demanded.map(|(_, name)| goal(name, is_taken(name))));
+    if findings.len() == 1 {
+        findings.push(goal(
+            TAKES_A_STEP,
+            goals.iter().any(|(_, name)| is_taken(name)),
+        ));
+    }
+    findings
 }

@@ -5,6 +5,7 @@
 
 use quorate_machine::{Machine, NodeId};
 use quorate_model::liveness::Followed;
+use quorate_model::monitor::Observed;
 use quorate_model::{Envelope, Expectation, Liveness, Node, Property, Protocol, Request, State};
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{Happened, Random, Subject, Time, View, Violation, Wake};
@@ -61,6 +62,8 @@ pub struct SimulatedModel<P: Protocol> {
     in_turn: Vec<bool>,
     /// Each node that is up after its latest step.
     machines: Vec<Option<P::Machine>>,
+    /// The disk of each node if the protocol has a monitor, and otherwise empty.
+    monitored_disks: Vec<Durable<P>>,
     properties: Vec<Property<P>>,
     /// For each `sometimes` property, whether it was true of a state.
     reached: Vec<bool>,
@@ -100,6 +103,10 @@ impl<P: Protocol> SimulatedModel<P> {
             sent: Vec::new(),
             in_turn: vec![false; protocol.nodes().len()],
             machines: vec![None; protocol.nodes().len()],
+            monitored_disks: match protocol.is_monitored() {
+                true => vec![Default::default(); protocol.nodes().len()],
+                false => Vec::new(),
+            },
             reached: vec![false; properties.len()],
             promises: Followed::new(&protocol.liveness()),
             properties,
@@ -219,6 +226,13 @@ impl<P: Protocol> SimulatedModel<P> {
     fn count_event(&mut self, event: &RunEvent<'_, P::Machine>) {
         for (_, sum, count) in &mut self.event_counts {
             *sum += count(&self.state, &self.protocol, event);
+        }
+    }
+
+    fn notify_monitor(&mut self, node: usize, event: Observed<'_, P::Machine>) {
+        if let Some(disk) = self.monitored_disks.get(node) {
+            let (clients, id) = (self.state.clients_mut(), self.protocol.nodes()[node]);
+            self.protocol.notify_monitor(clients, id, disk, event);
         }
     }
 
@@ -361,6 +375,7 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         _: Time,
         output: &<P::Machine as Machine>::Output,
     ) -> Result<(), Violation> {
+        self.notify_monitor(node, Observed::Output(output));
         let node = self.protocol.nodes()[node];
         self.count_event(&RunEvent::Output(node, output));
         let clients = self.state.clients_mut();
@@ -378,6 +393,9 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         node: usize,
         what: Happened,
     ) -> Result<(), Violation> {
+        if let (Happened::Started | Happened::Stepped, Some(machine)) = (what, view.machine(node)) {
+            self.notify_monitor(node, Observed::Stepped(machine));
+        }
         match (what, view.machine(node)) {
             (Happened::Stepped, Some(machine)) => {
                 self.count_event(&RunEvent::Stepped(machine));
@@ -409,7 +427,32 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         }
     }
 
+    fn synced(&mut self, node: usize, records: &[<P::Machine as Machine>::Record]) {
+        let Some(disk) = self.monitored_disks.get_mut(node) else {
+            return;
+        };
+        let before = &disk.clone();
+        for record in records {
+            P::Machine::apply(disk, record);
+        }
+        self.notify_monitor(node, Observed::Synced { before, records });
+    }
+
+    fn admits(
+        &mut self,
+        _: View<'_, P::Machine>,
+        node: usize,
+        from: NodeId,
+        message: &<P::Machine as Machine>::Message,
+    ) -> bool {
+        if from == self.protocol.nodes()[node] {
+            self.notify_monitor(node, Observed::Sent(from, message));
+        }
+        true
+    }
+
     fn sent(&mut self, node: usize, to: NodeId, message: &<P::Machine as Machine>::Message) {
+        self.notify_monitor(node, Observed::Sent(to, message));
         self.sent.push(Envelope {
             from: self.protocol.nodes()[node],
             to,

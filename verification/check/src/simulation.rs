@@ -1,5 +1,6 @@
 //! Seeded runs in virtual time, by `quorate-simulator`.
 
+use crate::link::SimulatedLink;
 use crate::{
     CheckError, Count, Engine, Evidence, Finding, LinkedSimulation, Progress, Run, Settings, Shard,
     Simulation, Task,
@@ -46,7 +47,7 @@ pub(crate) struct SimulationTask {
     is_mutant: bool,
     runner: Runner,
     shard: Shard,
-    link: Option<LinkedSimulation>,
+    link: Option<SimulatedLink>,
 }
 
 impl SimulationTask {
@@ -81,9 +82,15 @@ impl SimulationTask {
             part: link.about.to_owned(),
             is_mutant: false,
             runner: Arc::new(link.run),
-            link: Some(link),
+            link: Some(link.link()),
             shard: Shard::default(),
         }
+    }
+
+    /// The same simulation as the test of a link.
+    pub(crate) fn of_link(self, link: SimulatedLink) -> Self {
+        let link = Some(link);
+        SimulationTask { link, ..self }
     }
 
     fn finding(&self, campaign: &Campaign) -> Finding {
@@ -97,7 +104,7 @@ impl SimulationTask {
                 (name.unwrap_or_default(), Verdict::Violated)
             }
             (None, false) => (
-                self.link.map_or(HOLDS, |link| link.property),
+                self.link.as_ref().map_or(HOLDS, |link| link.property),
                 Verdict::Holds,
             ),
         };
@@ -300,8 +307,8 @@ impl Task for SimulationTask {
         if settings.threads == 0 {
             return Err(CheckError::NoThreads);
         }
-        let (seed, runs) = match self.link {
-            Some(_) => (settings.seed, LinkedSimulation::runs(settings.runs)),
+        let (seed, runs) = match &self.link {
+            Some(link) => (settings.seed, (link.runs)(settings.runs)),
             None => self.shard.seeds(settings.seed, settings.runs),
         };
         let begun = Instant::now();
@@ -334,7 +341,7 @@ impl Task for SimulationTask {
             });
         }
         let mut findings = vec![finding];
-        findings.extend(self.link.map(|link| link.coverage(&campaign)));
+        findings.extend(self.link.iter().flat_map(|link| (link.findings)(&campaign)));
         let counts = &campaign.counts;
         let run = Run {
             protocol: String::new(),

@@ -228,7 +228,9 @@ impl CheckArgs {
         }
         let interrupt = on_interrupt()?;
         self.write_planned(&all);
-        let results = self.look(all, &interrupt);
+        let unlinked = all.iter().map(Checks::unlinked_notes).collect();
+        let mut results = self.look(all, &interrupt);
+        results.unlinked = unlinked;
         let outcome = self.tell(&results, interrupt.load(Ordering::Relaxed))?;
         match &self.gaps {
             Some(file) if outcome == Outcome::Holds => {
@@ -434,6 +436,7 @@ impl CheckArgs {
         if !self.tables {
             write!(out, "{}", remarks(runs))?;
         }
+        write!(out, "{}", results.unlinked)?;
         write!(out, "{}", undecided(runs))?;
         write!(out, "{}", checkpoint::notes(runs))?;
         if !runs.is_empty() {

@@ -96,8 +96,9 @@ impl ProveArgs {
             let _ = fs::write(file, "");
         }
         let all = self.wanted(protocols())?;
-        let planned = |(protocol, rules): &(String, Rules)| Proved {
+        let planned = |(protocol, rules, unlinked): &(String, Rules, String)| Proved {
             protocol: protocol.clone(),
+            unlinked: unlinked.clone(),
             proof: Proof::planned(rules),
             duration: Duration::ZERO,
         };
@@ -112,7 +113,7 @@ impl ProveArgs {
             Err(_) if solver.interrupt.load(Ordering::Relaxed) => return Ok(Outcome::Interrupted),
             version => version.map_err(|error| Failure::Fault(error.to_string()))?,
         };
-        for ((protocol, rules), result) in all.iter().zip(&mut results) {
+        for ((protocol, rules, _), result) in all.iter().zip(&mut results) {
             let begun = Instant::now();
             let proof = prove(rules, &solver);
             result.proof = proof.map_err(|error| Failure::Fault(format!("{protocol}: {error}")))?;
@@ -129,8 +130,8 @@ impl ProveArgs {
         })
     }
 
-    /// The selected protocols with their rules.
-    fn wanted(&self, mut all: Vec<Checks>) -> Result<Vec<(String, Rules)>, Failure> {
+    /// The selected protocols with their rules, and the notes on rules that have no link.
+    fn wanted(&self, mut all: Vec<Checks>) -> Result<Vec<(String, Rules, String)>, Failure> {
         let name = self.protocol.as_deref();
         let is_known = name.is_some_and(|name| all.iter().any(|one| one.is_called(name)));
         all.retain(Checks::has_rules);
@@ -148,7 +149,13 @@ impl ProveArgs {
                 return Err(Failure::Usage(text));
             }
         };
-        let with_rules = |checks: &Checks| Some((checks.name().to_owned(), checks.make_rules()?));
+        let with_rules = |checks: &Checks| {
+            Some((
+                checks.name().to_owned(),
+                checks.make_rules()?,
+                checks.unlinked_notes(),
+            ))
+        };
         Ok(chosen.iter().filter_map(with_rules).collect())
     }
 

@@ -14,6 +14,7 @@
 
 pub use quorate_actors as actors;
 pub use quorate_actors::{ActorConfig, ClientMessage, FromActor};
+pub use quorate_check::link;
 pub use quorate_check::{
     CheckError, Checks, Engine, Evidence, Finding, Markdown, Run, Settings, SimulatedModel, Table,
     Task, check_in_test, check_in_test_within, check_model_in_test, junit, passed, write_diagrams,

@@ -79,6 +79,8 @@ mod linearizable;
 mod links;
 pub mod liveness;
 mod memory;
+#[doc(hidden)]
+pub mod monitor;
 mod mutant_search;
 mod plain;
 mod pool;

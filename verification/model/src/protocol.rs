@@ -155,6 +155,23 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         true
     }
 
+    /// Whether the engines must call [`Protocol::notify_monitor`].
+    #[doc(hidden)]
+    fn is_monitored(&self) -> bool {
+        false
+    }
+
+    /// Passes an event of `node`, with its disk after the event, to the monitor whose memory is part of `clients`.
+    #[doc(hidden)]
+    fn notify_monitor(
+        &self,
+        _clients: &mut Self::Clients,
+        _node: NodeId,
+        _disk: &<Self::Machine as Machine>::Durable,
+        _event: crate::monitor::Observed<'_, Self::Machine>,
+    ) {
+    }
+
     /// The clients before the first request.
     fn clients(&self) -> Self::Clients;
 

@@ -14,7 +14,7 @@ const PROMISES_MAX: usize = 2;
 const COPIES_MAX: usize = 2;
 
 const COPIES: &str = "equal messages in flight";
-const LOST_DISKS: &str = "lost disks";
+pub(crate) const LOST_DISKS: &str = "lost disks";
 
 /// The latest events of clients that the explorer shows.
 const SEEN_SHOWN_MAX: usize = 5;

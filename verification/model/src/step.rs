@@ -1,6 +1,7 @@
 //! One transition of the system: the node's side of the world, as the production driver plays it.
 
 use crate::cached::fixed_hash;
+use crate::monitor::TurnLog;
 use crate::pool::Parts;
 use crate::recent::Played;
 use crate::state::{Envelope, Node, State, Up};
@@ -84,6 +85,7 @@ impl<M: Machine> Action<M> {
 /// Is told what happens within a transition, to draw counterexamples. The search itself passes `()`.
 pub(crate) trait Observer<M: Machine> {
     fn received_own(&mut self, _message: &M::Message) {}
+    fn stepped(&mut self, _machine: &M) {}
     fn persisted(&mut self, _record: &M::Record) {}
     fn armed(&mut self, _timer: &M::Timer) {}
     fn sent(&mut self, _to: NodeId, _message: &M::Message) {}
@@ -126,9 +128,11 @@ pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, V
             continue;
         }
         let mut unobserved = ();
-        let mut turn = Turn::new(protocol, parts, &state, node, &mut unobserved);
+        let mut log = TurnLog::new(protocol, node, &mut unobserved);
+        let mut turn = Turn::new(protocol, parts, &state, node, &mut log);
         let started = turn.start(disk);
         let played = turn.end(node, &Action::Recover(node), started);
+        let played = log.follow(parts, played);
         (state.nodes[node], state.clients) = played.after;
         send(protocol, &mut state, &played.sent);
         sent[node] = played.sent;
@@ -171,10 +175,12 @@ pub(crate) fn play<P: Protocol>(
     observer: &mut dyn Observer<P::Machine>,
 ) -> Option<Played<P>> {
     let node = action.node(protocol)?;
-    let mut turn = Turn::new(protocol, parts, before, node, observer);
+    let mut log = TurnLog::new(protocol, node, observer);
+    let mut turn = Turn::new(protocol, parts, before, node, &mut log);
     let after = turn.play(&before.nodes[node], action)?;
     let after = turn.judge(&before.nodes[node], after);
-    Some(turn.end(node, action, after))
+    let played = turn.end(node, action, after);
+    Some(log.follow(parts, played))
 }
 
 /// The state after a turn; `None` if nothing worth exploring changes.
@@ -445,6 +451,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
                 timers,
                 durable,
             };
+            turn.observer.stepped(&up.machine);
             turn.rest(up, None)
         })
     }
@@ -564,6 +571,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             }
             let mut env = self.environment(&mut up.timers, &mut up.unsynced);
             up.host.step(config, event, &mut fx, &mut env);
+            self.observer.stepped(&up.machine);
             next = up.host.next_own();
         }
         Ok(up)

@@ -2,7 +2,7 @@
 
 use crate::formula::{Atom, Operand, Tree};
 use crate::rules::{ARITY_MAX, Kind, Update};
-use crate::{Expr, Rules};
+use crate::{Action, Expr, Rules};
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
@@ -50,7 +50,7 @@ pub enum Refusal {
 }
 
 /// A relation's symbol and its arguments, padded with zeros.
-type Fact = (usize, [u64; ARITY_MAX]);
+pub(crate) type Fact = (usize, [u64; ARITY_MAX]);
 
 /// A state of the rules that was reached by permitted steps. If the rules are proved and the axioms are true, all
 /// invariants hold in it.
@@ -134,7 +134,7 @@ impl<'a> Execution<'a> {
                 let values = pattern
                     .iter()
                     .map(|one| one.map(|one| evaluator.value(one)));
-                removed.extend(self.matching(atom.symbol, padded(values)).copied());
+                removed.extend(matching(&self.facts, atom.symbol, padded(values)).copied());
             }
             if *update != Update::Remove {
                 added.push(evaluator.fact(atom));
@@ -158,7 +158,11 @@ impl<'a> Execution<'a> {
         let symbol = symbols.iter().position(|one| one.name == relation);
         let symbol = symbol.unwrap_or_else(|| panic!("the rules have no relation `{relation}`"));
         let arity = symbols[symbol].arguments.len();
-        let facts = self.matching(symbol, padded(prefix.iter().copied().map(Some)));
+        let facts = matching(
+            &self.facts,
+            symbol,
+            padded(prefix.iter().copied().map(Some)),
+        );
         facts.map(move |(_, arguments)| &arguments[..arity])
     }
 
@@ -182,7 +186,9 @@ impl<'a> Execution<'a> {
         for (name, axiom) in &self.rules.axioms {
             let is_false = match axiom {
                 Tree::Not(inner) => match &**inner {
-                    Tree::Exists(variables, body) => evaluator.search(variables, body, SAMPLE_MAX),
+                    Tree::Exists(variables, body) => {
+                        evaluator.search(variables, &[body], SAMPLE_MAX)
+                    }
                     inner => evaluator.is_true(inner),
                 },
                 axiom => !evaluator.is_true(axiom),
@@ -194,6 +200,55 @@ impl<'a> Execution<'a> {
         Ok(())
     }
 
+    /// Continues from a state that [`Execution::into_facts`] has returned, with no steps counted.
+    pub(crate) fn resume(rules: &'a Rules, facts: BTreeSet<Fact>) -> Self {
+        let taken = vec![0; rules.actions.len()];
+        Execution {
+            rules,
+            facts,
+            taken,
+        }
+    }
+
+    pub(crate) fn into_facts(self) -> BTreeSet<Fact> {
+        self.facts
+    }
+
+    /// Values for all parameters of `action` that include the `given` ones and satisfy its first `guards` guards.
+    pub(crate) fn complete(
+        &self,
+        world: &dyn Interpretation,
+        action: &Action,
+        given: &[Option<u64>],
+        guards: usize,
+    ) -> Option<Vec<u64>> {
+        let mut evaluator = self.evaluator(world);
+        for (variable, value) in action.parameters.iter().zip(given) {
+            evaluator.variables[*variable] = *value;
+        }
+        let guards = Vec::from_iter(action.guards[..guards].iter().map(|one| &one.formula));
+        evaluator.witness(&action.parameters, &guards, usize::MAX)
+    }
+
+    /// The outermost universal variables of `axiom` with values for which it is false, if about `cases` combinations
+    /// of values include such a one.
+    pub(crate) fn refute(
+        &self,
+        world: &dyn Interpretation,
+        axiom: &Tree,
+        cases: usize,
+    ) -> Option<Vec<(usize, u64)>> {
+        let mut evaluator = self.evaluator(world);
+        if let Tree::Not(inner) = axiom
+            && let Tree::Exists(variables, body) = &**inner
+        {
+            let sample = (cases as f64).powf(1.0 / variables.len() as f64).round() as usize;
+            let values = evaluator.witness(variables, &[body], sample)?;
+            return Some(variables.iter().copied().zip(values).collect());
+        }
+        (!evaluator.is_true(axiom)).then(Vec::new)
+    }
+
     fn evaluator<'e>(&'e self, world: &'e dyn Interpretation) -> Evaluator<'e> {
         Evaluator {
             state: self,
@@ -201,24 +256,24 @@ impl<'a> Execution<'a> {
             variables: vec![None; self.rules.variables.len()],
         }
     }
-
-    /// The facts that have the given arguments. Only the leading ones narrow the scan.
-    fn matching(
-        &self,
-        symbol: usize,
-        pattern: [Option<u64>; ARITY_MAX],
-    ) -> impl Iterator<Item = &Fact> + use<'_> {
-        let least = pattern.map(|given| given.unwrap_or(0));
-        let most = pattern.map(|given| given.unwrap_or(u64::MAX));
-        let facts = self.facts.range((symbol, least)..=(symbol, most));
-        facts.filter(move |(_, arguments)| {
-            let mut pairs = pattern.iter().zip(arguments);
-            pairs.all(|(given, value)| given.is_none_or(|given| given == *value))
-        })
-    }
 }
 
-fn padded<T: Copy + Default>(values: impl IntoIterator<Item = T>) -> [T; ARITY_MAX] {
+/// The facts that have the given arguments. Only the leading ones narrow the scan.
+pub(crate) fn matching(
+    facts: &BTreeSet<Fact>,
+    symbol: usize,
+    pattern: [Option<u64>; ARITY_MAX],
+) -> impl Iterator<Item = &Fact> {
+    let least = pattern.map(|given| given.unwrap_or(0));
+    let most = pattern.map(|given| given.unwrap_or(u64::MAX));
+    let facts = facts.range((symbol, least)..=(symbol, most));
+    facts.filter(move |(_, arguments)| {
+        let mut pairs = pattern.iter().zip(arguments);
+        pairs.all(|(given, value)| given.is_none_or(|given| given == *value))
+    })
+}
+
+pub(crate) fn padded<T: Copy + Default>(values: impl IntoIterator<Item = T>) -> [T; ARITY_MAX] {
     let mut padded = [T::default(); ARITY_MAX];
     for (place, value) in padded.iter_mut().zip(values) {
         *place = value;
@@ -277,7 +332,7 @@ impl Evaluator<'_> {
                     .iter()
                     .map(|one| (*one, self.variables[*one].take()));
                 let shadowed = Vec::from_iter(shadowed);
-                let is_found = self.search(variables, body, usize::MAX);
+                let is_found = self.search(variables, &[body], usize::MAX);
                 for (variable, value) in shadowed.into_iter().rev() {
                     self.variables[variable] = value;
                 }
@@ -286,14 +341,21 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Whether some values of those `variables` that have none make `body` true. At most `sample` values of each sort
-    /// are tried.
-    fn search(&mut self, variables: &[usize], body: &Tree, sample: usize) -> bool {
+    /// The values of `variables` that [`Evaluator::search`] finds.
+    fn witness(&mut self, variables: &[usize], body: &[&Tree], sample: usize) -> Option<Vec<u64>> {
+        let is_found = self.search(variables, body, sample);
+        is_found.then(|| Vec::from_iter(variables.iter().filter_map(|one| self.variables[*one])))
+    }
+
+    /// Whether some values of those `variables` that have none make all of `body` true. If so, the variables keep these
+    /// values. At most `sample` values of each sort are tried.
+    fn search(&mut self, variables: &[usize], body: &[&Tree], sample: usize) -> bool {
         let Some(&variable) = variables.iter().find(|one| self.variables[**one].is_none()) else {
-            return self.is_true(body);
+            return body.iter().all(|part| self.is_true(part));
         };
         let rules = self.state.rules;
-        let candidates = self.candidates(variable, body, true);
+        let mut parts = body.iter();
+        let candidates = parts.find_map(|part| self.candidates(variable, part, true));
         let candidates = candidates.unwrap_or_else(|| {
             self.world
                 .values(rules.sorts[rules.variables[variable].1.0])
@@ -303,7 +365,9 @@ impl Evaluator<'_> {
             self.variables[variable] = Some(value);
             self.search(variables, body, sample)
         });
-        self.variables[variable] = None;
+        if !is_found {
+            self.variables[variable] = None;
+        }
         is_found
     }
 
@@ -315,7 +379,7 @@ impl Evaluator<'_> {
                 let arguments = || atom.arguments.iter();
                 let at = arguments().position(|one| one.variable() == Some(variable))?;
                 let pattern = padded(arguments().map(|one| self.known(*one)));
-                let facts = self.state.matching(atom.symbol, pattern);
+                let facts = matching(&self.state.facts, atom.symbol, pattern);
                 Some(facts.map(|(_, arguments)| arguments[at]).collect())
             }
             (Tree::Not(inner), _) => self.candidates(variable, inner, !wanted),

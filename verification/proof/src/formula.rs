@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::{BitAnd, BitOr, Not};
 
 /// A set of values of any size, such as the nodes or the terms. See [`Rules::sort`](crate::Rules::sort).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sort(pub(crate) usize);
 
 /// A variable, a constant, or a function of one of them.

@@ -16,6 +16,8 @@
 
 #![warn(missing_docs)]
 
+#[doc(hidden)]
+pub mod concrete;
 mod counterexample;
 mod execution;
 mod formula;

@@ -110,6 +110,10 @@ fn candidates(
         let limit = transitions_max.map_or(10_000, |limit| limit.saturating_mul(factor));
         let tasks = std::mem::take(source().tasks_mut()).into_iter().enumerate();
         for (index, task) in tasks.filter(|(_, task)| task.engine() == engine) {
+            // The actor model has no monitors, so it cannot follow a machine with its rules.
+            if crate::link::is_linked_search(&*task) {
+                continue;
+            }
             let Some((run, is_small)) = measure(task, limit)? else {
                 continue;
             };

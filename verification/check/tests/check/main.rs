@@ -1,6 +1,7 @@
 //! Every engine on small machines, and what is told of it.
 
 mod findings;
+mod link;
 mod models;
 mod pace;
 mod readme;

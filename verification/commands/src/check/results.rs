@@ -7,6 +7,8 @@ use std::io::{self, Write};
 /// The runs so far.
 pub(super) struct Results {
     pub(super) runs: Vec<Run>,
+    /// The notes on rules that have no link.
+    pub(super) unlinked: String,
     /// The protocols whose line is printed already.
     reported: Vec<String>,
     /// The width of the protocols' names.
@@ -17,6 +19,7 @@ impl Results {
     pub(super) fn new(width: usize) -> Self {
         Results {
             runs: Vec::new(),
+            unlinked: String::new(),
             reported: Vec::new(),
             width,
         }

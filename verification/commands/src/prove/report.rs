@@ -8,6 +8,8 @@ use std::time::Duration;
 /// The proof of one protocol.
 pub(super) struct Proved {
     pub(super) protocol: String,
+    /// The note that the rules have no link; empty if they have one.
+    pub(super) unlinked: String,
     pub(super) proof: Proof,
     pub(super) duration: Duration,
 }
@@ -57,6 +59,10 @@ pub(super) fn text(results: &[Proved], version: &str, has_details: bool) -> Stri
             let lines = finding.evidence.iter().flat_map(|text| text.lines());
             text.extend(lines.map(|line| format!("  {line}\n")));
         }
+    }
+    let unlinked = String::from_iter(results.iter().map(|one| one.unlinked.as_str()));
+    if !unlinked.is_empty() {
+        text += &format!("\n{unlinked}");
     }
     let findings = Vec::from_iter(results.iter().flat_map(|one| &one.proof.findings));
     let properties = count(&findings, |one| one.claim == Claim::Property);
@@ -144,6 +150,7 @@ pub(super) fn json(results: &[Proved], version: &str) -> String {
             "protocol": result.protocol,
             "solver": version,
             "passed": result.proof.passed(),
+            "linked": result.unlinked.is_empty(),
             "seconds": result.duration.as_secs_f64(),
             "findings": Value::from_iter(result.proof.findings.iter().map(finding)),
         })

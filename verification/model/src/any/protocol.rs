@@ -2,8 +2,9 @@
 
 use super::damage::{self, Change};
 use super::machine::{AnyConfig, AnyDurable, AnyMessage};
-use super::state::{envelope, node, request, up};
+use super::state::{envelope, node, observed, request, up};
 use super::{AnyMachine, AnyTimer, AnyValue, typed};
+use crate::monitor::Observed;
 use crate::{Bounds, Cached, Envelope, Liveness, Node, Property, Protocol, Request};
 use crate::{DiskFault, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId};
@@ -106,6 +107,12 @@ forwarded! {
     fn narrowed_liveness() -> Option<String> { P::narrowed_liveness(p) }
     fn original() -> Option<Box<dyn crate::PlainCheck>> { P::original(p) }
     fn shows_output(output: &AnyValue) -> bool { P::shows_output(p, output.get()) }
+    fn is_monitored() -> bool { P::is_monitored(p) }
+    fn notify_monitor(clients: &mut AnyValue, node: NodeId, disk: &AnyDurable, event: Observed<'_, AnyMachine>) -> () {
+        let mut own = clients.cloned();
+        disk.read(|disk| observed(event, |event| P::notify_monitor(p, &mut own, node, disk, event)));
+        *clients = AnyValue::new(own);
+    }
     fn clients() -> AnyValue { AnyValue::new(P::clients(p)) }
     fn requests(state: &Any, out: &mut Vec<Request<AnyMachine>>) -> () {
         let mut own = Vec::new();

@@ -4,6 +4,7 @@
 
 use super::machine::{AnyDurable, AnyRecord};
 use super::{AnyMachine, AnyProtocol, AnyValue};
+use crate::monitor::Observed;
 use crate::{Cached, Envelope, Node, Protocol, Request, State, Up};
 use quorate_machine::Machine;
 
@@ -33,6 +34,22 @@ pub(super) fn request<M: Machine>(request: &Request<AnyMachine>) -> Request<M> {
         client: request.client,
         node: request.node,
         command: request.command.cloned(),
+    }
+}
+
+/// Passes the event to `take`, in the types of its machine.
+pub(super) fn observed<M: Machine>(
+    event: Observed<'_, AnyMachine>,
+    take: impl FnOnce(Observed<'_, M>),
+) {
+    match event {
+        Observed::Synced { before, records } => {
+            let records = &Vec::from_iter(records.iter().map(|record| record.value.cloned()));
+            before.read(|before| take(Observed::Synced { before, records }));
+        }
+        Observed::Stepped(machine) => take(Observed::Stepped(machine.0.get())),
+        Observed::Sent(to, message) => take(Observed::Sent(to, message.value.get())),
+        Observed::Output(output) => take(Observed::Output(output.get())),
     }
 }
 
