@@ -11,11 +11,13 @@
 //! `docs/verification/proving.md`, and a reference, `docs/verification/linking.md`.
 
 mod built_in;
+mod feed;
 mod follower;
 mod mapping;
 
 #[doc(hidden)]
 pub use built_in::LinkedSimulation;
+pub(crate) use feed::{Feed, Notify};
 pub use mapping::{Any, Argument, Arguments, Link, Mapping};
 pub use quorate_proof::concrete::Value;
 

@@ -3,9 +3,9 @@
 //! The model checker takes every request that clients may make, the simulator draws one. What must hold in every state
 //! is evaluated after every event, and what must happen in the end must have happened once faults are over.
 
-use quorate_machine::{Machine, NodeId};
+use crate::link::{Feed, Notify};
+use quorate_machine::{Machine, NodeId, Promise};
 use quorate_model::liveness::Followed;
-use quorate_model::monitor::Observed;
 use quorate_model::{Envelope, Expectation, Liveness, Node, Property, Protocol, Request, State};
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{Happened, Random, Subject, Time, View, Violation, Wake};
@@ -62,8 +62,8 @@ pub struct SimulatedModel<P: Protocol> {
     in_turn: Vec<bool>,
     /// Each node that is up after its latest step.
     machines: Vec<Option<P::Machine>>,
-    /// The disk of each node if the protocol has a monitor, and otherwise empty.
-    monitored_disks: Vec<Durable<P>>,
+    /// One for each node if the protocol has a monitor, and otherwise none.
+    feeds: Vec<Feed<P::Machine>>,
     properties: Vec<Property<P>>,
     /// For each `sometimes` property, whether it was true of a state.
     reached: Vec<bool>,
@@ -103,8 +103,8 @@ impl<P: Protocol> SimulatedModel<P> {
             sent: Vec::new(),
             in_turn: vec![false; protocol.nodes().len()],
             machines: vec![None; protocol.nodes().len()],
-            monitored_disks: match protocol.is_monitored() {
-                true => vec![Default::default(); protocol.nodes().len()],
+            feeds: match protocol.is_monitored() {
+                true => protocol.nodes().iter().copied().map(Feed::new).collect(),
                 false => Vec::new(),
             },
             reached: vec![false; properties.len()],
@@ -229,11 +229,30 @@ impl<P: Protocol> SimulatedModel<P> {
         }
     }
 
-    fn notify_monitor(&mut self, node: usize, event: Observed<'_, P::Machine>) {
-        if let Some(disk) = self.monitored_disks.get(node) {
+    /// Passes an event to the protocol's monitor, if it has one.
+    fn feed(
+        &mut self,
+        node: usize,
+        pass: impl FnOnce(&mut Feed<P::Machine>, Notify<'_, P::Machine>),
+    ) {
+        if let Some(feed) = self.feeds.get_mut(node) {
             let (clients, id) = (self.state.clients_mut(), self.protocol.nodes()[node]);
-            self.protocol.notify_monitor(clients, id, disk, event);
+            pass(feed, &mut |disk, event| {
+                self.protocol.notify_monitor(clients, id, disk, event)
+            });
         }
+    }
+
+    fn feed_message(
+        &mut self,
+        node: usize,
+        to: NodeId,
+        message: &<P::Machine as Machine>::Message,
+    ) {
+        self.feed(node, |feed, notify| {
+            let message = message.clone();
+            feed.released(&Promise::Send { to, message }, notify);
+        });
     }
 
     /// Asks the protocol whether the latest step of `node` may have done what it did.
@@ -375,7 +394,9 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         _: Time,
         output: &<P::Machine as Machine>::Output,
     ) -> Result<(), Violation> {
-        self.notify_monitor(node, Observed::Output(output));
+        self.feed(node, |feed, notify| {
+            feed.released(&Promise::Output(output.clone()), notify)
+        });
         let node = self.protocol.nodes()[node];
         self.count_event(&RunEvent::Output(node, output));
         let clients = self.state.clients_mut();
@@ -393,9 +414,11 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         node: usize,
         what: Happened,
     ) -> Result<(), Violation> {
-        if let (Happened::Started | Happened::Stepped, Some(machine)) = (what, view.machine(node)) {
-            self.notify_monitor(node, Observed::Stepped(machine));
-        }
+        self.feed(node, |feed, notify| match (what, view.host(node)) {
+            (Happened::Started | Happened::Stepped, Some(host)) => feed.stepped(host, notify),
+            (Happened::Crashed, _) => feed.crashed(),
+            _ => {}
+        });
         match (what, view.machine(node)) {
             (Happened::Stepped, Some(machine)) => {
                 self.count_event(&RunEvent::Stepped(machine));
@@ -428,14 +451,7 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
     }
 
     fn synced(&mut self, node: usize, records: &[<P::Machine as Machine>::Record]) {
-        let Some(disk) = self.monitored_disks.get_mut(node) else {
-            return;
-        };
-        let before = &disk.clone();
-        for record in records {
-            P::Machine::apply(disk, record);
-        }
-        self.notify_monitor(node, Observed::Synced { before, records });
+        self.feed(node, |feed, notify| feed.synced(records, notify));
     }
 
     fn admits(
@@ -446,13 +462,13 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         message: &<P::Machine as Machine>::Message,
     ) -> bool {
         if from == self.protocol.nodes()[node] {
-            self.notify_monitor(node, Observed::Sent(from, message));
+            self.feed_message(node, from, message);
         }
         true
     }
 
     fn sent(&mut self, node: usize, to: NodeId, message: &<P::Machine as Machine>::Message) {
-        self.notify_monitor(node, Observed::Sent(to, message));
+        self.feed_message(node, to, message);
         self.sent.push(Envelope {
             from: self.protocol.nodes()[node],
             to,

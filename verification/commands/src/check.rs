@@ -274,6 +274,8 @@ impl CheckArgs {
     /// Why there is nothing to do.
     fn nothing(&self, protocols: Protocols<'_>) -> Failure {
         let known = self.chosen(protocols).unwrap_or_default();
+        let unlinked = String::from_iter(known.iter().map(Checks::unlinked_notes));
+        eprint!("{unlinked}");
         let known = known.iter().flat_map(Checks::tasks);
         let known: Vec<&str> = known.map(|task| task.part()).collect();
         Failure::Usage(format!(

@@ -22,7 +22,7 @@ pub enum Observed<'a, M: Machine> {
     },
     /// The machine has started, or has handled an event.
     Stepped(&'a M),
-    /// A message leaves for this node. A message of a node to itself is reported when the node handles it.
+    /// A message leaves for this node. A message of a node to itself comes after the outputs.
     Sent(NodeId, &'a M::Message),
     /// An output leaves.
     Output(&'a M::Output),

@@ -62,8 +62,7 @@ impl<M: Machine> Mapping<M> {
         })
     }
 
-    /// Calls `map` with the sender and the receiver of each message that leaves a node. A message of a node to itself
-    /// counts when the node handles it.
+    /// Calls `map` with the sender and the receiver of each message that a node releases, also to itself.
     pub fn on_send(
         self,
         map: impl Fn(&mut Link<'_, M>, NodeId, NodeId, &M::Message) + Send + Sync + 'static,
@@ -204,7 +203,7 @@ impl<'a, M: Machine> Link<'a, M> {
         self.note(facts).unwrap_or_default()
     }
 
-    /// The node's durable state. A message can leave after later records than its own have become durable.
+    /// The node's durable state. For a message or an output, it ends with the records that had to be durable first.
     pub fn disk(&self) -> &'a M::Durable {
         self.place.disk
     }

@@ -163,3 +163,14 @@ fn a_step_is_seen_before_its_records_are_durable() {
         assert_broken(&run, FOLLOWS_RULES, "steps to Appender([(");
     }
 }
+
+/// The simulator syncs the records of several steps at once, and releases their messages only afterwards.
+#[test]
+fn a_message_is_seen_with_the_disk_that_it_has_waited_for() {
+    let exact = mapping()
+        .on_send(|link, node, _, log| link.require("log", (node, log)))
+        .on_output(|link, node, log| link.require("log", (node, log)));
+    let busy = || Scenario::new("logs", 1, |me, _| me).client([(1, 'a'); 12]);
+    let runs = run(Checks::new("logs").rules(rules).link(busy, exact));
+    assert!(passed(&runs), "{}", Table(&runs));
+}
