@@ -24,8 +24,15 @@ pub(crate) fn fields(text: &str) -> String {
 
 /// The [`fields`] of the second value, with each changed field as `log: [1] → []`, even if it is empty now.
 pub(crate) fn changes(before: &str, after: &str) -> String {
-    let whole = || format!("{} → {}", brief(before), brief(after));
-    changed_fields(before, after, true).unwrap_or_else(whole)
+    changed_fields(before, after, true).unwrap_or_else(|| arrow(before, after, brief))
+}
+
+/// `before → after` in their `short` forms, or in full if those would hide the difference.
+fn arrow(before: &str, after: &str, short: impl Fn(&str) -> String) -> String {
+    match (short(before), short(after)) {
+        (was, is) if was == is && before != after => format!("{before} → {after}"),
+        (was, is) => format!("{was} → {is}"),
+    }
 }
 
 /// Like [`changes`], but without the fields that have not changed.
@@ -53,7 +60,7 @@ fn changed_fields(before: &str, after: &str, shows_equal: bool) -> Option<String
         }
         Some(match changed_fields(was, is, shows_equal) {
             Some(inner) => format!("{field}: {{ {inner} }}"),
-            None => format!("{field}: {} → {}", plain(was), plain(is)),
+            None => format!("{field}: {}", arrow(was, is, plain)),
         })
     });
     Some(Vec::from_iter(shown).join(", "))
@@ -119,6 +126,8 @@ fn members(rest: &mut &str, open: char) -> Option<String> {
         '[' => ']',
         _ => ')',
     };
+    // `Debug` puts a space after the brace of a struct. In a map, an entry of 0 differs from no entry.
+    let is_struct = open == '{' && rest.starts_with(' ');
     let mut kept = Vec::new();
     loop {
         let member = value(rest)?;
@@ -126,7 +135,7 @@ fn members(rest: &mut &str, open: char) -> Option<String> {
         let held = member.split_once(": ").map(|(_, held)| held.trim());
         // Places in lists and tuples mean something; named fields can be left out.
         let is_empty = |held: &str| EMPTY.contains(&held) || held.ends_with("{}");
-        let says_nothing = open == '{' && held.is_some_and(is_empty);
+        let says_nothing = is_struct && held.is_some_and(is_empty);
         if !member.is_empty() && !says_nothing {
             kept.push(without_some(member));
         }
@@ -216,6 +225,28 @@ mod tests {
         assert_eq!(changes(before, after), shown);
         assert_eq!(changes("Asking(7)", "Done"), "Asking(7) → Done");
         assert_eq!(changes("A { x: 1 }", "B { x: 0 }"), "A { x: 1 } → B {}");
+    }
+
+    #[test]
+    fn entries_of_a_map_are_shown_even_if_empty() {
+        let after = "N { offsets: {n7: 0, n8: None}, peers: {n2: P { next: 0 }} }";
+        let shown = "offsets: {} → { n7: 0, n8: None }, peers: {} → { n2: P {} }";
+        assert_eq!(changes("N { offsets: {}, peers: {} }", after), shown);
+        assert_eq!(
+            fields("N { a: 0, acks: {n1: false} }"),
+            "acks: { n1: false }"
+        );
+    }
+
+    #[test]
+    fn a_change_never_has_two_equal_sides() {
+        for (before, after) in [
+            ("None", "Some(None)"),
+            ("[P { r: A { x: 0 } }]", "[P { r: B { x: 0 } }]"),
+        ] {
+            let [was, is] = [before, after].map(|value| format!("N {{ f: {value} }}"));
+            assert_eq!(changes(&was, &is), format!("f: {before} → {after}"));
+        }
     }
 
     #[test]
