@@ -37,6 +37,7 @@ pub(crate) fn html(title: &str, now: SystemTime, runs: &[Run], diagram: DiagramO
         verdict(runs),
         extent(runs),
     );
+    assumptions(&mut out, runs);
     let protocols = || runs.chunk_by(|one, other| one.protocol == other.protocol);
     out.push_str("<nav>\n");
     for runs in protocols() {
@@ -56,6 +57,9 @@ pub(crate) fn html(title: &str, now: SystemTime, runs: &[Run], diagram: DiagramO
     for runs in protocols() {
         let name = &runs[0].protocol;
         put!(out, "<h2 id=\"{}\">{}</h2>", slug(name), escape(name));
+        if protocols().nth(1).is_some() {
+            assumptions(&mut out, runs);
+        }
         properties(&mut out, runs);
         gallery(&mut out, runs, diagram);
         out.push_str("<h3>Configurations</h3>\n");
@@ -65,6 +69,12 @@ pub(crate) fn html(title: &str, now: SystemTime, runs: &[Run], diagram: DiagramO
     }
     out.push_str("</body>\n</html>\n");
     out
+}
+
+fn assumptions(out: &mut String, runs: &[Run]) {
+    for line in crate::assumptions(runs).lines() {
+        put!(out, "<p class=\"soft\">{}</p>", escape(line));
+    }
 }
 
 /// The style of a verdict on `runs`.

@@ -178,6 +178,7 @@ fn replay_and_check(
         for line in crate::conclusion::narrowed(&runs) {
             eprintln!("{line}");
         }
+        eprint!("{}", crate::assumptions(&runs));
         return Ok(());
     }
     let mut failure = format!("\n{}\n{}", Summary(&runs), undecided(&runs));

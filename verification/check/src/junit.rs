@@ -42,11 +42,23 @@ fn suite(out: &mut String, run: &Run) {
         let name = escape(&name);
         let _ = writeln!(out, "      <property name=\"{name}\" value=\"{value}\"/>");
     }
+    for premise in run.premises().map(escape) {
+        let _ = writeln!(
+            out,
+            "      <property name=\"assumed\" value=\"{premise}\"/>"
+        );
+    }
     out.push_str("    </properties>\n");
     for finding in findings {
         case(out, &title, run, finding);
     }
-    let notes = Vec::from_iter(narrowed(std::slice::from_ref(run))).join("\n");
+    // Most CI systems show the output of a suite, but not its properties.
+    let runs = std::slice::from_ref(run);
+    let assumed = crate::assumptions(runs);
+    let notes = narrowed(runs)
+        .into_iter()
+        .chain(assumed.lines().map(str::to_owned));
+    let notes = Vec::from_iter(notes).join("\n");
     if !notes.is_empty() {
         let _ = writeln!(out, "    <system-out>{}</system-out>", escape(&notes));
     }

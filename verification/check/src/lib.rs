@@ -52,6 +52,7 @@
 //! ```
 
 mod actors;
+mod assumptions;
 mod bound;
 mod checkpoints;
 mod checks;
@@ -79,6 +80,7 @@ mod undecided;
 mod write;
 
 pub use actors::{ActorCounts, ActorSelection};
+pub use assumptions::assumptions;
 pub use bound::{BoundError, set_bound};
 pub use checkpoints::use_checkpoints;
 pub use checks::{

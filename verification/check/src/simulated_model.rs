@@ -97,7 +97,8 @@ impl<P: Protocol> SimulatedModel<P> {
     pub fn new(protocol: P) -> Self {
         let nodes = protocol.nodes().iter();
         let nodes = nodes.map(|id| Node::seen(None, Vec::new(), &protocol.disk(*id)));
-        let properties = protocol.properties();
+        let mut properties = protocol.properties();
+        properties.retain(|property| !property.needs_network());
         SimulatedModel {
             state: State::seen(nodes.collect(), protocol.clients()),
             sent: Vec::new(),

@@ -9,6 +9,7 @@ pub(crate) mod actors;
 mod checkpoint;
 mod designs;
 mod gaps;
+mod inputs;
 mod progress;
 mod replay;
 mod results;
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_check::{
-    Checks, Engine, Run, Settings, Shard, Table, conclusion, junit, passed, undecided,
+    Checks, Engine, Run, Settings, Shard, Table, assumptions, conclusion, junit, passed, undecided,
     write_counterexamples, write_diagrams, write_report,
 };
 use quorate_model::Search;
@@ -253,7 +254,8 @@ impl CheckArgs {
         if self.no_symmetry {
             all.iter_mut().for_each(Checks::ignore_symmetry);
         }
-        self.checkpoint.apply(&mut all, self.scope);
+        self.checkpoint
+            .apply(&mut all, self.scope, self.protocol.as_deref());
         Ok(self.shard.unwrap_or_default().select(all))
     }
 
@@ -442,7 +444,7 @@ impl CheckArgs {
         write!(out, "{}", undecided(runs))?;
         write!(out, "{}", checkpoint::notes(runs))?;
         if !runs.is_empty() {
-            writeln!(out, "{}", conclusion(runs))?;
+            writeln!(out, "{}{}", assumptions(runs), conclusion(runs))?;
         }
         if is_interrupted {
             writeln!(out, "interrupted: this is what is known so far")?;

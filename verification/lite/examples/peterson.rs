@@ -77,6 +77,7 @@ impl Model for Peterson {
 
 fn checks(name: &str, model: Peterson) -> Checks {
     let scenario = ModelScenario::new("two threads", model)
+        .no_deadlock(|_, _| false) // No state is final.
         .fair_each("threads run", Fairness::Weak, |action| {
             matches!(action, Action::Continue(_))
         })

@@ -65,8 +65,13 @@ impl<T: Hash> Cached<T> {
 impl<T> Cached<T> {
     /// Keeps `value` without its hash, for states that no search compares.
     pub(crate) fn unhashed(value: T) -> Self {
+        Self::with_hash(value, 0)
+    }
+
+    /// Keeps `value` under a hash that the caller has chosen.
+    pub(crate) fn with_hash(value: T, hash: u64) -> Self {
         Cached(Arc::new(Inner {
-            hash: 0,
+            hash,
             value,
             converted: OnceLock::new(),
         }))

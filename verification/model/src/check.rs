@@ -290,6 +290,8 @@ pub(crate) trait Watched {
     /// The number of states whose successors are known.
     fn expanded(&self) -> usize;
     fn outcome(&self) -> Outcome;
+    /// See [`System::hidden_violation`].
+    fn hidden_violation(&self, generated: usize) -> Option<(&'static str, Example)>;
 }
 
 /// A model that can be searched.
@@ -451,7 +453,7 @@ impl Plan<'_> {
         let violated = properties
             .iter()
             .any(|(name, kind)| *kind == Expectation::Always && examples.contains_key(name));
-        Ok(Found {
+        let found = Found {
             states: last.states,
             unique: last.unique,
             depth: last.depth,
@@ -466,7 +468,8 @@ impl Plan<'_> {
             properties,
             examples,
             outcome,
-        })
+        };
+        Ok(found.with_hidden_violation(running.system()))
     }
 
     fn tell(&self, running: &dyn Running, options: &mut Options, progress: &Progress) {

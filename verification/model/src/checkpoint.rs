@@ -17,6 +17,9 @@ pub const EARLIER_RESULT: &str = "has the result of an earlier run";
 /// The search saves its progress at an interval, and when a limit or an interrupt stops it. A later search of the same
 /// program continues from there. If the checkpoint is damaged, in use, or of another program or other bounds, it is
 /// left as it is, and all properties are undecided with that reason.
+///
+/// Closures cannot be compared, so a model with other inputs is recognised only by its behaviour in a sample of the
+/// states. Put every input of the model into the [`label`](Checkpoint::label).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Checkpoint {

@@ -18,6 +18,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// model has few steps in which to notice a difference.
 const EARLY_STEPS: usize = 256;
 const EARLY_TIMES: usize = 20;
+/// Of the later steps, one in this many has its values [audited](System::audit_values).
+const AUDIT_INTERVAL: usize = 256;
 const SHARDS: usize = 64;
 
 /// The steps that were repeated, by the hash of their node and action.
@@ -57,11 +59,19 @@ impl Repeated {
         }
     }
 
-    /// Calls `difference`, which takes the step again, as often as the step is to be repeated.
-    fn test(&self, key: u64, difference: &dyn Fn() -> Option<String>) -> Result<(), Arc<str>> {
-        let is_early = self.count.fetch_add(1, Ordering::Relaxed) < EARLY_STEPS;
+    /// Calls `difference`, which takes the step again, as often as the step is to be repeated, and `audit` for a sample.
+    fn test(
+        &self,
+        key: u64,
+        difference: &dyn Fn() -> Option<String>,
+        audit: &dyn Fn() -> Option<String>,
+    ) -> Result<(), Arc<str>> {
+        let number = self.count.fetch_add(1, Ordering::Relaxed);
+        let is_early = number < EARLY_STEPS;
         let times = if is_early { EARLY_TIMES } else { 2 };
-        let found = (1..times).find_map(|_| difference());
+        let is_audited = is_early || number.is_multiple_of(AUDIT_INTERVAL);
+        let found = is_audited.then(audit).flatten();
+        let found = found.or_else(|| (1..times).find_map(|_| difference()));
         let mut shard = self.shard(key);
         let Some(reason) = found else {
             shard.deterministic.insert(key);
@@ -92,7 +102,8 @@ impl<P: Protocol> System<P> {
                     return Some(first);
                 }
                 let again = || self.difference(&first, &play()?);
-                let result = self.repeated.test(key, &again);
+                let audit = || self.audit_values(state, &first);
+                let result = self.repeated.test(key, &again, &audit);
                 (first, result)
             }
         };
@@ -125,7 +136,8 @@ impl<P: Protocol> System<P> {
             let again = || self.difference(&played(&first), &played(&start()));
             let key = fixed_hash(&node);
             let known = self.repeated.result(key);
-            if let Err(reason) = known.unwrap_or_else(|| self.repeated.test(key, &again)) {
+            if let Err(reason) = known.unwrap_or_else(|| self.repeated.test(key, &again, &|| None))
+            {
                 first.nodes[node] = self.failed(&first.nodes[node], reason);
                 first.network.clear();
             }

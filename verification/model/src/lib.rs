@@ -70,10 +70,12 @@ mod counterexample;
 mod coverage;
 mod cut;
 mod damage;
+mod deadlock;
 mod declared;
 mod determinism;
 mod erased;
 mod explore;
+mod identity;
 mod known_bad_design;
 mod linearizable;
 mod links;
@@ -117,10 +119,13 @@ pub use coverage::{Category, Coverage, Covered};
 #[doc(hidden)]
 pub use damage::{DAMAGE_REQUESTS, DiskFault};
 pub use damage::{DAMAGED_RECORDS, REPAIRABLE, REPAIRED, Repairs};
+pub use deadlock::{NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES};
 pub use declared::Declared;
 #[doc(hidden)]
 pub use explore::RecordedRun;
 pub use explore::{Explorable, explore, explore_all};
+#[doc(hidden)]
+pub use identity::INCOMPLETE_HASH;
 pub use known_bad_design::{KnownBadDesign, Specimen};
 pub use links::{DUPLICATING, NARROWED, ORDERED};
 pub use liveness::{

@@ -405,7 +405,14 @@ impl<P: Protocol> Liveness<P> {
             }) => all.push(format!("{described}, except for {untimely} times")),
             None => all.push("timers fire at any moment".to_owned()),
         }
-        all.push(format!("losses: {}", self.losses));
+        if !self.lossy.contains(&Pattern::deliveries()) {
+            let other = if self.lossy.is_empty() { "" } else { "other " };
+            all.push(match self.losses {
+                0 => format!("no {other}message is lost"),
+                1 => format!("at most 1 {other}message is lost"),
+                losses => format!("at most {losses} {other}messages are lost"),
+            });
+        }
         let lossy = self.lossy.iter();
         all.extend(lossy.map(|pattern| format!("{pattern} are lost without limit")));
         let held_back = self.held_back.iter();

@@ -71,6 +71,8 @@ pub struct ModelScenario<M: Model> {
     limits: Vec<Condition<M>>,
     /// The name and the value of such a condition, if reports must mention it.
     added_limit: Option<String>,
+    /// Whether states are also told apart by their debug output, because their `Hash` omits a field.
+    uses_text: bool,
 }
 
 type Condition<M> = Arc<dyn Fn(&M, &<M as Model>::State) -> bool + Send + Sync>;
@@ -82,7 +84,7 @@ type Keys = HashSet<u64, ahash::RandomState>;
 struct StateProperty<M: Model> {
     name: &'static str,
     expectation: crate::Expectation,
-    condition: fn(&M, &M::State) -> bool,
+    condition: Condition<M>,
 }
 
 /// A liveness property. Only *leads to* has a `cause`.
@@ -122,7 +124,7 @@ impl<M: SharedModel> ModelScenario<M> {
             properties.push(StateProperty {
                 name,
                 expectation,
-                condition,
+                condition: Arc::new(condition),
             });
         }
         ModelScenario {
@@ -135,6 +137,7 @@ impl<M: SharedModel> ModelScenario<M> {
             continues: false,
             limits: Vec::new(),
             added_limit: None,
+            uses_text: false,
         }
     }
 
@@ -143,6 +146,27 @@ impl<M: SharedModel> ModelScenario<M> {
     #[must_use]
     pub fn max_depth(mut self, steps: usize) -> Self {
         self.depth = Some(steps);
+        self
+    }
+
+    /// Adds the invariant that every state which no step changes satisfies `is_final`. A step that leaves the boundary or
+    /// exceeds the depth counts as a step.
+    #[must_use]
+    pub fn no_deadlock(
+        mut self,
+        is_final: impl Fn(&M, &M::State) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        // The steps of a state outside the boundary are never taken.
+        let condition = move |model: &M, state: &M::State| {
+            is_final(model, state)
+                || !model.within_boundary(state)
+                || search::has_step(model, state)
+        };
+        self.properties.push(StateProperty {
+            name: crate::NO_DEADLOCK,
+            expectation: crate::Expectation::Always,
+            condition: Arc::new(condition),
+        });
         self
     }
 
@@ -244,9 +268,18 @@ impl<M: SharedModel> ModelScenario<M> {
 
     /// The same model with only the states whose hashes are `keys`.
     fn restricted(mut self, keys: Keys) -> Self {
-        let is_listed = move |_: &M, state: &M::State| keys.contains(&search::key(state));
+        let key = self.key();
+        let is_listed = move |_: &M, state: &M::State| keys.contains(&key(state));
         self.limits.push(Arc::new(is_listed));
         self
+    }
+
+    /// The function that computes the hash by which a state is known.
+    fn key(&self) -> fn(&M::State) -> u64 {
+        match self.uses_text {
+            true => |state| search::key(state) ^ crate::identity::text_hash(state),
+            false => search::key,
+        }
     }
 
     /// Whether `state` is inside the boundary, whatever its depth.
@@ -376,6 +409,10 @@ impl<M: Model> Clone for ModelScenario<M> {
             goal: Arc::clone(&one.goal),
             ..*one
         };
+        let property = |one: &StateProperty<M>| StateProperty {
+            condition: Arc::clone(&one.condition),
+            ..*one
+        };
         let rule = |one: &FairnessRule<M>| FairnessRule {
             matches: Arc::clone(&one.matches),
             ..*one
@@ -383,7 +420,7 @@ impl<M: Model> Clone for ModelScenario<M> {
         ModelScenario {
             name: self.name.clone(),
             model: Arc::clone(&self.model),
-            properties: Vec::from_iter(self.properties.iter().map(|one| StateProperty { ..*one })),
+            properties: self.properties.iter().map(property).collect(),
             promises: self.promises.iter().map(promise).collect(),
             rules: self.rules.iter().map(rule).collect(),
             limits: self.limits.clone(),

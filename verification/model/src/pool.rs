@@ -3,13 +3,19 @@
 //! There are far fewer distinct nodes, messages and client histories than combinations of them: some
 //! thousands in millions of states. So every part that a transition makes is looked up here, and the
 //! states that a search holds share it. What was once made is kept until the search ends.
+//!
+//! A search knows a state only by the hashes of its parts, so the pool also makes sure that unequal parts have different
+//! hashes, even if their `Hash` omits a field.
 
 use crate::Protocol;
 use crate::cached::{Cached, fixed_hash};
+use crate::identity::{INCOMPLETE_HASH, LOOKALIKES, text_hash};
 use crate::state::{Envelope, Node};
 use quorate_machine::Machine;
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// Enough that workers seldom meet at one.
@@ -21,6 +27,10 @@ pub(crate) struct Parts<P: Protocol> {
     pub(crate) durables: Pool<<P::Machine as Machine>::Durable>,
     pub(crate) envelopes: Pool<Envelope<P::Machine>>,
     pub(crate) clients: Pool<P::Clients>,
+    /// Whether a value was seen to be replaced with an equal one that prints differently.
+    has_lookalikes: AtomicBool,
+    /// Whether a shared value was seen to change.
+    pub(crate) is_mutated: AtomicBool,
 }
 
 impl<P: Protocol> Default for Parts<P> {
@@ -30,11 +40,57 @@ impl<P: Protocol> Default for Parts<P> {
             durables: Pool::default(),
             envelopes: Pool::default(),
             clients: Pool::default(),
+            has_lookalikes: AtomicBool::new(false),
+            is_mutated: AtomicBool::new(false),
         }
     }
 }
 
 impl<P: Protocol> Parts<P> {
+    /// Parts that are never replaced with equal ones, and whose hashes include their debug output.
+    pub(crate) fn unshared() -> Self {
+        Parts {
+            nodes: Pool::with_shards(0),
+            durables: Pool::with_shards(0),
+            envelopes: Pool::with_shards(0),
+            clients: Pool::with_shards(0),
+            has_lookalikes: AtomicBool::new(false),
+            is_mutated: AtomicBool::new(false),
+        }
+    }
+
+    /// The kind of value of which two unequal ones have had the same hash, if any.
+    pub(crate) fn collision(&self) -> Option<&'static str> {
+        let pools = [
+            (&self.envelopes.has_collision, "messages"),
+            (&self.durables.has_collision, "durable states"),
+            (
+                &self.clients.has_collision,
+                "histories of requests and outputs",
+            ),
+            (&self.nodes.has_collision, "nodes"),
+        ];
+        let mut pools = pools.into_iter();
+        pools.find_map(|(flag, kind)| flag.load(Ordering::Relaxed).then_some(kind))
+    }
+
+    pub(crate) fn has_lookalikes(&self) -> bool {
+        self.has_lookalikes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_lookalikes(&self) {
+        self.has_lookalikes.store(true, Ordering::Relaxed);
+    }
+
+    /// The findings about `Hash` and `Eq`, for reports.
+    pub(crate) fn notes(&self) -> impl Iterator<Item = String> + use<P> {
+        let collision = self.collision().map(|kind| {
+            format!("{INCOMPLETE_HASH}: unequal {kind} have the same hash, and telling them apart slows the search")
+        });
+        let lookalikes = self.has_lookalikes().then(|| LOOKALIKES.to_owned());
+        collision.into_iter().chain(lookalikes)
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.nodes.count() + self.durables.count() + self.envelopes.count() + self.clients.count()
     }
@@ -42,20 +98,29 @@ impl<P: Protocol> Parts<P> {
 
 /// Distinct values, by their cached hashes.
 pub(crate) struct Pool<T> {
-    shards: [Mutex<Shard<T>>; SHARDS],
+    /// Empty in a pool that shares nothing.
+    shards: Box<[Mutex<Shard<T>>]>,
+    has_collision: AtomicBool,
 }
 
 type Shard<T> = HashMap<u64, Cached<T>, BuildHasherDefault<AsIs>>;
 
 impl<T> Default for Pool<T> {
     fn default() -> Self {
+        Pool::with_shards(SHARDS)
+    }
+}
+
+impl<T> Pool<T> {
+    fn with_shards(count: usize) -> Self {
         Pool {
-            shards: std::array::from_fn(|_| Mutex::default()),
+            shards: (0..count).map(|_| Mutex::default()).collect(),
+            has_collision: AtomicBool::new(false),
         }
     }
 }
 
-impl<T: Hash + Eq> Pool<T> {
+impl<T: Hash + Eq + Debug> Pool<T> {
     fn count(&self) -> usize {
         let shards = self.shards.iter();
         let shards = shards.map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner));
@@ -64,20 +129,26 @@ impl<T: Hash + Eq> Pool<T> {
 
     /// The copy of `value` that all states share.
     pub(crate) fn share(&self, value: T) -> Cached<T> {
-        let hash = fixed_hash(&value);
-        // The table inside takes the high and the low bits; these are neither.
-        let shard = &self.shards[(hash >> 32) as usize % SHARDS];
-        // A worker that panicked while it held the lock left the map as it was.
-        let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(kept) = shard.get(&hash).cloned() else {
-            return shard.entry(hash).or_insert(Cached::new(value)).clone();
-        };
-        drop(shard);
-        // Of two values with one hash, only the first is shared.
-        if *kept == value {
-            kept
-        } else {
-            Cached::new(value)
+        let mut hash = fixed_hash(&value);
+        loop {
+            // The table inside takes the high and the low bits; these are neither.
+            let Some(shard) = self.shards.get((hash >> 32) as usize % SHARDS) else {
+                let hash = hash ^ text_hash(&value);
+                return Cached::with_hash(value, hash);
+            };
+            // A worker that panicked while it held the lock left the map as it was.
+            let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+            let Some(kept) = shard.get(&hash).cloned() else {
+                let new = Cached::with_hash(value, hash);
+                return shard.entry(hash).or_insert(new).clone();
+            };
+            drop(shard);
+            if *kept == value {
+                return kept;
+            }
+            // The next hash depends on the order in which values arrive, so it is valid only for this pool.
+            self.has_collision.store(true, Ordering::Relaxed);
+            hash = fixed_hash(&hash);
         }
     }
 }
@@ -125,5 +196,7 @@ mod tests {
         pool.share(Colliding(1));
         assert_eq!(*pool.share(Colliding(2)), Colliding(2));
         assert_eq!(*pool.share(Colliding(1)), Colliding(1));
+        let [one, two, three, again] = [1, 2, 3, 2].map(|n| pool.share(Colliding(n)).cached_hash());
+        assert!(one != two && two != three && one != three && again == two);
     }
 }

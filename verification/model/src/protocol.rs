@@ -476,6 +476,7 @@ pub struct Property<P: Protocol> {
     pub(crate) expectation: Expectation,
     condition: Condition<P>,
     pub(crate) premise: Option<Over<P, bool>>,
+    pub(crate) needs_network: bool,
 }
 
 impl<P: Protocol> Property<P> {
@@ -489,6 +490,7 @@ impl<P: Protocol> Property<P> {
             expectation: Expectation::Always,
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
+            needs_network: false,
         }
     }
 
@@ -503,6 +505,7 @@ impl<P: Protocol> Property<P> {
             expectation: Expectation::Always,
             condition: Condition::Reasoned(Box::new(condition)),
             premise: None,
+            needs_network: false,
         }
     }
 
@@ -516,6 +519,7 @@ impl<P: Protocol> Property<P> {
             expectation: Expectation::Sometimes,
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
+            needs_network: false,
         }
     }
 
@@ -575,7 +579,14 @@ impl<P: Protocol> Property<P> {
                 Condition::Reasoned(over) => Condition::Reasoned(erased(over, protocol)),
             },
             premise: self.premise.map(|over| erased(over, protocol)),
+            needs_network: self.needs_network,
         }
+    }
+
+    /// Whether the property needs all messages and requests in flight, which the states of a simulation do not have.
+    #[doc(hidden)]
+    pub fn needs_network(&self) -> bool {
+        self.needs_network
     }
 
     /// Why the condition is false of a state; `None` if it is true, or if the property gives no reasons.

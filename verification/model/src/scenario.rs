@@ -125,6 +125,8 @@ enum Named<M: Machine> {
     /// With the premise first.
     Whenever(&'static str, Condition<M>, Condition<M>),
     Sometimes(&'static str, Condition<M>),
+    NoDeadlock(Condition<M>),
+    NoDeadlockWithoutLosses(Condition<M>),
 }
 
 /// The client requests and node outputs of a [`Scenario`], in the order in which they happened.
@@ -463,6 +465,23 @@ impl<M: Machine> Scenario<M> {
         ))
     }
 
+    /// Every state in which the protocol has stopped must satisfy `is_final`, even if all messages in flight are lost; see
+    /// [`Property::no_deadlock`].
+    pub fn no_deadlock(
+        self,
+        is_final: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::NoDeadlock(Arc::new(is_final)))
+    }
+
+    /// [`Scenario::no_deadlock`] if every message arrives; see [`Property::no_deadlock_without_losses`].
+    pub fn no_deadlock_without_losses(
+        self,
+        is_final: impl Fn(&State<Self>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Named::NoDeadlockWithoutLosses(Arc::new(is_final)))
+    }
+
     /// `check` must be `Ok` for every step of a node. It gets the node's configuration and its machine before and after the
     /// step; its error names the violated property.
     pub fn each_step(mut self, check: StepCheck<M>) -> Self {
@@ -747,6 +766,14 @@ impl<M: Machine> Protocol for Scenario<M> {
             Named::Sometimes(name, condition) => {
                 let condition = Arc::clone(condition);
                 Property::sometimes(name, move |state, _| condition(state))
+            }
+            Named::NoDeadlock(is_final) => {
+                let is_final = Arc::clone(is_final);
+                Property::no_deadlock(move |state, _| is_final(state))
+            }
+            Named::NoDeadlockWithoutLosses(is_final) => {
+                let is_final = Arc::clone(is_final);
+                Property::no_deadlock_without_losses(move |state, _| is_final(state))
             }
         });
         properties.collect()

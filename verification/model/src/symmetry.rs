@@ -144,7 +144,7 @@ impl<M: Machine> Symmetry<M> {
     }
 
     /// The groups in words.
-    fn described(&self) -> String {
+    pub(crate) fn described(&self) -> String {
         let groups = self.groups.iter().map(|group| {
             let names: Vec<String> = group.iter().map(NodeId::to_string).collect();
             names.join(", ")

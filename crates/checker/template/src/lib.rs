@@ -137,6 +137,8 @@ pub fn two_nodes(crashes: u8) -> Scenario<MaxRegister> {
             let mut acknowledged = state.clients().outputs();
             acknowledged.all(|number| state.nodes().all(|node| node.durable() >= number))
         })
+        // Once no timer is armed and no client has a request, the work must be done: a message may be lost.
+        .no_deadlock(agree)
         // Reachable states: a model in which nothing happens would prove nothing.
         .sometimes("both numbers are acknowledged", |state| {
             [1, 2]

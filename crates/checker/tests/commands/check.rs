@@ -73,6 +73,9 @@ fn a_protocol_is_a_line_unless_more_is_asked_for() {
     let check = ["check", "paxos", "--configuration", "one node"];
     let told = String::from_utf8(quorate(&check).stdout).unwrap();
     let lines: Vec<&str> = told.lines().filter(|line| !line.is_empty()).collect();
+    let (assumed, lines): (Vec<_>, Vec<_>) =
+        (lines.into_iter()).partition(|line| line.starts_with("assumed for "));
+    assert!(assumed[0].starts_with("assumed for safety: no "), "{told}");
     assert_eq!(lines.len(), 2, "{told}");
     assert!(lines[0].starts_with("paxos  passed: "), "{told}");
     assert!(lines[1].starts_with("passed: "), "{told}");
@@ -91,7 +94,8 @@ fn a_protocol_is_a_line_unless_more_is_asked_for() {
 fn each_of_several_protocols_is_reported_once() {
     let output = quorate(&["check", "--engine", "safety", "--configuration", "counter"]);
     let text = String::from_utf8(output.stdout).unwrap();
-    let lines = text.lines().filter(|line| !line.is_empty());
+    let lines = text.lines();
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("assumed for "));
     let starts: Vec<&str> = lines.filter_map(|line| line.split(": ").next()).collect();
     assert_eq!(
         starts,

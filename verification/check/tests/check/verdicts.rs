@@ -4,8 +4,10 @@
 //! way to get a wrong verdict or to lose a result.
 
 mod bounds;
+mod deadlock;
 mod endings;
 mod files;
+mod identity;
 mod random;
 mod toy;
 mod unchecked;

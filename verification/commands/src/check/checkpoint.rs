@@ -1,5 +1,6 @@
 //! The options that keep searches on disk.
 
+use super::inputs::own_arguments;
 use crate::protocols::ScopeName;
 use clap::Args;
 use quorate_check::{Checks, Run, use_checkpoints};
@@ -25,7 +26,7 @@ pub(super) struct CheckpointArgs {
 }
 
 impl CheckpointArgs {
-    pub(super) fn apply(&self, all: &mut [Checks], scope: ScopeName) {
+    pub(super) fn apply(&self, all: &mut [Checks], scope: ScopeName, protocol: Option<&str>) {
         let Some(directory) = &self.checkpoint else {
             return;
         };
@@ -33,6 +34,14 @@ impl CheckpointArgs {
         quorate_process::memory::disable_huge_pages();
         let mut checkpoint = Checkpoint::new(directory);
         checkpoint.label = format!("scope {}", scope.text());
+        let arguments = std::env::args_os().skip(1);
+        let own = own_arguments(
+            arguments.map(|one| one.to_string_lossy().into_owned()),
+            protocol,
+        );
+        if !own.is_empty() {
+            checkpoint.label += &format!(" with the arguments {own:?}");
+        }
         if let Some(seconds) = self.checkpoint_interval {
             checkpoint.interval = Duration::from_secs(seconds);
         }

@@ -1,7 +1,7 @@
 //! The runs of a check, and their summary, of which some lines are printed before the check ends.
 
 use quorate_check::{Run, Summary};
-use quorate_model::NO_SYMMETRY;
+use quorate_model::{INCOMPLETE_HASH, NO_SYMMETRY};
 use std::io::{self, Write};
 
 /// The runs so far.
@@ -47,7 +47,9 @@ pub(super) fn remarks(runs: &[Run]) -> String {
     let mut text = String::new();
     for run in runs {
         let notes = run.assumed.iter();
-        for note in notes.filter(|note| note.starts_with(NO_SYMMETRY)) {
+        for note in
+            notes.filter(|note| note.starts_with(NO_SYMMETRY) || note.starts_with(INCOMPLETE_HASH))
+        {
             let (protocol, part) = (&run.protocol, &run.part);
             text += &format!("note: {note} ({protocol}, configuration `{part}`)\n");
         }

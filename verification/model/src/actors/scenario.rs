@@ -53,12 +53,17 @@ pub struct ActorScenario<A: ModelActor, C: Send + Sync + 'static = (), H: ModelH
     bounds: Bounds,
     liveness: Liveness<Self>,
     omitted: Vec<&'static str>,
+    /// The final states of each deadlock property.
+    final_states: Vec<Condition<A, C, H>>,
     /// Whether `bounds` are the user's.
     is_bounded: bool,
     repeats_crashes: bool,
     /// Whether a search has seen an actor send a message to itself.
     has_sent_to_itself: AtomicBool,
 }
+
+type Condition<A, C, H> =
+    Arc<dyn Fn(&ActorModel<A, C, H>, &ActorModelState<A, H>) -> bool + Send + Sync>;
 
 /// The reason why an `ActorModel` cannot be converted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -135,6 +140,7 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
             configs,
             bounds,
             omitted: Vec::new(),
+            final_states: Vec::new(),
             is_bounded: false,
             repeats_crashes: true,
             has_sent_to_itself: AtomicBool::new(false),
@@ -170,6 +176,17 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
     #[must_use]
     pub fn omit(mut self, kind: &'static str) -> Self {
         self.omitted.push(kind);
+        self
+    }
+
+    /// Adds the invariant that every state in which the actors have stopped satisfies `is_final`; see
+    /// [`Property::no_deadlock`]. Messages in flight keep the actors going only if the network is not lossy.
+    #[must_use]
+    pub fn no_deadlock(
+        mut self,
+        is_final: impl Fn(&ActorModel<A, C, H>, &ActorModelState<A, H>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.final_states.push(Arc::new(is_final));
         self
     }
 
@@ -453,7 +470,11 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> Protocol for Acto
                 Expectation::Eventually => None,
             }
         });
-        properties.collect()
+        let deadlocks = self.final_states.iter().cloned().map(|is_final| {
+            let is_final = Self::lift(move |model, state| is_final(model, state));
+            Property::deadlock(crate::NO_DEADLOCK, Self::is_lossy, is_final)
+        });
+        properties.chain(deadlocks).collect()
     }
 
     fn liveness(&self) -> Liveness<Self> {

@@ -229,6 +229,20 @@ impl Hash for AnyDurable {
     }
 }
 
+/// Both values in words, if `value` differs from its clone. For a value without its type, this tests the value inside.
+pub(crate) fn clone_difference<T: Value>(value: &T) -> Option<String> {
+    let any: &dyn std::any::Any = value;
+    let inside = (any.downcast_ref::<AnyValue>())
+        .or_else(|| Some(&any.downcast_ref::<AnyMachine>()?.0))
+        .or_else(|| Some(&any.downcast_ref::<AnyMessage>()?.value))
+        .or_else(|| Some(&any.downcast_ref::<AnyRecord>()?.value))
+        .or_else(|| any.downcast_ref::<AnyDurable>()?.value.as_ref());
+    match inside {
+        Some(inside) => inside.clone_difference(),
+        None => super::value::typed_clone_difference(value),
+    }
+}
+
 impl AnyTimer {
     pub(crate) fn new<T: Value>(timer: T) -> Self {
         Self::kept(AnyValue::new(timer))

@@ -14,6 +14,7 @@ pub(crate) struct AnyValue(Arc<dyn Dynamic>);
 trait Dynamic: Any + Debug + Send + Sync {
     fn hash_into(&self, hasher: &mut dyn Hasher);
     fn equals(&self, other: &dyn Any) -> bool;
+    fn clone_difference(&self) -> Option<String>;
 }
 
 impl<T: Value> Dynamic for T {
@@ -24,9 +25,26 @@ impl<T: Value> Dynamic for T {
     fn equals(&self, other: &dyn Any) -> bool {
         other.downcast_ref() == Some(self)
     }
+
+    fn clone_difference(&self) -> Option<String> {
+        typed_clone_difference(self)
+    }
+}
+
+/// Both values in words, if `value` differs from its clone.
+pub(super) fn typed_clone_difference<T: Value>(value: &T) -> Option<String> {
+    let clone = value.clone();
+    (clone != *value).then(|| {
+        format!("a clone differs from its original; does `Clone` omit a field?\noriginal: {value:?}\nclone:    {clone:?}")
+    })
 }
 
 impl AnyValue {
+    /// [`typed_clone_difference`] of the value inside.
+    pub(super) fn clone_difference(&self) -> Option<String> {
+        Dynamic::clone_difference(&*self.0)
+    }
+
     pub(crate) fn new<T: Value>(value: T) -> Self {
         AnyValue(Arc::new(value))
     }

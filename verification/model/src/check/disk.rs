@@ -16,6 +16,7 @@ mod cache;
 mod directory;
 mod filter;
 mod manifest;
+mod probes;
 mod queue;
 mod search;
 mod space;
@@ -56,6 +57,11 @@ pub(super) enum Error {
          does it read a HashMap, a HashSet, a clock or a random number?"
     )]
     NotDeterministic,
+    #[error(
+        "cannot be used, because unequal {0} have the same hash; make `Hash` cover every field that `Eq` compares, \
+         or search in memory"
+    )]
+    IncompleteHash(&'static str),
     #[error("cannot be used, because a state has more than 65536 actions")]
     TooManyActions,
     #[error("is unchanged, because the search was interrupted while reading it")]

@@ -125,12 +125,17 @@ impl<P: Protocol> Watched for System<P> {
         self.tally.as_ref().map_or(0, Tally::expanded)
     }
 
+    fn hidden_violation(&self, generated: usize) -> Option<(&'static str, Example)> {
+        System::hidden_violation(self, generated)
+    }
+
     fn outcome(&self) -> Outcome {
         let slots = self.slots.iter();
         let unapplied = slots.filter(|slot| !slot.has_applied.load(Ordering::Relaxed));
         let mirror = self.mirror.as_ref();
         let mut notes = crate::links::notes(self.protocol());
         notes.extend(mirror.map(|mirror| mirror.described()));
+        notes.extend(self.parts.notes());
         Outcome {
             observed: self.observed(Scrutiny::Kinds),
             unapplied: unapplied.map(|slot| slot.property.name).collect(),
@@ -145,7 +150,11 @@ impl<P: Protocol> System<P> {
     pub(crate) fn observed(&self, scrutiny: Scrutiny) -> Observed {
         let omitted = self.protocol.omitted();
         let observe = |tally| Observed::new(tally, &self.bounds, &omitted, scrutiny);
-        self.tally.as_ref().map(observe).unwrap_or_default()
+        let mut observed = self.tally.as_ref().map(observe).unwrap_or_default();
+        if self.parts.is_mutated.load(Ordering::Relaxed) {
+            observed.impossible = vec![crate::identity::SHARED.to_owned()];
+        }
+        observed
     }
 
     /// The property that stateright's discovery for `slot` decides, and the discovery as an example.
@@ -191,6 +200,17 @@ impl<P: Protocol> System<P> {
 }
 
 impl Found {
+    /// Adds a violation that a complete search of `system` has missed; see [`System::hidden_violation`].
+    pub(super) fn with_hidden_violation(mut self, system: &dyn Watched) -> Self {
+        let is_complete = self.stopped.is_none() && self.outcome.asymmetry.is_none();
+        let hidden = is_complete.then(|| system.hidden_violation(self.states));
+        if let Some((name, example)) = hidden.flatten() {
+            self.examples.insert(name, example);
+            self.stopped = Some(Stop::Violation);
+        }
+        self
+    }
+
     pub(super) fn counterexamples(&self) -> impl Iterator<Item = (&str, &Trace)> {
         let must_hold = |(_, kind): &&(_, _)| *kind == Expectation::Always;
         let properties = self.properties.iter().filter(must_hold);

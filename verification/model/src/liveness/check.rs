@@ -112,6 +112,7 @@ pub(super) fn decide<P: Protocol>(
         let narrowed = protocol.narrowed_liveness();
         let narrowed = narrowed.map(|how| format!("{}: {how}", crate::NARROWED));
         covered.report.assumptions.extend(narrowed);
+        covered.report.assumptions.extend(live.system.parts.notes());
         Ok(covered)
     };
     match watchdog.run(Box::new(engine)) {

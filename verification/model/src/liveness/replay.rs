@@ -28,7 +28,7 @@ pub(crate) fn replay(
     if name != *configuration {
         return Err(ReplayMismatch::Configuration(configuration.clone(), name));
     }
-    let live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
+    let mut live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
     let names = live.liveness.names();
     if violates != NO_FAILURE && !names.iter().any(|name| line(name) == *violates) {
         return Err(ReplayMismatch::Property(violates.clone()));
@@ -37,7 +37,11 @@ pub(crate) fn replay(
     let taken = path.len() - 1;
     let (keys, kinds) = around(&live, path);
     let states = keys.len();
-    let restrict = Box::new(|live: &mut Live<AnyProtocol>| live.only = Some(keys));
+    // The keys are valid only with the pool that has given the parts their hashes.
+    let parts = std::mem::take(&mut live.system.parts);
+    let restrict = Box::new(|live: &mut Live<AnyProtocol>| {
+        (live.only, live.system.parts) = (Some(keys), parts);
+    });
     let decided = decide(Arc::clone(&protocol), restrict, Options::default(), tuning);
     let findings = match decided {
         Ok(covered) => covered.report.properties,

@@ -1,10 +1,11 @@
 //! The liveness check of a plain model.
 
-use super::safety::notes;
-use super::search::{Cuts, EARLY_STATES, search};
+use super::safety::{BOUNDARY, IDLE, hash_note, notes};
+use super::search::{Cuts, PRINTED_STATES, refine, search};
 use super::trace::trace;
 use super::{Condition, ModelScenario, Promise, SharedModel};
 use crate::declared::duplicate;
+use crate::identity::text_hash;
 use crate::liveness::{Watch, arguments, undecided};
 use crate::watchdog::Abandoned;
 use crate::{CheckError, Cycle, LivenessError, LivenessFinding, LivenessReport, Options};
@@ -12,6 +13,7 @@ use crate::{Stop, Trace, Tuning, Verdict};
 use quorate_fair::{Explored, Explorer, Fairness, Form, Lasso, Property, StallKind, Vacuity};
 use stateright::Model;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -37,30 +39,60 @@ impl fmt::Debug for Class {
 }
 
 /// The model within the scenario's boundary.
-struct Bounded<M: Model>(ModelScenario<M>);
+struct Bounded<M: Model> {
+    scenario: ModelScenario<M>,
+    /// Whether the model's own boundary has cut off a step.
+    is_cut: AtomicBool,
+}
+
+/// A state, with the hash of its debug output if the scenario tells states apart by that.
+#[derive(Hash)]
+struct Keyed<S> {
+    state: S,
+    text: Option<u64>,
+}
+
+impl<S: fmt::Debug> fmt::Debug for Keyed<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.state.fmt(f)
+    }
+}
+
+impl<M: SharedModel> Bounded<M> {
+    fn keyed(&self, state: M::State) -> Keyed<M::State> {
+        let text = self.scenario.uses_text.then(|| text_hash(&state));
+        Keyed { state, text }
+    }
+}
 
 impl<M: SharedModel> Model for Bounded<M> {
-    type State = M::State;
+    type State = Keyed<M::State>;
     type Action = M::Action;
 
-    fn init_states(&self) -> Vec<M::State> {
-        self.0.model.init_states()
+    fn init_states(&self) -> Vec<Self::State> {
+        let states = self.scenario.model.init_states().into_iter();
+        states.map(|state| self.keyed(state)).collect()
     }
 
-    fn actions(&self, state: &M::State, actions: &mut Vec<M::Action>) {
-        self.0.model.actions(state, actions);
+    fn actions(&self, keyed: &Self::State, actions: &mut Vec<M::Action>) {
+        self.scenario.model.actions(&keyed.state, actions);
     }
 
-    fn next_state(&self, state: &M::State, action: M::Action) -> Option<M::State> {
-        self.0.model.next_state(state, action)
+    fn next_state(&self, keyed: &Self::State, action: M::Action) -> Option<Self::State> {
+        let next = self.scenario.model.next_state(&keyed.state, action);
+        next.map(|state| self.keyed(state))
     }
 
     fn format_action(&self, action: &M::Action) -> String {
-        self.0.model.format_action(action)
+        self.scenario.model.format_action(action)
     }
 
-    fn within_boundary(&self, state: &M::State) -> bool {
-        self.0.is_within(state)
+    fn within_boundary(&self, keyed: &Self::State) -> bool {
+        let is_within = self.scenario.is_within(&keyed.state);
+        if !is_within && !self.scenario.model.within_boundary(&keyed.state) {
+            self.is_cut.store(true, Ordering::Relaxed);
+        }
+        is_within
     }
 }
 
@@ -121,11 +153,11 @@ fn decide<M: SharedModel>(
     tuning: &Tuning,
 ) -> Result<LivenessReport, CheckError> {
     // A state does not know its depth, so the states within a limit are listed first. Without a limit, a short search
-    // still looks for steps with two results.
+    // still looks for steps with two results and for an incomplete `Hash`.
     scenario.properties.clear();
     options.threads = options.threads.max(1);
     let mut short = Options {
-        states_max: Some(EARLY_STATES),
+        states_max: Some(PRINTED_STATES),
         threads: 1,
         ..Options::default()
     };
@@ -133,13 +165,20 @@ fn decide<M: SharedModel>(
         Some(_) => &mut options,
         None => &mut short,
     };
-    let searched = search(&scenario, watch, limits, tuning);
-    let is_cut_short = scenario.depth.is_none() && searched.stopped == Some(Stop::States);
-    if searched.stopped.is_some() && !is_cut_short {
+    let mut searched = search(&scenario, watch, limits, tuning);
+    let is_short = scenario.depth.is_none();
+    let has_failed =
+        |stopped: Option<Stop>| stopped.is_some_and(|stop| !is_short || stop != Stop::States);
+    if !has_failed(searched.stopped) {
+        searched = refine(searched, &mut scenario, watch, limits, tuning);
+    }
+    if has_failed(searched.stopped) {
         let failure = searched.discoveries.into_iter().flatten().next();
         let reason = failure.and_then(|failure| failure.reason);
         return Ok(undecided(report, searched.stopped, reason, watch.began).report);
     }
+    let is_idle = searched.stopped.is_none() && !searched.has_step;
+    report.assumptions.extend(hash_note(&searched, &scenario));
     if scenario.depth.is_some() {
         let cuts = Cuts {
             depth: searched.cuts.depth,
@@ -149,8 +188,9 @@ fn decide<M: SharedModel>(
         scenario = scenario.restricted(searched.parents.into_keys().collect());
     }
     let overlap = OnceLock::new();
-    let bounded = Bounded(scenario);
-    let scenario = &bounded.0;
+    let is_cut = AtomicBool::new(false);
+    let bounded = Bounded { scenario, is_cut };
+    let scenario = &bounded.scenario;
     let properties = scenario
         .promises
         .iter()
@@ -174,6 +214,13 @@ fn decide<M: SharedModel>(
     }
     for finding in &mut report.properties {
         judge(scenario, &explored, finding)?;
+        if is_idle && finding.verdict == Verdict::Holds {
+            finding.verdict = Verdict::Undecided;
+            finding.trace = Some(Trace::undecided(IDLE.to_owned()));
+        }
+    }
+    if bounded.is_cut.load(Ordering::Relaxed) {
+        report.assumptions.push(BOUNDARY.to_owned());
     }
     Ok(watch.completed(report, explored.size(), explored.bounded(), explored.stop()))
 }
@@ -208,7 +255,7 @@ fn class<M: SharedModel>(
 fn property<M: SharedModel>(promise: &Promise<M>, model: &Arc<M>) -> Property<Bounded<M>> {
     let of_state = |condition: &Condition<M>| {
         let (condition, model) = (Arc::clone(condition), Arc::clone(model));
-        move |state: &M::State| condition(&model, state)
+        move |keyed: &Keyed<M::State>| condition(&model, &keyed.state)
     };
     let (name, goal) = (promise.name, of_state(&promise.goal));
     match (promise.form, &promise.cause) {

@@ -1,9 +1,10 @@
 //! The safety check of a plain model: its search within the limits, and the verdicts that follow from it.
 
-use super::search::{Cuts, Searched, search};
+use super::search::{Cuts, Searched, refine, search};
 use super::trace::followed;
 use super::{DEPTH, ModelScenario, SharedModel};
 use crate::declared::duplicate;
+use crate::identity::{INCOMPLETE_HASH, LOOKALIKES};
 use crate::liveness::Watch;
 use crate::watchdog::Abandoned;
 use crate::{CheckError, Covered, Expectation, NARROWED, NO_FAILURE, Options, PropertyReport};
@@ -12,9 +13,14 @@ use std::time::Instant;
 
 const PATH_IS_GONE: &str =
     "the model is not deterministic: the steps to this state cannot be taken again";
+pub(super) const IDLE: &str =
+    "nothing happens in the model: no step leads to another state within the bounds";
+pub(super) const BOUNDARY: &str = "states outside the model's boundary are not explored";
+/// The assumption of a model that can stop, and that declares no final states.
+const ENDS: &str = "a state without a successor is no deadlock (`no_deadlock` checks that)";
 
 pub(super) fn check<M: SharedModel>(
-    scenario: ModelScenario<M>,
+    mut scenario: ModelScenario<M>,
     mut options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
@@ -31,12 +37,15 @@ pub(super) fn check<M: SharedModel>(
     let (watch, tuning) = (Watch::new(began, watchdog.clone()), tuning.clone());
     let mut report = planned.clone();
     let engine = move || {
-        let searched = search(&scenario, &watch, &mut options, &tuning);
+        let mut searched = search(&scenario, &watch, &mut options, &tuning);
+        if searched.stopped.is_none() {
+            searched = refine(searched, &mut scenario, &watch, &mut options, &tuning);
+        }
         if searched.parents.is_empty() && !searched.has_violation() {
             return Err(CheckError::NothingExplored);
         }
         for (index, property) in report.properties.iter_mut().enumerate() {
-            judge(&*scenario.model, &searched, index, property);
+            judge(&scenario, &searched, index, property);
         }
         let report = Report {
             states: searched.generated,
@@ -48,8 +57,13 @@ pub(super) fn check<M: SharedModel>(
             stopped: searched.stopped,
             ..report
         };
+        let mut notes = notes(searched.cuts, &scenario);
+        notes.extend(hash_note(&searched, &scenario));
+        if searched.has_end && report.property(crate::NO_DEADLOCK).is_none() {
+            notes.push(ENDS.to_owned());
+        }
         Ok(Covered {
-            notes: notes(searched.cuts, &scenario),
+            notes,
             ..Covered::from(report)
         })
     };
@@ -104,7 +118,12 @@ fn undecided(
 }
 
 /// Decides the property at `index`, if the search allows it.
-fn judge(model: &impl SharedModel, searched: &Searched, index: usize, report: &mut PropertyReport) {
+fn judge(
+    scenario: &ModelScenario<impl SharedModel>,
+    searched: &Searched,
+    index: usize,
+    report: &mut PropertyReport,
+) {
     if let Some(discovery) = &searched.discoveries[index] {
         let path = searched.path(discovery);
         report.verdict = match discovery.is_violation {
@@ -112,7 +131,7 @@ fn judge(model: &impl SharedModel, searched: &Searched, index: usize, report: &m
             false => Verdict::Found,
         };
         report.length = Some(path.len() - 1);
-        let trace = followed(model, &path, discovery.reason.clone());
+        let trace = followed(scenario, &path, discovery.reason.clone());
         let reason = discovery.reason.as_deref().unwrap_or(PATH_IS_GONE);
         report.trace = trace.or_else(|| Some(Trace::undecided(reason.to_owned())));
         return;
@@ -120,19 +139,30 @@ fn judge(model: &impl SharedModel, searched: &Searched, index: usize, report: &m
     report.verdict = match report.expectation {
         _ if searched.stopped.is_some() || searched.parents.is_empty() => Verdict::Undecided,
         Expectation::Sometimes => Verdict::NotFound,
-        Expectation::Always if searched.parents.len() == 1 => {
-            let reason = "nothing happens in the model: it has one state within the bounds";
-            report.trace = Some(Trace::undecided(reason.to_owned()));
+        Expectation::Always if !searched.has_step => {
+            report.trace = Some(Trace::undecided(IDLE.to_owned()));
             Verdict::Undecided
         }
         Expectation::Always => Verdict::Holds,
     };
 }
 
+/// The note of a search that has seen states with the same hash and different debug output.
+pub(super) fn hash_note(
+    searched: &Searched,
+    scenario: &ModelScenario<impl SharedModel>,
+) -> Option<String> {
+    match scenario.uses_text {
+        true => Some(format!(
+            "{INCOMPLETE_HASH}: states with the same hash are told apart by their debug output, which slows the search"
+        )),
+        false => searched.has_lookalikes.then(|| LOOKALIKES.to_owned()),
+    }
+}
+
 /// The bounds that have cut off a step. All but the model's own boundary make the check narrower than stateright's.
 pub(super) fn notes<M: SharedModel>(cuts: Cuts, scenario: &ModelScenario<M>) -> Vec<String> {
-    let boundary = "states outside the model's boundary are not explored";
-    let boundary = cuts.boundary.then(|| boundary.to_owned());
+    let boundary = cuts.boundary.then(|| BOUNDARY.to_owned());
     let depth = scenario.depth.filter(|_| cuts.depth);
     let depth = depth.map(|steps| format!("{DEPTH} {steps}"));
     let added = scenario.added_limit.clone().filter(|_| cuts.added);

@@ -5,6 +5,7 @@
 //! in order. So depths are exact, and the number of threads does not change the result.
 
 use super::{Keys, ModelScenario, SharedModel};
+use crate::identity::text_hash;
 use crate::liveness::Watch;
 use crate::step::panic_text;
 use crate::watchdog::Activities;
@@ -23,12 +24,33 @@ const SHARE_MIN: usize = 64;
 const GROUP: usize = 16;
 /// The steps of the first states of a search are all repeated, and more often, because a small model has few states in
 /// which to notice a second result.
-pub(super) const EARLY_STATES: usize = 256;
+const EARLY_STATES: usize = 256;
 const EARLY_TIMES: usize = 20;
+/// A state needs no `Eq`, so only its debug output can show that `Hash` omits a field. That output is compared for the
+/// first states that are generated, and later for one hash in [`PRINT_INTERVAL`].
+pub(super) const PRINTED_STATES: usize = 4096;
+const PRINT_INTERVAL: u64 = 256;
+/// A search that tells states apart by their debug output may generate this many, or twice as many as the first one.
+const TEXT_STATES_MIN: usize = 100_000;
+
+const NOT_DETERMINISTIC: &str = "the model is not deterministic";
 
 /// The hash by which a state is known.
 pub(super) fn key(state: &impl Hash) -> u64 {
     crate::cached::fixed_hash(state)
+}
+
+/// Whether a step changes `state`. A step that panics counts, because the search reports it under another property.
+pub(super) fn has_step<M: SharedModel>(model: &M, state: &M::State) -> bool {
+    let own = key(state);
+    let has_step = || {
+        let mut actions = Vec::new();
+        model.actions(state, &mut actions);
+        let successors = actions.into_iter();
+        let mut successors = successors.filter_map(|action| model.next_state(state, action));
+        successors.any(|next| key(&next) != own || text_hash(&next) != text_hash(state))
+    };
+    catch_unwind(AssertUnwindSafe(has_step)).unwrap_or(true)
 }
 
 /// The result of a search.
@@ -44,6 +66,14 @@ pub(super) struct Searched {
     pub(super) depth: usize,
     pub(super) cuts: Cuts,
     pub(super) stopped: Option<Stop>,
+    /// Whether a step leads from one state within the bounds to another.
+    pub(super) has_step: bool,
+    /// Whether some state has no successor but itself.
+    pub(super) has_end: bool,
+    /// The hashes of the debug output of the sampled states.
+    texts: HashMap<u64, u64, ahash::RandomState>,
+    /// Whether two states with the same hash print differently.
+    pub(super) has_lookalikes: bool,
 }
 
 /// The bounds that have cut off a step.
@@ -92,6 +122,11 @@ impl Searched {
         self.cuts.boundary |= share.cuts.boundary;
         self.cuts.depth |= share.cuts.depth;
         self.cuts.added |= share.cuts.added;
+        self.has_step |= share.has_step;
+        self.has_end |= share.has_end;
+        for (key, text) in share.texts {
+            self.has_lookalikes |= *self.texts.entry(key).or_insert(text) != text;
+        }
         for (property, discovery) in share.discoveries {
             let known = &mut self.discoveries[property];
             if known
@@ -169,6 +204,38 @@ pub(super) fn search<M: SharedModel>(
     searched
 }
 
+/// Repeats the search `first` if that has merged states which print differently, and tells them apart this time.
+///
+/// A model may omit a growing counter from `Hash` on purpose, or print an address. So the second result counts only if
+/// that search is deterministic and ends within its limits. `scenario` then keeps the new way to tell states apart.
+pub(super) fn refine<M: SharedModel>(
+    first: Searched,
+    scenario: &mut ModelScenario<M>,
+    watch: &Watch,
+    options: &mut Options,
+    tuning: &Tuning,
+) -> Searched {
+    if !first.has_lookalikes {
+        return first;
+    }
+    let states_max = TEXT_STATES_MIN.max(2 * first.generated);
+    let states_max = options.states_max.replace(states_max);
+    scenario.uses_text = true;
+    let second = search(scenario, watch, options, tuning);
+    options.states_max = states_max;
+    let mut reasons = second
+        .discoveries
+        .iter()
+        .flatten()
+        .flat_map(|one| &one.reason);
+    scenario.uses_text = match second.stopped {
+        None | Some(Stop::Interrupted) => true,
+        Some(Stop::Violation) => !reasons.any(|reason| reason.starts_with(NOT_DETERMINISTIC)),
+        Some(Stop::States | Stop::Time | Stop::Memory) => false,
+    };
+    if scenario.uses_text { second } else { first }
+}
+
 /// The results of one thread for its part of a batch.
 struct Share<S> {
     /// The states that were not known before the batch, each after the hash of its parent and its own.
@@ -178,6 +245,10 @@ struct Share<S> {
     discoveries: Vec<(usize, Discovery)>,
     generated: usize,
     cuts: Cuts,
+    has_step: bool,
+    has_end: bool,
+    /// The hashes of the sampled states and of their debug output.
+    texts: Vec<(u64, u64)>,
 }
 
 impl<S> Share<S> {
@@ -188,6 +259,9 @@ impl<S> Share<S> {
             discoveries: Vec::new(),
             generated: 0,
             cuts: Cuts::default(),
+            has_step: false,
+            has_end: false,
+            texts: Vec::new(),
         }
     }
 
@@ -220,7 +294,7 @@ impl<M: SharedModel> Expansion<'_, M> {
     fn initial(&self) -> Share<M::State> {
         let initial = || {
             let states = self.scenario.model.init_states().into_iter();
-            Vec::from_iter(states.map(|state| (key(&state), state)))
+            Vec::from_iter(states.map(|state| (self.scenario.key()(&state), state)))
         };
         let (states, mut share) = (initial(), Share::new());
         let times = match states.len() {
@@ -231,7 +305,7 @@ impl<M: SharedModel> Expansion<'_, M> {
             let again = initial();
             let state = difference(&again, &states)?;
             Some(format!(
-                "the model is not deterministic: it has this initial state only sometimes: {state:?}"
+                "{NOT_DETERMINISTIC}: it has this initial state only sometimes: {state:?}"
             ))
         });
         if let Some(reason) = reason {
@@ -239,13 +313,23 @@ impl<M: SharedModel> Expansion<'_, M> {
             self.fail(at, reason, &mut share);
         }
         for (key, state) in states {
-            share.generated += 1;
+            self.count(key, &state, &mut share);
             match self.admits(&state, &mut share.cuts) {
                 true => share.successors.push((key, key, state)),
                 false => self.evaluate(&state, key, Place::Outside, &mut share),
             }
         }
         share
+    }
+
+    /// Counts a generated state, and records its debug output if it belongs to the sample.
+    fn count(&self, key: u64, state: &M::State, share: &mut Share<M::State>) {
+        share.generated += 1;
+        let is_sampled =
+            self.searched.generated < PRINTED_STATES || key.is_multiple_of(PRINT_INTERVAL);
+        if is_sampled && !self.scenario.uses_text {
+            share.texts.push((key, text_hash(state)));
+        }
     }
 
     /// Whether `state` is inside the boundary. If it is not, `cuts` records why.
@@ -362,19 +446,25 @@ impl<M: SharedModel> Expansion<'_, M> {
             let again = self.successors(state)?;
             if let Some(next) = difference(&again, &successors) {
                 return Err(format!(
-                    "the model is not deterministic: the last state has this successor only sometimes: {next:?}"
+                    "{NOT_DETERMINISTIC}: the last state has this successor only sometimes: {next:?}"
                 ));
             }
         }
         let steps = self.searched.depth;
         let is_too_deep = self.scenario.depth.is_some_and(|max| steps > max);
+        share.has_end |= successors.iter().all(|(key, _)| *key == at);
         for (key, next) in successors {
-            share.generated += 1;
-            if self.searched.parents.contains_key(&key) || !share.seen.insert(key) {
+            self.count(key, &next, share);
+            if self.searched.parents.contains_key(&key) {
+                share.has_step |= key != at;
+                continue;
+            }
+            if !share.seen.insert(key) {
                 continue;
             }
             let is_within = self.admits(&next, &mut share.cuts);
             if is_within && !is_too_deep {
+                share.has_step = true;
                 share.successors.push((at, key, next));
                 continue;
             }
@@ -385,7 +475,7 @@ impl<M: SharedModel> Expansion<'_, M> {
     }
 
     fn successors(&self, state: &M::State) -> Result<Vec<(u64, M::State)>, String> {
-        let model = &*self.scenario.model;
+        let (model, key) = (&*self.scenario.model, self.scenario.key());
         let actions = || {
             let mut actions = Vec::new();
             let listed = catch_unwind(AssertUnwindSafe(|| model.actions(state, &mut actions)));

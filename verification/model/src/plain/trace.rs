@@ -1,7 +1,6 @@
 //! The paths of a plain model as traces.
 
-use super::SharedModel;
-use super::search::key;
+use super::{ModelScenario, SharedModel};
 use crate::explore::{changes, changes_only, fields};
 use crate::{Trace, TraceStep, What};
 use std::fmt::Debug;
@@ -51,10 +50,11 @@ pub(super) fn trace<'a, S: Debug + 'a>(
 
 /// The trace through the states with these hashes; `None` if the model does not take the same steps again.
 pub(super) fn followed<M: SharedModel>(
-    model: &M,
+    scenario: &ModelScenario<M>,
     path: &[u64],
     reason: Option<String>,
 ) -> Option<Trace> {
+    let (model, key) = (&scenario.model, scenario.key());
     let (first, rest) = path.split_first()?;
     let mut initial = model.init_states().into_iter();
     let initial = initial.find(|state| key(state) == *first)?;

@@ -55,7 +55,7 @@ fn result(found: &Covered<Report>) -> impl PartialEq + std::fmt::Debug {
     let notes = found
         .notes
         .iter()
-        .filter(|note| !note.starts_with(CHECKPOINT));
+        .filter(|note| !note.contains("checkpoint"));
     (
         (report.states, report.unique, report.stopped),
         &report.properties,
@@ -238,6 +238,11 @@ fn checkpoint_of_another_search_is_refused_and_kept() {
     assert_refused(sound(), &labelled, "scope deep");
     let same = on_disk(folder.path());
     assert_refused(election(3, Flaw::Forgetful), &same, "other steps");
+    assert_refused(
+        sound().with_symmetry(Symmetry::of([1, 2].map(NodeId))),
+        &same,
+        "other steps",
+    );
     assert_refused(sound().always("more", |_| true), &same, "other properties");
     assert_can_be_finished(folder.path());
 }
@@ -337,7 +342,98 @@ fn model_that_changes_beyond_the_sample_is_noticed() {
         Scenario::<Counter>::new("counter", 1, move |_, _| step).bounds(bounds)
     };
     search(counter(1), &on_disk(folder.path()), 1, Some(110));
-    assert_refused(counter(2), &on_disk(folder.path()), "not deterministic");
+    assert_refused(counter(2), &on_disk(folder.path()), "other steps");
+}
+
+/// The inputs of a model that only its closures know.
+#[derive(Clone, Copy)]
+struct Inputs {
+    step: u16,
+    forbidden: u16,
+    premise: u16,
+    reachable: u16,
+    within: u16,
+}
+
+fn counter_of(inputs: Inputs) -> Scenario<Counter> {
+    let count = |state: &State<Scenario<Counter>>| state.machines().map(|one| one.0).sum::<u16>();
+    let bounds = Bounds {
+        crashes: 0,
+        ..Bounds::default()
+    };
+    (Scenario::<Counter>::new("counter", 1, move |_, _| inputs.step).bounds(bounds))
+        .bound("count", 1, move |state| count(state) <= inputs.within)
+        .always("allowed", move |state| count(state) != inputs.forbidden)
+        .whenever(
+            "applies",
+            move |state| count(state) == inputs.premise,
+            |_| true,
+        )
+        .sometimes("reached", move |state| count(state) == inputs.reachable)
+}
+
+#[test]
+fn checkpoint_is_refused_if_only_a_closure_differs() {
+    let same = Inputs {
+        step: 1,
+        forbidden: 999,
+        premise: 70,
+        reachable: 70,
+        within: 150,
+    };
+    for states_max in [None, Some(120)] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut tuning = Tuning::default();
+        tuning.use_checkpoint(Checkpoint::new(folder.path()));
+        let first = search(counter_of(same), &tuning, 1, states_max);
+        assert_eq!(first.report.passed(), states_max.is_none());
+        let mut others = vec![
+            Inputs { step: 2, ..same },
+            Inputs {
+                forbidden: 77,
+                ..same
+            },
+            Inputs {
+                premise: 999,
+                ..same
+            },
+            Inputs {
+                reachable: 999,
+                ..same
+            },
+            Inputs {
+                within: 110,
+                ..same
+            },
+        ];
+        if states_max.is_none() {
+            others.extend([
+                Inputs {
+                    forbidden: 151,
+                    ..same
+                },
+                Inputs {
+                    within: 151,
+                    ..same
+                },
+            ]);
+        }
+        for other in others {
+            assert_refused(
+                counter_of(other),
+                &tuning,
+                "other properties or takes other steps",
+            );
+        }
+        let again = search(counter_of(same), &tuning, 1, None);
+        assert!(again.report.passed());
+        assert!(
+            again
+                .notes
+                .iter()
+                .any(|note| note.contains("the same inputs"))
+        );
+    }
 }
 
 /// Counts to 100, and from there in steps of the configured size.

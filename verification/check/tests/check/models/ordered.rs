@@ -84,7 +84,7 @@ fn only_an_unordered_network_reorders() {
     assert_eq!(verdict(model(), IN_ORDER), Verdict::Violated);
     let runs = run(Checks::new("toy").protocol(move || model().ordered()));
     assert!(passed(&runs), "{}", Table(&runs));
-    assert_eq!(runs[0].assumed, ["ordered links"]);
+    assert_eq!(runs[0].assumed[0], "ordered links");
 }
 
 #[test]

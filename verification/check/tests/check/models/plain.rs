@@ -2,11 +2,11 @@
 
 use crate::models::{counterexample, finding, run, trace};
 use quorate_check::{
-    Checks, Engine, Run, Settings, Summary, Table, junit, passed, replay, set_bound,
+    Checks, Engine, Run, Settings, Summary, Table, assumptions, junit, passed, replay, set_bound,
 };
 use quorate_model::Verdict::{Found, Holds, NotFound, Undecided, Violated};
 use quorate_model::{
-    Fairness, ModelScenario, NO_FAILURE, Replay, ReplayMismatch, SharedModel, Stop,
+    Fairness, ModelScenario, NO_DEADLOCK, NO_FAILURE, Replay, ReplayMismatch, SharedModel, Stop,
 };
 use stateright::actor::register::{RegisterActor, RegisterMsg};
 use stateright::actor::{Actor, ActorModel, Id, Network, Out};
@@ -547,4 +547,106 @@ fn every_report_names_a_limit_on_depth() {
     let xml = junit(&runs);
     assert!(xml.contains(note) && xml.contains(r#""bound on depth" value="1""#));
     assert!(quorate_check::Markdown(&runs).to_string().contains(note));
+}
+
+#[test]
+fn a_model_without_steps_is_undecided_with_any_number_of_initial_states() {
+    let stuttering = graph(&[&[0], &[1]]);
+    let cut_off = Graph {
+        limit: 2,
+        ..graph(&[&[2], &[2], &[]])
+    };
+    for idle in [graph(&[&[], &[]]), stuttering, cut_off] {
+        let runs = run(checks(scenario(idle).always_eventually(GOAL, |_, _| true)));
+        for (engine, property) in [(Engine::Safety, SAFE), (Engine::Liveness, GOAL)] {
+            let reason = finding(&runs, engine, property).reason();
+            assert!(reason.unwrap().contains("nothing happens"));
+        }
+    }
+    assert!(passed(&run(checks(scenario(graph(&[&[1], &[]]))))));
+}
+
+#[test]
+fn a_liveness_verdict_names_the_boundary_if_that_cuts_off_a_step() {
+    for (limit, is_named) in [(3, true), (4, false)] {
+        let chain = Graph {
+            limit,
+            ..graph(&[&[1], &[2], &[3], &[]])
+        };
+        let inside = scenario(chain).always_eventually(GOAL, |graph, state| *state < graph.limit);
+        let runs = run(checks(inside).only(|task| task.engine() == Engine::Liveness));
+        assert!(passed(&runs), "{}", Table(&runs));
+        assert_eq!(
+            assumptions(&runs).contains("outside the model's boundary"),
+            is_named
+        );
+    }
+}
+
+#[test]
+fn a_state_that_no_step_changes_is_a_deadlock_unless_it_is_final() {
+    let ending = |graph| scenario(graph).no_deadlock(|graph, state| *state == graph.goal);
+    let verdict = |scenario| finding(&run(checks(scenario)), Engine::Safety, NO_DEADLOCK).verdict;
+    assert_eq!(verdict(ending(graph(&[&[1], &[0, 2], &[]]))), Holds);
+    for stuck in [&[][..], &[2]] {
+        let model = || checks(ending(graph(&[&[1], &[2, 3], stuck, &[]])));
+        let runs = run(model());
+        let found = finding(&runs, Engine::Safety, NO_DEADLOCK);
+        assert_eq!((found.verdict, found.length), (Violated, Some(1)));
+        let replayed = replay(model(), &counterexample("graph", found));
+        assert!(!replayed.unwrap().unwrap().passed());
+    }
+    let chain = graph(&[&[1], &[2], &[3], &[4], &[], &[]]);
+    assert_eq!(verdict(ending(chain.clone()).max_depth(1)), Holds);
+    assert_eq!(
+        verdict(ending(Graph {
+            limit: 4,
+            ..chain.clone()
+        })),
+        Holds
+    );
+    let undeclared = run(checks(scenario(chain)));
+    assert!(passed(&undeclared) && assumptions(&undeclared).contains("no deadlock"));
+}
+
+#[test]
+fn actors_that_never_ask_again_deadlock_only_on_a_lossy_network() {
+    use quorate_model::actors::ActorScenario;
+    use stateright::actor::{ActorModelState, LossyNetwork, register::RegisterActorState};
+    let is_final = |_: &Registers, state: &ActorModelState<RegisterActor<Server>, _>| {
+        let mut actors = state.actor_states.iter();
+        actors.all(|one| {
+            !matches!(
+                **one,
+                RegisterActorState::Client {
+                    awaiting: Some(_),
+                    ..
+                }
+            )
+        })
+    };
+    let networks = [
+        Network::new_ordered([]),
+        Network::new_unordered_nonduplicating([]),
+    ];
+    for network in networks {
+        for (lossy, expected) in [(LossyNetwork::No, Holds), (LossyNetwork::Yes, Violated)] {
+            let model = || {
+                registers(1)
+                    .init_network(network.clone())
+                    .lossy_network(lossy)
+            };
+            let plain = checks(ModelScenario::new("registers", model()).no_deadlock(is_final));
+            let converted = ActorScenario::new("registers", model()).unwrap();
+            for checks in [
+                plain,
+                Checks::new("toy").safety(converted.no_deadlock(is_final)),
+            ] {
+                assert_eq!(
+                    finding(&run(checks), Engine::Safety, NO_DEADLOCK).verdict,
+                    expected
+                );
+            }
+        }
+    }
 }

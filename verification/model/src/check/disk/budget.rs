@@ -14,6 +14,10 @@ const BATCH_BYTES_MAX: u64 = 1 << 30;
 const CACHE_BYTES_MAX: u64 = 512 << 10;
 /// With fewer parts, a model would spend its time on making them again.
 const PARTS_MIN: usize = 4096;
+/// Every resume and every checkpoint takes the steps to this many states again.
+const PROBES_MAX: u64 = 1024;
+/// The memory for each of them, with the parts of the states on its path.
+const PROBE_BYTES: u64 = 16 << 10;
 
 pub(super) struct Budget {
     bytes: u64,
@@ -48,6 +52,11 @@ impl Budget {
 
     pub(super) fn cache_bytes(&self, threads: usize) -> usize {
         (self.bytes / 32 / threads as u64).min(CACHE_BYTES_MAX) as usize
+    }
+
+    /// The size of the sample by which a later run recognises the model.
+    pub(super) fn probes(&self) -> usize {
+        (self.bytes / PROBE_BYTES).clamp(16, PROBES_MAX) as usize
     }
 
     /// Whether a model that has this many `parts` must be rebuilt, given the present sizes of the filter and the batch.

@@ -4,6 +4,7 @@
 
 use super::Error;
 use super::directory::{Stored, failure};
+use super::probes::Probes;
 use super::queue::Queue;
 use super::space::{Discovery, Recorded};
 use crate::Bound;
@@ -16,11 +17,14 @@ use std::sync::OnceLock;
 const MAGIC: &str = "quorate-checkpoint";
 const VERSION: &str = "1";
 const OTHER_PROGRAM: &str = "by another build of the program";
+pub(super) const OTHER_MODEL: &str = "for a model that has other properties or takes other steps";
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Manifest {
     pub(super) identity: Identity,
     pub(super) reached: Reached,
+    /// See [`Space::behaviour`](super::Space::behaviour).
+    pub(super) behaviour: u64,
     pub(super) recorded: Recorded,
     pub(super) visited: Vec<Stored>,
     pub(super) queue: Queue,
@@ -52,6 +56,7 @@ pub(super) struct Reached {
     pub(super) depth: usize,
     pub(super) seconds: f64,
     pub(super) discoveries: Vec<Discovery>,
+    pub(super) probes: Probes,
     /// The reason why the search has begun again without symmetry.
     pub(super) asymmetry: Option<String>,
 }
@@ -119,7 +124,7 @@ impl Identity {
         } else if theirs.program != self.program {
             OTHER_PROGRAM.to_owned()
         } else if theirs.sample != self.sample {
-            "for a model that has other properties or takes other steps".to_owned()
+            OTHER_MODEL.to_owned()
         } else {
             return Ok(());
         };

@@ -4,7 +4,7 @@ use super::batch::{Batch, SUCCESSOR_BYTES};
 use super::budget::Budget;
 use super::cache::Cache;
 use super::directory::{Directory, Reader, Stored};
-use super::manifest::{Identity, Manifest, Reached, program};
+use super::manifest::{Identity, Manifest, OTHER_MODEL, Reached, program};
 use super::queue::{PathWriter, Queue, check_of};
 use super::space::{Expansion, Recorded, Space};
 use super::visited::Visited;
@@ -25,6 +25,8 @@ const ROUND_TIME: Duration = Duration::from_millis(50);
 const ROUNDS_PER_BATCH: usize = 8;
 const DIGEST_BYTES: usize = 16;
 const TWO_IMAGES: &str = "a node, a message or a client is renamed in two ways";
+/// The assumption of a search that relies on the work of an earlier run, which only a sample confirms.
+const SAME_INPUTS: &str = "the model has the same inputs as in the earlier runs of its checkpoint";
 
 /// A search that has not begun.
 pub(super) struct Job {
@@ -155,6 +157,7 @@ impl Searching<'_> {
                     "has {unique} states, {queued} of them queued; {advice} to continue"
                 ));
             }
+            (Err(error @ Error::IncompleteHash(_)), _) => return Err(error),
             // The result is true even if it cannot be stored.
             (Err(error), None) => self.note(&error.to_string()),
             (Err(error), Some(_)) => return Err(error),
@@ -195,6 +198,10 @@ impl Searching<'_> {
         self.identity.admit(&manifest.identity)?;
         let files = manifest.files();
         (self.reached, self.queue) = (manifest.reached, manifest.queue);
+        if self.behaviour()? != manifest.behaviour {
+            return Err(Error::Foreign(OTHER_MODEL.to_owned()));
+        }
+        self.notes.push(SAME_INPUTS.to_owned());
         self.earlier_seconds = self.reached.seconds;
         self.rebuild_space(&manifest.recorded);
         if !self.reached.is_finished() {
@@ -213,6 +220,16 @@ impl Searching<'_> {
         }
         self.directory.accept(&files);
         Ok(())
+    }
+
+    /// The [behaviour](Space::behaviour) of the model. A violation needs none, because every run takes its steps again.
+    fn behaviour(&self) -> Result<u64, Error> {
+        if self.reached.has_violation() {
+            return Ok(0);
+        }
+        let space = self.job.space(false);
+        let behaviour = space.behaviour(&self.reached.probes);
+        require_complete_hash(&*space).map(|()| behaviour)
     }
 
     /// Loads the visited states from `runs`, and empties the batch and the caches.
@@ -237,6 +254,7 @@ impl Searching<'_> {
         let mut saved = Instant::now();
         loop {
             let expanded = self.expand();
+            require_complete_hash(&*self.space)?;
             let (filter_bytes, batch_bytes) = (self.visited.filter_bytes(), self.batch.bytes());
             let is_too_large =
                 self.budget
@@ -284,6 +302,7 @@ impl Searching<'_> {
         let open = Vec::from_iter(slots.filter(is_open));
         let batch_bytes = self.budget.batch_bytes();
         let free_bytes = batch_bytes.saturating_sub(self.batch.bytes());
+        let rank_max = self.reached.probes.rank_max(self.budget.probes());
         let states_max = self.options.states_max.unwrap_or(usize::MAX);
         let round = Mutex::new(Round {
             queue: &mut self.queue,
@@ -302,7 +321,7 @@ impl Searching<'_> {
             let mut results = Vec::new();
             while let Some((number, chunk)) = next() {
                 let result = chunk.and_then(|chunk| {
-                    let mut expansion = space.expand(&chunk, &open)?;
+                    let mut expansion = space.expand(&chunk, &open, rank_max)?;
                     cache.remove_from(&mut expansion.successors);
                     Ok((expansion, chunk))
                 });
@@ -335,6 +354,7 @@ impl Searching<'_> {
         reached.generated += expansion.generated;
         reached.expanded += expansion.states as usize;
         reached.depth = reached.depth.max(expansion.depth);
+        reached.probes.merge(expansion.probes, self.budget.probes());
         for discovery in expansion.discoveries {
             if reached
                 .discoveries
@@ -404,6 +424,7 @@ impl Searching<'_> {
         let mut manifest = Manifest {
             identity: self.identity.clone(),
             reached: self.reached.clone(),
+            behaviour: self.behaviour()?,
             recorded: self.space.recorded(),
             visited: Vec::new(),
             queue: Queue::default(),
@@ -487,7 +508,7 @@ impl Searching<'_> {
             .discoveries
             .iter()
             .map(|one| self.space.example(one, shortens));
-        Ok(Found {
+        let found = Found {
             states: reached.generated,
             unique: reached.unique,
             depth: reached.depth,
@@ -501,8 +522,15 @@ impl Searching<'_> {
             properties: system.listed(),
             examples: examples.collect::<Result<_, _>>()?,
             outcome,
-        })
+        };
+        Ok(found.with_hidden_violation(system))
     }
+}
+
+/// The hashes with which a pool tells colliding values apart are valid only for that pool, so they cannot be stored.
+fn require_complete_hash(space: &dyn Space) -> Result<(), Error> {
+    let collision = space.collision();
+    collision.map_or(Ok(()), |kind| Err(Error::IncompleteHash(kind)))
 }
 
 impl Round<'_> {

@@ -2,6 +2,7 @@
 //!
 //! This is the only part of that search that is compiled for each protocol.
 
+use super::probes::Probes;
 use super::queue::{ActionIndex, Paths, check_of};
 use super::{Error, FREE_BITS, Fingerprint};
 use crate::cached::{fixed_hash, wide_hash};
@@ -10,6 +11,7 @@ use crate::coverage::{SavedTally, Tally};
 use crate::{Action, Expectation, Protocol, State, System};
 use serde::{Deserialize, Serialize};
 use stateright::Model;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 
 const SAMPLE_WALKS: usize = 8;
@@ -20,12 +22,16 @@ pub(in crate::check) trait Space: Sync {
     fn watched(&self) -> &dyn Watched;
     /// The initial state; `None` if it is beyond the bounds.
     fn initial(&self) -> Option<Fingerprint>;
-    /// A hash of the names of the properties and of a few fixed walks. It tells apart most models that one program builds
-    /// from different inputs.
+    /// A hash of everything that the model declares, and of a few fixed walks.
     fn sample(&self) -> u64;
+    /// A hash of all that a search asks the model about the sampled states: their steps and successors, the bounds that
+    /// these exceed, and the values of the properties and premises.
+    fn behaviour(&self, probes: &Probes) -> u64;
+    /// See [`Parts::collision`](crate::pool::Parts::collision).
+    fn collision(&self) -> Option<&'static str>;
     /// Evaluates the properties in the slots `open` for the states of a chunk, and generates their successors. It ends
-    /// at a violation.
-    fn expand(&self, chunk: &[u8], open: &[usize]) -> Result<Expansion, Error>;
+    /// at a violation. The states up to `rank_max` are sampled.
+    fn expand(&self, chunk: &[u8], open: &[usize], rank_max: u64) -> Result<Expansion, Error>;
     fn example(
         &self,
         discovery: &Discovery,
@@ -48,6 +54,8 @@ pub(in crate::check) struct Recorded {
     tally: SavedTally,
     /// For each property, whether its premise has held.
     has_applied: Vec<bool>,
+    has_lookalikes: bool,
+    is_mutated: bool,
 }
 
 /// The first state that violates an invariant, or is an example of a `sometimes` property.
@@ -68,6 +76,7 @@ pub(in crate::check) struct Expansion {
     pub(super) generated: usize,
     pub(super) successors: Vec<Successor>,
     pub(super) discoveries: Vec<Discovery>,
+    pub(super) probes: Probes,
 }
 
 impl Expansion {
@@ -126,6 +135,24 @@ impl<P: Protocol> Walked<P> {
         }
     }
 
+    /// [`Space::behaviour`] for one state.
+    fn behaviour_in(&self, state: &State<P>) -> u64 {
+        let (system, protocol) = (&self.system, self.system.protocol());
+        let values = system.slots.iter().map(|slot| {
+            let applies = catch_unwind(AssertUnwindSafe(|| slot.property.applies(state, protocol)));
+            (applies.ok(), slot.property.holds(state, protocol))
+        });
+        let mut actions = Vec::new();
+        system.bounded_actions(state, &mut actions);
+        let successors = actions.iter().map(|action| {
+            let next = system.successor(state, action)?;
+            let cut = system.exceeded(&next);
+            let cut = cut.map(|bound| (bound, system.violates_invariant(&next)));
+            Some((fixed_hash(&next), cut))
+        });
+        fixed_hash(&(state, Vec::from_iter(values), Vec::from_iter(successors)))
+    }
+
     /// Adds the discoveries that `state` makes, up to the first violation, and removes their slots from `open`.
     fn evaluate(
         &self,
@@ -160,8 +187,14 @@ impl<P: Protocol> Space for Walked<P> {
     }
 
     fn sample(&self) -> u64 {
-        let names = self.system.listed().into_iter().map(|(name, _)| name);
-        let mut hash = fixed_hash(&Vec::from_iter(names));
+        let protocol = self.system.protocol();
+        let mut hash = fixed_hash(&(
+            (self.system.listed(), protocol.nodes()),
+            (crate::links::notes(protocol), protocol.copies()),
+            (protocol.loses_messages(), protocol.repeats_crashes()),
+            (protocol.lost_disks(), protocol.damaged_records()),
+            protocol.symmetry().described(),
+        ));
         for mut state in std::iter::repeat_n(&self.initial, SAMPLE_WALKS)
             .flatten()
             .cloned()
@@ -179,7 +212,28 @@ impl<P: Protocol> Space for Walked<P> {
         hash
     }
 
-    fn expand(&self, chunk: &[u8], open: &[usize]) -> Result<Expansion, Error> {
+    fn behaviour(&self, probes: &Probes) -> u64 {
+        let (mut ancestors, mut previous, mut hash) = (Vec::new(), &[][..], 0);
+        for path in probes.paths() {
+            let shared = path
+                .iter()
+                .zip(previous)
+                .take_while(|(a, b)| a == b)
+                .count();
+            ancestors.truncate((shared + 1).min(path.len()));
+            let state = self.rebuild(&mut ancestors, path);
+            hash = fixed_hash(&(hash, state.map(|state| self.behaviour_in(&state))));
+            previous = path;
+            self.system.repeated.activities.advance();
+        }
+        hash
+    }
+
+    fn collision(&self) -> Option<&'static str> {
+        self.system.parts.collision()
+    }
+
+    fn expand(&self, chunk: &[u8], open: &[usize], rank_max: u64) -> Result<Expansion, Error> {
         let system = &self.system;
         let (mut expansion, mut open) = (Expansion::default(), open.to_vec());
         open.retain(|slot| !system.slots[*slot].is_of_steps);
@@ -187,8 +241,10 @@ impl<P: Protocol> Space for Walked<P> {
         while let Some((shared, check)) = paths.advance() {
             ancestors.truncate(shared + 1);
             let state = self.rebuild(&mut ancestors, &paths.path);
-            let state = state.filter(|state| check_of(self.fingerprint(state)) == check);
-            let state = state.ok_or(Error::NotDeterministic)?;
+            let state = state.map(|state| (self.fingerprint(&state), state));
+            let state = state.filter(|(fingerprint, _)| check_of(*fingerprint) == check);
+            let (fingerprint, state) = state.ok_or(Error::NotDeterministic)?;
+            expansion.probes.offer(fingerprint, &paths.path, rank_max);
             expansion.depth = paths.path.len() + 1;
             self.evaluate(&state, &paths.path, &mut open, &mut expansion);
             if expansion.has_violation() {
@@ -242,6 +298,8 @@ impl<P: Protocol> Space for Walked<P> {
                 .map(Tally::saved)
                 .unwrap_or_default(),
             has_applied: Vec::from_iter(slots.map(|slot| slot.has_applied.load(Ordering::Relaxed))),
+            has_lookalikes: self.system.parts.has_lookalikes(),
+            is_mutated: self.system.parts.is_mutated.load(Ordering::Relaxed),
         }
     }
 
@@ -251,6 +309,10 @@ impl<P: Protocol> Space for Walked<P> {
         }
         for (slot, has_applied) in self.system.slots.iter_mut().zip(&recorded.has_applied) {
             *slot.has_applied.get_mut() = *has_applied;
+        }
+        *self.system.parts.is_mutated.get_mut() = recorded.is_mutated;
+        if recorded.has_lookalikes {
+            self.system.parts.note_lookalikes();
         }
         for discovery in discoveries {
             *self.system.slots[discovery.slot].decided.get_mut() = true;
