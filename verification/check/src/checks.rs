@@ -182,7 +182,7 @@ impl Settings {
 /// Everything that is checked of one protocol.
 pub struct Checks {
     protocol: String,
-    earlier_name: Option<String>,
+    earlier_names: Vec<String>,
     /// Earlier and present title of each renamed configuration.
     renamed: Vec<(String, String)>,
     promise: String,
@@ -198,7 +198,7 @@ impl Checks {
     pub fn new(protocol: impl Into<String>) -> Self {
         Checks {
             protocol: protocol.into(),
-            earlier_name: None,
+            earlier_names: Vec::new(),
             renamed: Vec::new(),
             promise: String::new(),
             tour: None,
@@ -216,10 +216,10 @@ impl Checks {
         self
     }
 
-    /// A name that the protocol had before; commands accept it as well.
+    /// Adds a name that the protocol had before; commands accept it as well.
     #[must_use]
     pub fn earlier_name(mut self, name: impl Into<String>) -> Self {
-        self.earlier_name = Some(name.into());
+        self.earlier_names.push(name.into());
         self
     }
 
@@ -333,10 +333,9 @@ impl Checks {
         &self.protocol
     }
 
-    /// Whether `name` is the protocol's name or its earlier name, ignoring ASCII case.
+    /// Whether `name` is the protocol's name or an earlier one, ignoring ASCII case.
     pub fn is_called(&self, name: &str) -> bool {
-        let names = [Some(&self.protocol), self.earlier_name.as_ref()];
-        let mut names = names.into_iter().flatten();
+        let mut names = std::iter::once(&self.protocol).chain(&self.earlier_names);
         names.any(|known| known.eq_ignore_ascii_case(name))
     }
 

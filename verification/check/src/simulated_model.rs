@@ -166,14 +166,17 @@ impl<P: Protocol> SimulatedModel<P> {
         }
     }
 
-    /// Selects the requests that no client needs to make. They are drawn rarely, and not any more once faults are over.
+    /// Adds requests that no client needs to make. They are drawn rarely, and not any more once faults are over.
     #[must_use]
     pub fn optional(
         self,
         is_optional: impl Fn(&State<P>, &P, &Request<P::Machine>) -> bool + 'static,
     ) -> Self {
+        let earlier = self.is_optional;
         SimulatedModel {
-            is_optional: Box::new(is_optional),
+            is_optional: Box::new(move |state, protocol, request| {
+                earlier(state, protocol, request) || is_optional(state, protocol, request)
+            }),
             ..self
         }
     }

@@ -106,13 +106,15 @@ where
         }
     }
 
-    /// Declares the steps that the model does not offer only because of a bound, each with the state that it leads to.
+    /// Adds steps that the model does not offer only because of a bound, each with the state that it leads to.
     /// They count as steps that leave the boundary, so a state is no dead end because of them.
     pub fn held_back(
         mut self,
         steps: impl Fn(&M::State) -> Vec<(M::Action, M::State)> + 'm,
     ) -> Self {
-        self.held_back = Box::new(steps);
+        let earlier = self.held_back;
+        self.held_back =
+            Box::new(move |state| earlier(state).into_iter().chain(steps(state)).collect());
         self
     }
 

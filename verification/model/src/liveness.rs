@@ -273,7 +273,7 @@ impl<P: Protocol> Liveness<P> {
     }
 
     /// Timers fire when they are `due`, and up to `untimely` times at any other moment. `described` says in
-    /// a few words when they are due.
+    /// a few words when they are due. A later call replaces this assumption.
     #[must_use]
     pub fn timely(
         mut self,
@@ -305,7 +305,7 @@ impl<P: Protocol> Liveness<P> {
 
     /// Treats states with the same `canonical_state` as one state. This has to be a bisimulation: two such states must offer
     /// the same actions by class, leading to states that are the same again, and no property may tell them apart.
-    /// `but_for` names what is ignored.
+    /// `but_for` names what is ignored. A later call replaces this equivalence.
     #[must_use]
     pub fn modulo<E: Hash>(
         mut self,

@@ -524,11 +524,14 @@ impl<P: Protocol> Property<P> {
     }
 
     /// Restricts the property to the states in which `premise` holds. An invariant whose premise holds in no state is
-    /// undecided.
+    /// undecided. After several calls, all premises must hold.
     #[must_use]
     pub fn given(self, premise: impl Fn(&State<P>, &P) -> bool + Send + Sync + 'static) -> Self {
+        let earlier = self.premise;
         Property {
-            premise: Some(Box::new(premise)),
+            premise: Some(Box::new(move |state, protocol| {
+                earlier.as_ref().is_none_or(|one| one(state, protocol)) && premise(state, protocol)
+            })),
             ..self
         }
     }

@@ -419,7 +419,7 @@ impl<M: Machine> Scenario<M> {
     }
 
     /// `forget` removes from the history what clients and properties do not need, after each request and each output. A history that stays small makes states the same again, so that clients can go on for ever and
-    /// [`check_liveness`](crate::check_liveness) finds the cycles in which one of them starves.
+    /// [`check_liveness`](crate::check_liveness) finds the cycles in which one of them starves. A later call replaces the function.
     pub fn forget(mut self, forget: impl Fn(&mut Vec<Seen<M>>) + Send + Sync + 'static) -> Self {
         self.forget = Some(Arc::new(forget));
         self

@@ -20,7 +20,7 @@ pub struct Members<M: Machine> {
     bounds: Bounds,
     lost_disks: u8,
     disks: Vec<M::Durable>,
-    within: Option<Within<M>>,
+    within: Vec<Within<M>>,
 }
 
 type Within<M> = Box<dyn Fn(&State<Members<M>>) -> bool + Send + Sync>;
@@ -47,7 +47,7 @@ impl<M: Machine> Members<M> {
             },
             lost_disks: 0,
             disks: Vec::new(),
-            within: None,
+            within: Vec::new(),
         }
     }
 
@@ -63,13 +63,11 @@ impl<M: Machine> Members<M> {
         Members { disks, ..self }
     }
 
-    /// Restricts the exploration to states that satisfy `within`.
+    /// Restricts the exploration to states that satisfy `within`, and the conditions of earlier calls.
     #[must_use]
-    pub fn within(self, within: impl Fn(&State<Self>) -> bool + Send + Sync + 'static) -> Self {
-        Members {
-            within: Some(Box::new(within)),
-            ..self
-        }
+    pub fn within(mut self, within: impl Fn(&State<Self>) -> bool + Send + Sync + 'static) -> Self {
+        self.within.push(Box::new(within));
+        self
     }
 }
 
@@ -116,7 +114,7 @@ impl<M: Machine> Protocol for Members<M> {
     }
 
     fn within(&self, state: &State<Self>) -> bool {
-        self.within.as_ref().is_none_or(|within| within(state))
+        self.within.iter().all(|within| within(state))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

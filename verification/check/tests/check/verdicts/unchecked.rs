@@ -262,3 +262,19 @@ fn losses_only_while_the_receiver_is_busy_are_no_counterexample() {
     let model = model.with_liveness(|liveness| liveness.lossy(Pattern::deliveries()));
     expect(&run(checks().liveness(model)), "arrives", Holds);
 }
+
+#[test]
+fn a_second_call_adds_a_name_or_a_premise() {
+    let renamed = checks().earlier_name("first").earlier_name("second");
+    assert!(renamed.is_called("first") && renamed.is_called("second"));
+
+    let model = counters(1);
+    let system = quorate_model::System::new(std::sync::Arc::new(counters(1)));
+    let start = &stateright::Model::init_states(&system)[0];
+    let property = |first, second| {
+        let never = quorate_model::Property::always("never", |_, _| false);
+        never.given(move |_, _| first).given(move |_, _| second)
+    };
+    assert!(property(false, true).is_true(start, &model));
+    assert!(!property(true, true).is_true(start, &model));
+}
