@@ -42,6 +42,11 @@ pub struct ProveArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = Solver::default().timeout.as_secs(), value_parser = crate::whole_seconds)]
     timeout: u64,
 
+    /// The length of the runs in which every action and premise must be reached. In one round every node may take every
+    /// action once.
+    #[arg(long, value_name = "NUMBER", default_value_t = Solver::default().rounds)]
+    rounds: NonZeroUsize,
+
     /// Solver processes at a time; as many as there are cores by default.
     #[arg(long)]
     threads: Option<NonZeroUsize>,
@@ -163,6 +168,7 @@ impl ProveArgs {
         let mut solver = Solver::default();
         solver.program.clone_from(&self.solver);
         solver.rlimit = self.rlimit;
+        solver.rounds = self.rounds;
         solver.timeout = Duration::from_secs(self.timeout);
         solver.threads = self.threads.unwrap_or(solver.threads);
         solver.interrupt = on_interrupt()?;

@@ -1,22 +1,37 @@
 //! Small models: the search for them, and their text.
 
 use crate::rules::{Kind, Symbol};
-use crate::smt::{Step, bounds, call, element};
-use crate::{Solver, SolverError, Sort};
+use crate::smt::{Step, bounds, call, element, relation};
+use crate::{Action, Rules, Solver, SolverError, Sort};
 use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+
+/// A counterexample to the induction. Values are named after their sort, as in `voted(node1, term2)`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Example {
+    /// The facts of fixed relations, and the values of constants and functions.
+    pub given: Vec<String>,
+    /// The facts of each state, in the order of the relations. There is one more state than there are steps.
+    pub states: Vec<Vec<String>>,
+    /// The actions with their parameters.
+    pub steps: Vec<String>,
+    /// Whether the first state is known to be the initial one. Otherwise it only satisfies the invariants.
+    pub is_reachable: bool,
+}
 
 /// The largest size of sorts that is tried. The solver finds models much faster if it knows that they are small.
 const SIZE_MAX: usize = 6;
 
-/// The smallest size for all sorts at which `script` has a model, from `least` on.
+/// The smallest of `sizes` for all sorts at which `script` has a model.
 pub(crate) fn small_size(
     solver: &Solver,
-    step: Step<'_>,
+    rules: &Rules,
     script: &str,
-    least: usize,
+    sizes: impl RangeBounds<usize>,
 ) -> Option<usize> {
-    let sorts = step.rules.sorts.len();
-    (least..=SIZE_MAX).find(|size| has_model(solver, script, &vec![*size; sorts]))
+    let mut sizes = (1..=SIZE_MAX).filter(|size| sizes.contains(size));
+    sizes.find(|size| has_model(solver, script, &vec![*size; rules.sorts.len()]))
 }
 
 /// A failure of the solver counts as no model. That is safe, because only a model that is found decides anything.
@@ -25,9 +40,9 @@ fn has_model(solver: &Solver, script: &str, sizes: &[usize]) -> bool {
     answer.is_ok_and(|is_satisfiable| is_satisfiable)
 }
 
-/// A model of `script` in which no sort can be smaller: the facts before the step, and the step's parameters.
-pub(crate) fn explain(solver: &Solver, step: Step<'_>, script: &str) -> Option<String> {
-    let mut sizes = vec![small_size(solver, step, script, 1)?; step.rules.sorts.len()];
+/// A model of `script` in which no sort can be smaller. The text has the facts before the step, and its parameters.
+pub(crate) fn explain(solver: &Solver, step: Step<'_>, script: &str) -> Option<(String, Example)> {
+    let mut sizes = vec![small_size(solver, step.rules, script, ..)?; step.rules.sorts.len()];
     for sort in 0..sizes.len() {
         while sizes[sort] > 1 {
             sizes[sort] -= 1;
@@ -37,7 +52,8 @@ pub(crate) fn explain(solver: &Solver, step: Step<'_>, script: &str) -> Option<S
             }
         }
     }
-    Some(Model::read(solver, step, script, sizes).ok()?.text())
+    let model = Model::read(solver, step, script, sizes).ok()?;
+    Some((model.text(), model.example()))
 }
 
 struct Model<'a> {
@@ -65,8 +81,11 @@ impl<'a> Model<'a> {
         let mut terms = Vec::from_iter(sorts.flat_map(|sort| model.elements(sort)));
         terms.extend(model.parameters().map(|variable| format!("v{variable}")));
         for (symbol, declared) in step.rules.symbols.iter().enumerate() {
-            let tuples = model.tuples(&declared.arguments).into_iter();
-            terms.extend(tuples.map(|tuple| call(&format!("r{symbol}"), tuple)));
+            let mut names = vec![relation(symbol, None), relation(symbol, step.action)];
+            names.dedup();
+            for tuple in model.tuples(&declared.arguments) {
+                terms.extend(names.iter().map(|name| call(name, tuple.clone())));
+            }
         }
         let values = solver.solve(&script, &terms)?;
         let values = values.ok_or(SolverError::Unknown)?;
@@ -95,8 +114,8 @@ impl<'a> Model<'a> {
         tuples
     }
 
-    fn value(&self, symbol: usize, arguments: &[String]) -> &str {
-        &self.values[&call(&format!("r{symbol}"), arguments.iter().cloned())]
+    fn value(&self, symbol: usize, arguments: &[String], after: Option<&Action>) -> &str {
+        &self.values[&call(&relation(symbol, after), arguments.iter().cloned())]
     }
 
     /// The name of a value, such as `node2`. The values of an ordered sort are numbered in their order.
@@ -104,12 +123,11 @@ impl<'a> Model<'a> {
         let elements = Vec::from_iter(self.elements(sort));
         let is_it = |element: &String| self.values[element] == value;
         let place = elements.iter().position(is_it).unwrap_or_default();
-        let is_order = |one: &Symbol| one.kind == Kind::Order && one.arguments[0] == sort;
-        let number = match self.step.rules.symbols.iter().position(is_order) {
+        let number = match self.step.rules.order(sort) {
             None => place + 1,
             Some(order) => {
                 let pair = |other: &String| [other.clone(), elements[place].clone()];
-                let is_at_most = |other: &&String| self.value(order, &pair(other)) == "true";
+                let is_at_most = |other: &&String| self.value(order, &pair(other), None) == "true";
                 elements.iter().filter(is_at_most).count()
             }
         };
@@ -117,7 +135,7 @@ impl<'a> Model<'a> {
     }
 
     /// The true facts of a relation, or the values of a function.
-    fn facts(&self, symbol: usize, declared: &Symbol) -> Vec<String> {
+    fn facts(&self, symbol: usize, declared: &Symbol, after: Option<&Action>) -> Vec<String> {
         let mut facts = Vec::new();
         for tuple in self.tuples(&declared.arguments) {
             let arguments = declared.arguments.iter().zip(&tuple);
@@ -126,7 +144,7 @@ impl<'a> Model<'a> {
                 names if names.is_empty() => declared.name.to_owned(),
                 names => format!("{}({names})", declared.name),
             };
-            match (declared.kind, self.value(symbol, &tuple)) {
+            match (declared.kind, self.value(symbol, &tuple, after)) {
                 (Kind::Function(sort), value) => {
                     facts.push(format!("{fact} = {}", self.name(sort, value)));
                 }
@@ -144,7 +162,8 @@ impl<'a> Model<'a> {
         for (is_state, title) in [(false, "given"), (true, "in the state")] {
             let symbols = rules.symbols.iter().enumerate();
             let symbols = symbols.filter(|(_, declared)| declared.kind.is_state() == is_state);
-            let lines = symbols.map(|(symbol, declared)| self.facts(symbol, declared).join("  "));
+            let lines =
+                symbols.map(|(symbol, declared)| self.facts(symbol, declared, None).join("  "));
             let lines = lines.filter(|line| !line.is_empty());
             text += &match String::from_iter(lines.map(|line| format!("  {line}\n"))) {
                 lines if !lines.is_empty() => format!("{title}\n{lines}"),
@@ -152,15 +171,36 @@ impl<'a> Model<'a> {
                 _ => String::new(),
             };
         }
-        if let Some(action) = self.step.action {
-            let parameters = self.parameters().map(|variable| {
-                let (name, sort) = rules.variables[variable];
-                let value = self.name(sort, &self.values[&format!("v{variable}")]);
-                format!("{name} = {value}")
-            });
-            let parameters = Vec::from_iter(parameters).join(", ");
-            text += &format!("by the step\n  {}({parameters})\n", action.name);
-        }
+        text.extend(
+            self.step_text()
+                .map(|step| format!("by the step\n  {step}\n")),
+        );
         text
+    }
+
+    fn step_text(&self) -> Option<String> {
+        let parameters = self.parameters().map(|variable| {
+            let (name, sort) = self.step.rules.variables[variable];
+            let value = self.name(sort, &self.values[&format!("v{variable}")]);
+            format!("{name} = {value}")
+        });
+        let parameters = Vec::from_iter(parameters).join(", ");
+        Some(format!("{}({parameters})", self.step.action?.name))
+    }
+
+    fn example(&self) -> Example {
+        let facts = |is_state: bool, after: Option<&Action>| {
+            let symbols = self.step.rules.symbols.iter().enumerate();
+            let symbols = symbols.filter(|(_, declared)| declared.kind.is_state() == is_state);
+            Vec::from_iter(symbols.flat_map(|(symbol, one)| self.facts(symbol, one, after)))
+        };
+        let mut states = vec![facts(true, None)];
+        states.extend(self.step.action.map(|action| facts(true, Some(action))));
+        Example {
+            given: facts(false, None),
+            states,
+            steps: Vec::from_iter(self.step_text()),
+            is_reachable: self.step.action.is_none(),
+        }
     }
 }

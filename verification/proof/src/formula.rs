@@ -1,5 +1,6 @@
 //! Formulas of many-sorted first-order logic.
 
+use crate::Rules;
 use std::collections::BTreeSet;
 use std::ops::{BitAnd, BitOr, Not};
 
@@ -39,7 +40,18 @@ impl Expr {
 
 /// A statement that is true or false. Combine formulas with `&`, `|`, `!`, [`implies`], [`all`] and [`exists`].
 #[derive(Clone, Debug)]
-pub struct Formula(pub(crate) Tree);
+pub struct Formula(
+    pub(crate) Tree,
+    /// The premises of the implications that the formula asserts. The tree does not show them, because it has only
+    /// "not" and "or".
+    pub(crate) Vec<Tree>,
+);
+
+impl Formula {
+    pub(crate) fn new(tree: Tree) -> Self {
+        Formula(tree, Vec::new())
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Tree {
@@ -61,12 +73,15 @@ pub(crate) struct Atom {
 
 /// Both expressions have the same value.
 pub fn equal(left: Expr, right: Expr) -> Formula {
-    Formula(Tree::Equal(left, right))
+    Formula::new(Tree::Equal(left, right))
 }
 
-/// If `premise` is true, so is `conclusion`.
+/// If `premise` is true, so is `conclusion`. In a [property](crate::Rules::property), some run must reach the premise.
 pub fn implies(premise: Formula, conclusion: Formula) -> Formula {
-    !premise | conclusion
+    let nested = conclusion.1.iter();
+    let mut premises = vec![premise.0.clone()];
+    premises.extend(nested.map(|inner| premise.0.clone().and(inner.clone())));
+    Formula((!premise | conclusion).0, premises)
 }
 
 /// `body` is true for all values of the variables.
@@ -75,7 +90,9 @@ pub fn implies(premise: Formula, conclusion: Formula) -> Formula {
 ///
 /// If one of `variables` is not a variable.
 pub fn all<const N: usize>(variables: [Expr; N], body: Formula) -> Formula {
-    !exists(variables, !body)
+    let bound = |premise: &Tree| Tree::Exists(indices(&variables), Box::new(premise.clone()));
+    let premises = body.1.iter().map(bound).collect();
+    Formula((!exists(variables, !body)).0, premises)
 }
 
 /// `body` is true for some values of the variables.
@@ -84,7 +101,7 @@ pub fn all<const N: usize>(variables: [Expr; N], body: Formula) -> Formula {
 ///
 /// If one of `variables` is not a variable.
 pub fn exists<const N: usize>(variables: [Expr; N], body: Formula) -> Formula {
-    Formula(Tree::Exists(indices(&variables), Box::new(body.0)))
+    Formula::new(Tree::Exists(indices(&variables), Box::new(body.0)))
 }
 
 pub(crate) fn indices(variables: &[Expr]) -> Vec<usize> {
@@ -96,7 +113,7 @@ impl BitAnd for Formula {
     type Output = Formula;
 
     fn bitand(self, other: Formula) -> Formula {
-        Formula(Tree::And(Box::new([self.0, other.0])))
+        Formula(self.0.and(other.0), [self.1, other.1].concat())
     }
 }
 
@@ -104,7 +121,7 @@ impl BitOr for Formula {
     type Output = Formula;
 
     fn bitor(self, other: Formula) -> Formula {
-        Formula(Tree::Or(Box::new([self.0, other.0])))
+        Formula::new(Tree::Or(Box::new([self.0, other.0])))
     }
 }
 
@@ -112,7 +129,7 @@ impl Not for Formula {
     type Output = Formula;
 
     fn not(self) -> Formula {
-        Formula(self.0.negated())
+        Formula::new(self.0.negated())
     }
 }
 
@@ -126,7 +143,11 @@ pub(crate) struct Leaf<'a> {
 }
 
 impl Tree {
-    fn negated(self) -> Tree {
+    pub(crate) fn and(self, other: Tree) -> Tree {
+        Tree::And(Box::new([self, other]))
+    }
+
+    pub(crate) fn negated(self) -> Tree {
         match self {
             Tree::Not(inner) => *inner,
             tree => Tree::Not(Box::new(tree)),
@@ -182,6 +203,60 @@ impl Tree {
         match free.is_empty() {
             true => self,
             false => Tree::Exists(free, Box::new(self.negated())).negated(),
+        }
+    }
+
+    /// The formula for some values of its free variables.
+    pub(crate) fn witnessed(self) -> Tree {
+        self.negated().closed(&[]).negated()
+    }
+
+    /// Collects the parts that must all have their given values if the formula is to have the value `wanted`.
+    pub(crate) fn conjuncts<'a>(&'a self, wanted: bool, parts: &mut Vec<(&'a Tree, bool)>) {
+        match (self, wanted) {
+            (Tree::Not(inner), _) => inner.conjuncts(!wanted, parts),
+            (Tree::And(both), true) | (Tree::Or(both), false) => {
+                both.iter().for_each(|part| part.conjuncts(wanted, parts));
+            }
+            (Tree::Exists(_, body), true) => body.conjuncts(wanted, parts),
+            _ => parts.push((self, wanted)),
+        }
+    }
+
+    /// The formula in the notation of Rust, for messages.
+    pub(crate) fn text(&self, rules: &Rules) -> String {
+        let expression = |expression: &Expr| {
+            let operand = match expression.operand {
+                Operand::Variable(variable) => rules.variables[variable].0,
+                Operand::Constant(symbol) => rules.symbols[symbol].name,
+            };
+            let apply = |symbol: usize| format!("{}({operand})", rules.symbols[symbol].name);
+            expression.function.map_or(operand.to_owned(), apply)
+        };
+        let operand = |tree: &Tree| match (self, tree) {
+            (Tree::And(_), Tree::And(_)) | (Tree::Or(_), Tree::Or(_)) => tree.text(rules),
+            (_, Tree::And(_) | Tree::Or(_)) => format!("({})", tree.text(rules)),
+            _ => tree.text(rules),
+        };
+        match self {
+            Tree::Atom(atom) => {
+                let arguments = Vec::from_iter(atom.arguments.iter().map(expression));
+                format!(
+                    "{}({})",
+                    rules.symbols[atom.symbol].name,
+                    arguments.join(", ")
+                )
+            }
+            Tree::Equal(left, right) => {
+                format!("equal({}, {})", expression(left), expression(right))
+            }
+            Tree::Not(inner) => format!("!{}", operand(inner)),
+            Tree::And(both) => format!("{} & {}", operand(&both[0]), operand(&both[1])),
+            Tree::Or(both) => format!("{} | {}", operand(&both[0]), operand(&both[1])),
+            Tree::Exists(variables, body) => {
+                let names = Vec::from_iter(variables.iter().map(|one| rules.variables[*one].0));
+                format!("exists([{}], {})", names.join(", "), body.text(rules))
+            }
         }
     }
 

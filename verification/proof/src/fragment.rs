@@ -9,11 +9,11 @@ use crate::rules::Kind;
 use crate::{Rules, Sort};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each edge with the first declaration that causes it.
+/// Each edge with a description of the first declaration that causes it.
 type Edges = BTreeMap<(Sort, Sort), String>;
 
-/// For each quantified variable in scope, the sorts of the universal variables on which its value depends.
-type Scope = BTreeMap<usize, BTreeSet<Sort>>;
+/// For each quantified variable in scope, the universal variables on which its value depends.
+type Scope = BTreeMap<usize, BTreeSet<usize>>;
 
 /// The edges of one cycle as text, if there is a cycle.
 pub(crate) fn cycle(rules: &Rules) -> Option<Vec<String>> {
@@ -22,7 +22,7 @@ pub(crate) fn cycle(rules: &Rules) -> Option<Vec<String>> {
     let path = starts.find_map(|start| path_back(&edges, &[start]))?;
     let describe = |pair: &[Sort]| {
         let (from, to) = (rules.sorts[pair[0].0], rules.sorts[pair[1].0]);
-        format!("{from} to {to} in `{}`", edges[&(pair[0], pair[1])])
+        format!("{from} to {to} in {}", edges[&(pair[0], pair[1])])
     };
     Some(path.windows(2).map(describe).collect())
 }
@@ -44,13 +44,22 @@ fn edges(rules: &Rules) -> Edges {
     let mut edges = Edges::new();
     for symbol in &rules.symbols {
         if let (Kind::Function(to), [from]) = (symbol.kind, &symbol.arguments[..]) {
-            edges.insert((*from, to), symbol.name.to_owned());
+            edges.insert((*from, to), format!("`{}`, a function", symbol.name));
         }
     }
     let mut add = |name: &str, formula: &Tree, is_positive: bool| {
-        alternations(rules, formula, is_positive, &Scope::new(), &mut |edge| {
-            edges.entry(edge).or_insert_with(|| name.to_owned());
-        });
+        let mut found = |universal: usize, existential: usize| {
+            let ((all, from), (some, to)) =
+                (rules.variables[universal], rules.variables[existential]);
+            let subject = if is_positive {
+                "which"
+            } else {
+                "whose negation"
+            };
+            let text = || format!("`{name}`, {subject} says \"for all `{all}` there is `{some}`\"");
+            edges.entry((from, to)).or_insert_with(text);
+        };
+        alternations(formula, is_positive, &Scope::new(), &mut found);
     };
     for (name, axiom) in &rules.axioms {
         add(name, axiom, true);
@@ -69,35 +78,33 @@ fn edges(rules: &Rules) -> Edges {
 }
 
 fn alternations(
-    rules: &Rules,
     formula: &Tree,
     is_positive: bool,
     scope: &Scope,
-    found: &mut dyn FnMut((Sort, Sort)),
+    found: &mut dyn FnMut(usize, usize),
 ) {
     match formula {
         Tree::Atom(_) | Tree::Equal(..) => {}
-        Tree::Not(inner) => alternations(rules, inner, !is_positive, scope, found),
+        Tree::Not(inner) => alternations(inner, !is_positive, scope, found),
         Tree::And(both) | Tree::Or(both) => {
             for tree in &**both {
-                alternations(rules, tree, is_positive, scope, found);
+                alternations(tree, is_positive, scope, found);
             }
         }
         Tree::Exists(variables, body) => {
             let free = formula.free_variables();
             let outer = free.iter().filter_map(|variable| scope.get(variable));
-            let outer: BTreeSet<Sort> = outer.flatten().copied().collect();
+            let outer: BTreeSet<usize> = outer.flatten().copied().collect();
             let mut inner = scope.clone();
             for variable in variables {
-                let sort = rules.variables[*variable].1;
                 if is_positive {
-                    outer.iter().for_each(|from| found((*from, sort)));
+                    outer.iter().for_each(|from| found(*from, *variable));
                     inner.insert(*variable, outer.clone());
                 } else {
-                    inner.insert(*variable, BTreeSet::from([sort]));
+                    inner.insert(*variable, BTreeSet::from([*variable]));
                 }
             }
-            alternations(rules, body, is_positive, &inner, found);
+            alternations(body, is_positive, &inner, found);
         }
     }
 }

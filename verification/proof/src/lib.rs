@@ -16,25 +16,38 @@
 
 #![warn(missing_docs)]
 
+mod circuit;
 #[doc(hidden)]
 pub mod concrete;
 mod counterexample;
 mod execution;
+mod finding;
+mod finite;
 mod formula;
 mod fragment;
 mod logs;
 mod prove;
+mod reach;
 mod rules;
 mod smt;
 mod solver;
 mod sorts;
+#[cfg(test)]
+mod tests;
+mod vacuity;
 mod validate;
 
+pub use counterexample::Example;
 pub use execution::{Execution, Interpretation, Refusal};
+pub use finding::{Claim, Finding, Proof, Verdict};
 pub use formula::{Expr, Formula, Sort, all, equal, exists, implies};
 pub use logs::{Logs, Relation};
-pub use prove::{Claim, Finding, Proof, Verdict, prove};
+pub use prove::prove;
 pub use rules::{Action, Rules};
 pub use solver::{Solver, SolverError};
 pub use sorts::{Meaning, Role};
 pub use validate::RulesError;
+
+// The tests compile the source of the built-in rules, which uses this name.
+#[cfg(test)]
+extern crate self as quorate_proof;

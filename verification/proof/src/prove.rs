@@ -1,91 +1,16 @@
 //! The obligations of a proof, and the verdicts that follow from the solver's answers.
 
-use crate::counterexample::{explain, small_size};
+use crate::counterexample::explain;
+use crate::reach::{Goal, reach};
 use crate::rules::Invariant;
 use crate::smt::Step;
-use crate::{Rules, RulesError, Solver, SolverError};
+use crate::{
+    Action, Claim, Example, Finding, Proof, Rules, RulesError, Solver, SolverError, Verdict,
+    vacuity,
+};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
-
-/// The size of sorts at which the search for an example begins. Most examples need no more.
-const EXAMPLE_SIZE: usize = 2;
-
-/// The result of [`prove`].
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Proof {
-    /// One finding for each property, invariant, action and guard, and one for the start.
-    pub findings: Vec<Finding>,
-}
-
-/// The result for one claim.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Finding {
-    /// The kind of claim.
-    pub claim: Claim,
-    /// The property, invariant, action or guard.
-    pub name: String,
-    /// The verdict.
-    pub verdict: Verdict,
-    /// The number of questions that the claim consists of.
-    pub obligations: usize,
-    /// The time that the solver took for them.
-    pub duration: Duration,
-    /// The counterexample, or the reason why the claim is undecided.
-    pub evidence: Option<String>,
-}
-
-/// A kind of claim. The last two exclude proofs that hold for the wrong reason.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Claim {
-    /// A [property](Rules::property) is true in every reachable state.
-    Property,
-    /// An [invariant](Rules::invariant) is true in every reachable state.
-    Invariant,
-    /// The axioms, the invariants and the guards of an action do not contradict each other.
-    Possible,
-    /// The proof fails without a guard.
-    Needed,
-}
-
-impl Claim {
-    /// The claim's name in reports.
-    pub fn text(self) -> &'static str {
-        match self {
-            Claim::Property => "property",
-            Claim::Invariant => "invariant",
-            Claim::Possible => "step is possible",
-            Claim::Needed => "guard is needed",
-        }
-    }
-}
-
-/// Whether a claim is true.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Verdict {
-    /// The solver has confirmed the claim.
-    Proved,
-    /// The solver has refuted the claim. For an invariant this means that it is not inductive: the state before the
-    /// step need not be reachable.
-    Failed,
-    /// The solver gave no answer, or the claim depends on an invariant that is not proved.
-    Undecided,
-}
-
-impl Verdict {
-    /// The verdict's name in reports.
-    pub fn text(self) -> &'static str {
-        match self {
-            Verdict::Proved => "proved",
-            Verdict::Failed => "failed",
-            Verdict::Undecided => "undecided",
-        }
-    }
-}
 
 impl Proof {
     /// Whether every claim is proved.
@@ -96,44 +21,106 @@ impl Proof {
 
     /// The result before the solver has run: every claim is undecided.
     pub fn planned(rules: &Rules) -> Proof {
-        let questions = questions(rules).into_iter();
-        let findings = questions.map(|question| question.undecided());
+        let questions = stages(rules, &OnceLock::new()).map(|stage| undecided(rules, &stage));
         Proof {
-            findings: findings.collect(),
+            findings: questions.concat(),
+            nodes_max: None,
+            notes: Vec::new(),
         }
     }
 }
 
 /// Proves the properties and invariants of `rules` by induction, and checks that the proof is not vacuous.
 ///
-/// An obligation of the induction passes only if the solver answers `unsat` and exits normally.
+/// An obligation of the induction passes only if the solver answers `unsat` and exits normally. A property counts as
+/// proved only if the axioms leave room, every action can happen, and the property can be false and has its premises
+/// reached.
 ///
 /// # Errors
 ///
 /// If the rules are [invalid](Rules::validate). A failure of the solver is no error: it leaves claims undecided.
 pub fn prove(rules: &Rules, solver: &Solver) -> Result<Proof, RulesError> {
     rules.validate()?;
-    let questions = questions(rules);
-    let (induction, vacuity) = questions.split_at(rules.invariants.len());
-    let mut findings = answer_all(induction, solver);
-    let unproved = findings.iter().find(|one| one.verdict != Verdict::Proved);
-    let Some(unproved) = unproved.map(|finding| finding.name.clone()) else {
-        findings.extend(answer_all(vacuity, solver));
-        return Ok(Proof { findings });
-    };
-    // Each obligation assumes all invariants, so none of them is established.
-    let reason = format!("depends on `{unproved}`, which is not proved");
-    findings.extend(vacuity.iter().map(Question::undecided));
-    for finding in findings.iter_mut().filter(|one| one.evidence.is_none()) {
-        (finding.verdict, finding.evidence) = (Verdict::Undecided, Some(reason.clone()));
+    let nodes_max = OnceLock::new();
+    let mut findings = Vec::new();
+    let is_unproved = |finding: &&Finding| finding.verdict != Verdict::Proved;
+    let mut obstacle = None;
+    for stage in stages(rules, &nodes_max) {
+        obstacle = obstacle.or_else(|| findings.iter().find(is_unproved).map(dependence));
+        findings.extend(match obstacle {
+            Some(_) => undecided(rules, &stage),
+            None => answer_all(rules, solver, &stage),
+        });
     }
-    Ok(Proof { findings })
+    if obstacle.is_none() {
+        withdraw_vacuous(&mut findings);
+    } else {
+        // Each obligation assumes all invariants and axioms, so none of the invariants is established.
+        for finding in findings.iter_mut().filter(|one| one.evidence.is_none()) {
+            let is_inductive = matches!(finding.claim, Claim::Property | Claim::Invariant);
+            if is_inductive || finding.verdict != Verdict::Proved {
+                (finding.verdict, finding.evidence) = (Verdict::Undecided, obstacle.clone());
+            }
+        }
+    }
+    Ok(Proof {
+        findings,
+        nodes_max: nodes_max.into_inner(),
+        notes: Vec::from_iter(rules.inferred_nodes()),
+    })
 }
 
+/// The reason why a claim that needs `unproved` is undecided.
+fn dependence(unproved: &Finding) -> String {
+    let name = &unproved.name;
+    match unproved.claim {
+        Claim::Property | Claim::Invariant => format!("depends on `{name}`, which is not proved"),
+        claim => format!("the proof may be vacuous: see `{name}` ({})", claim.text()),
+    }
+}
+
+/// Makes the properties undecided that may hold for the wrong reason. A guard that is not needed casts no such doubt.
+fn withdraw_vacuous(findings: &mut [Finding]) {
+    for at in 0..findings.len() {
+        let property = &findings[at];
+        let casts_doubt = |other: &&Finding| match other.claim {
+            _ if other.verdict == Verdict::Proved => false,
+            Claim::Falsifiable | Claim::Premise => other.name == property.name,
+            claim => claim == Claim::Possible,
+        };
+        if property.claim == Claim::Property
+            && let Some(reason) = findings.iter().find(casts_doubt).map(dependence)
+        {
+            (findings[at].verdict, findings[at].evidence) = (Verdict::Undecided, Some(reason));
+        }
+    }
+}
+
+/// The work for one thread, which decides one claim or several.
 enum Question<'a> {
-    Inductive(&'a Rules, &'a Invariant),
-    Possible(Step<'a>),
-    Needed(Step<'a>, &'static str),
+    Inductive(&'a Invariant),
+    Consistent,
+    /// The answer includes the limit on the number of nodes.
+    Room(&'a OnceLock<usize>),
+    /// All actions and all premises.
+    Reached,
+    Falsifiable(&'a Invariant),
+    /// All needed guards of the action.
+    Needed(&'a Action),
+}
+
+/// All questions. Those of one stage make sense only if the earlier stages have passed.
+fn stages<'a>(rules: &'a Rules, nodes_max: &'a OnceLock<usize>) -> [Vec<Question<'a>>; 4] {
+    let helpers = rules.invariants.iter().filter(|one| !one.is_property);
+    let mut examples = vec![Question::Reached];
+    examples.extend(rules.properties().map(Question::Falsifiable));
+    examples.extend(rules.actions.iter().map(Question::Needed));
+    [
+        Vec::from_iter(rules.properties().chain(helpers).map(Question::Inductive)),
+        vec![Question::Consistent],
+        vec![Question::Room(nodes_max)],
+        examples,
+    ]
 }
 
 fn steps(rules: &Rules) -> impl Iterator<Item = Step<'_>> {
@@ -141,26 +128,16 @@ fn steps(rules: &Rules) -> impl Iterator<Item = Step<'_>> {
     actions.map(move |action| Step { rules, action })
 }
 
-fn name(step: Step<'_>) -> &'static str {
-    step.action.map_or("the start", |action| action.name)
-}
+const START: &str = "the start";
 
-/// All questions, those of the induction first.
-fn questions(rules: &Rules) -> Vec<Question<'_>> {
-    let mut invariants = Vec::from_iter(&rules.invariants);
-    invariants.sort_by_key(|invariant| !invariant.is_property);
-    let inductive = |invariant| Question::Inductive(rules, invariant);
-    let mut questions = Vec::from_iter(invariants.into_iter().map(inductive));
-    questions.extend(steps(rules).map(Question::Possible));
-    for step in steps(rules) {
-        let guards = step.action.iter().flat_map(|action| &action.guards);
-        let guards = guards.filter(|guard| guard.is_needed);
-        questions.extend(guards.map(|guard| Question::Needed(step, guard.name)));
-    }
+fn undecided(rules: &Rules, questions: &[Question<'_>]) -> Vec<Finding> {
     questions
+        .iter()
+        .flat_map(|one| one.undecided(rules))
+        .collect()
 }
 
-fn answer_all(questions: &[Question<'_>], solver: &Solver) -> Vec<Finding> {
+fn answer_all(rules: &Rules, solver: &Solver, questions: &[Question<'_>]) -> Vec<Finding> {
     let answers = Vec::from_iter(questions.iter().map(|_| OnceLock::new()));
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
@@ -168,65 +145,138 @@ fn answer_all(questions: &[Question<'_>], solver: &Solver) -> Vec<Finding> {
             scope.spawn(|| {
                 let places = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
                 for at in places.take_while(|at| *at < questions.len()) {
-                    answers[at].get_or_init(|| questions[at].answer(solver));
+                    answers[at].get_or_init(|| questions[at].answer(rules, solver));
                 }
             });
         }
     });
     let pairs = answers.into_iter().zip(questions);
-    let findings = pairs.map(|(answer, one)| answer.into_inner().unwrap_or(one.undecided()));
+    let findings =
+        pairs.flat_map(|(answer, one)| answer.into_inner().unwrap_or(one.undecided(rules)));
     findings.collect()
 }
 
 /// A verdict other than "proved", with its evidence.
-type Objection = (Verdict, String);
+#[derive(Clone)]
+pub(crate) struct Objection {
+    verdict: Verdict,
+    evidence: String,
+    example: Option<Example>,
+}
+
+impl Objection {
+    pub(crate) fn failed(evidence: String) -> Self {
+        Objection {
+            verdict: Verdict::Failed,
+            evidence,
+            example: None,
+        }
+    }
+
+    pub(crate) fn undecided(reason: String) -> Self {
+        Objection {
+            verdict: Verdict::Undecided,
+            ..Objection::failed(reason)
+        }
+    }
+}
 
 impl Question<'_> {
-    fn undecided(&self) -> Finding {
-        let (claim, name, obligations) = match *self {
-            Question::Inductive(rules, invariant) => (
-                match invariant.is_property {
-                    true => Claim::Property,
-                    false => Claim::Invariant,
-                },
-                invariant.name.clone(),
-                steps(rules).filter(|step| step.affects(invariant)).count(),
-            ),
-            Question::Possible(step) => (Claim::Possible, name(step).to_owned(), 1),
-            Question::Needed(step, guard) => (Claim::Needed, format!("{}: {guard}", name(step)), 1),
-        };
-        Finding {
+    fn undecided(&self, rules: &Rules) -> Vec<Finding> {
+        let finding = |claim, name: &str, obligations| Finding {
             claim,
-            name,
+            name: name.to_owned(),
             verdict: Verdict::Undecided,
             obligations,
             duration: Duration::ZERO,
             evidence: None,
+            example: None,
+        };
+        match *self {
+            Question::Inductive(invariant) => {
+                let claim = match invariant.is_property {
+                    true => Claim::Property,
+                    false => Claim::Invariant,
+                };
+                let steps = steps(rules).filter(|step| step.affects(invariant));
+                vec![finding(claim, &invariant.name, steps.count())]
+            }
+            Question::Consistent => vec![finding(Claim::Possible, START, 1)],
+            Question::Room(_) => vec![finding(Claim::Room, "the sorts", 1)],
+            Question::Reached => {
+                let actions = rules
+                    .actions()
+                    .map(|name| finding(Claim::Possible, name, 1));
+                let premises = with_premises(rules);
+                let premises =
+                    premises.map(|one| finding(Claim::Premise, &one.name, one.premises.len()));
+                actions.chain(premises).collect()
+            }
+            Question::Falsifiable(property) => vec![finding(Claim::Falsifiable, &property.name, 1)],
+            Question::Needed(action) => {
+                let names = action
+                    .needed_guards()
+                    .map(|one| format!("{}: {}", action.name, one.name));
+                names.map(|name| finding(Claim::Needed, &name, 1)).collect()
+            }
         }
     }
 
-    fn answer(&self, solver: &Solver) -> Finding {
+    fn answer(&self, rules: &Rules, solver: &Solver) -> Vec<Finding> {
         let begun = Instant::now();
-        let objection = match *self {
-            Question::Inductive(rules, invariant) => induction(solver, rules, invariant),
-            Question::Possible(step) => {
-                let reason = "the assumptions of this step contradict each other";
-                example(solver, step, &step.assumptions(None), reason)
+        let objections = match *self {
+            Question::Inductive(invariant) => vec![induction(solver, rules, invariant)],
+            Question::Consistent => vec![vacuity::consistent(rules, solver)],
+            Question::Room(nodes_max) => {
+                let answer = vacuity::room(rules, solver);
+                if let Ok(Some(limit)) = answer {
+                    nodes_max.get_or_init(|| limit);
+                }
+                vec![answer.err()]
             }
-            Question::Needed(step, guard) => {
-                let script = step.assumptions(Some(guard)) + &step.breaks(&step.rules.invariants);
-                let reason = "the proof holds without this guard; declare it by `unneeded_guard`";
-                example(solver, step, &script, reason)
-            }
+            Question::Reached => runs(rules, solver),
+            Question::Falsifiable(property) => vec![vacuity::falsifiable(rules, solver, property)],
+            Question::Needed(action) => vacuity::needed(rules, solver, action),
         };
-        let (verdict, evidence) = objection.unzip();
-        Finding {
-            verdict: verdict.unwrap_or(Verdict::Proved),
-            evidence,
-            duration: begun.elapsed(),
-            ..self.undecided()
+        let mut findings = self.undecided(rules);
+        let duration = begun.elapsed().div_f64(findings.len().max(1) as f64);
+        for (finding, objection) in findings.iter_mut().zip(objections) {
+            (finding.verdict, finding.duration) = (Verdict::Proved, duration);
+            if let Some(objection) = objection {
+                finding.verdict = objection.verdict;
+                finding.evidence = Some(objection.evidence);
+                finding.example = objection.example;
+            }
         }
+        findings
     }
+}
+
+fn with_premises(rules: &Rules) -> impl Iterator<Item = &Invariant> {
+    rules.properties().filter(|one| !one.premises.is_empty())
+}
+
+/// The answer for each action, and then for each property that has premises.
+fn runs(rules: &Rules, solver: &Solver) -> Vec<Option<Objection>> {
+    let premises = with_premises(rules).flat_map(|property| &property.premises);
+    let goals = rules.actions.iter().map(Goal::Action);
+    let goals = Vec::from_iter(goals.chain(premises.map(Goal::State)));
+    let mut answers = reach(rules, solver, &goals).into_iter();
+    let mut objections = Vec::from_iter(answers.by_ref().take(rules.actions.len()));
+    for property in with_premises(rules) {
+        let own = property.premises.iter().zip(answers.by_ref());
+        let own = own.filter_map(|(premise, answer)| Some((premise, answer?)));
+        let worst = own.min_by_key(|(_, objection)| objection.verdict != Verdict::Failed);
+        objections.push(worst.map(|(premise, objection)| Objection {
+            evidence: format!(
+                "the premise {}\n{}",
+                premise.text(rules),
+                objection.evidence
+            ),
+            ..objection
+        }));
+    }
+    objections
 }
 
 /// Objects unless `invariant` holds at the start and after every action.
@@ -246,30 +296,24 @@ fn induction(solver: &Solver, rules: &Rules, invariant: &Invariant) -> Option<Ob
             None => "it is false at the start".to_owned(),
         };
         match (answer, model) {
-            (_, Some(model)) => return Some((Verdict::Failed, format!("{title}\n{model}"))),
+            (_, Some((text, example))) => {
+                return Some(Objection {
+                    example: Some(example),
+                    ..Objection::failed(format!("{title}\n{text}"))
+                });
+            }
             (Ok(_), None) => {
                 let text = format!("{title}, but no small example was found");
-                return Some((Verdict::Failed, text));
+                return Some(Objection::failed(text));
             }
-            (Err(SolverError::Interrupted), None) => {
-                return Some((Verdict::Undecided, SolverError::Interrupted.to_string()));
+            (Err(error @ SolverError::Interrupted), None) => {
+                return Some(Objection::undecided(error.to_string()));
             }
             (Err(error), None) => {
-                objection.get_or_insert((Verdict::Undecided, format!("{}: {error}", name(step))));
+                let name = step.action.map_or(START, |action| action.name);
+                objection.get_or_insert(Objection::undecided(format!("{name}: {error}")));
             }
         }
     }
     objection
-}
-
-/// Objects with `reason` unless `script` has a model.
-fn example(solver: &Solver, step: Step<'_>, script: &str, reason: &str) -> Option<Objection> {
-    if small_size(solver, step, script, EXAMPLE_SIZE).is_some() {
-        return None;
-    }
-    match solver.is_satisfiable(script) {
-        Ok(true) => None,
-        Ok(false) => Some((Verdict::Failed, reason.to_owned())),
-        Err(error) => Some((Verdict::Undecided, error.to_string())),
-    }
 }

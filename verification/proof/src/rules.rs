@@ -3,6 +3,7 @@
 use crate::formula::{Atom, Operand, Tree, indices};
 use crate::sorts::{Meaning, Role};
 use crate::{Expr, Formula, Sort, equal, implies};
+use std::collections::BTreeSet;
 
 /// The number of arguments of a relation, at most.
 pub(crate) const ARITY_MAX: usize = 5;
@@ -30,6 +31,8 @@ pub struct Rules {
     pub(crate) roles: Vec<Role>,
     /// The names of the symbols that have a standard meaning.
     pub(crate) meanings: Vec<(&'static str, Meaning)>,
+    /// The sorts of quorums that are known to intersect others.
+    pub(crate) intersecting: BTreeSet<Sort>,
     pub(crate) variables: Vec<(&'static str, Sort)>,
     pub(crate) symbols: Vec<Symbol>,
     pub(crate) axioms: Vec<(&'static str, Tree)>,
@@ -71,6 +74,8 @@ pub(crate) struct Invariant {
     pub(crate) formula: Tree,
     /// Whether it is a promise of the protocol, rather than a step of the proof.
     pub(crate) is_property: bool,
+    /// Closed formulas that must each be true in some reachable state. Only properties have them.
+    pub(crate) premises: Vec<Tree>,
 }
 
 /// A kind of step that one node takes. See [`Rules::action`].
@@ -228,6 +233,9 @@ impl Rules {
     }
 
     /// Claims that a formula is true in every reachable state, as a promise of the protocol.
+    ///
+    /// The formula must be false in some state, and a run must reach the premise of each [`implies`] in it. Write a
+    /// condition that is never true as `!condition`.
     pub fn property(&mut self, name: &'static str, formula: Formula) {
         self.add_invariant(name.to_owned(), formula, true);
     }
@@ -239,11 +247,38 @@ impl Rules {
     }
 
     fn add_invariant(&mut self, name: String, formula: Formula, is_property: bool) {
+        let premises = match is_property {
+            true => self.premises(&formula),
+            false => Vec::new(),
+        };
         self.invariants.push(Invariant {
             name,
+            premises,
             formula: formula.0.closed(&[]),
             is_property,
         });
+    }
+
+    /// The premises of the implications in `property`, and each fact that takes part in a violation beside other
+    /// conditions. So `!(a & b)` has the premises `a` and `b`, but `!a` has none.
+    fn premises(&self, property: &Formula) -> Vec<Tree> {
+        let mut premises = property.1.clone();
+        let mut clauses = vec![&property.0];
+        while let Some(clause) = clauses.pop() {
+            let mut parts = Vec::new();
+            clause.conjuncts(false, &mut parts);
+            match parts[..] {
+                [(Tree::And(both), false)] => clauses.extend(&**both),
+                [_] => {}
+                _ => premises.extend(parts.into_iter().filter_map(|part| match part {
+                    (Tree::Atom(atom), true) if self.symbols[atom.symbol].kind.is_state() => {
+                        Some(part.0.clone())
+                    }
+                    _ => None,
+                })),
+            }
+        }
+        premises.into_iter().map(Tree::witnessed).collect()
     }
 
     /// Declares an action. It can be taken with any values of `parameters` for which its guards are true. The first
@@ -272,6 +307,10 @@ impl Rules {
         self.actions.iter().map(|action| action.name)
     }
 
+    pub(crate) fn properties(&self) -> impl Iterator<Item = &Invariant> {
+        self.invariants.iter().filter(|one| one.is_property)
+    }
+
     pub(crate) fn sort_of(&self, operand: Operand) -> Sort {
         match operand {
             Operand::Variable(variable) => self.variables[variable].1,
@@ -290,7 +329,7 @@ pub(crate) fn relation<const N: usize>(symbol: usize) -> impl Fn([Expr; N]) -> F
 
 fn atom(symbol: usize, arguments: &[Expr]) -> Formula {
     let arguments = arguments.to_vec();
-    Formula(Tree::Atom(Atom { symbol, arguments }))
+    Formula::new(Tree::Atom(Atom { symbol, arguments }))
 }
 
 /// All updates of an action happen at once. A fact that is both removed and added is true afterwards.
@@ -351,6 +390,24 @@ impl Action {
             Tree::Atom(atom) => atom,
             _ => panic!("an update of `{}` is not a single relation", self.name),
         }
+    }
+
+    pub(crate) fn needed_guards(&self) -> impl Iterator<Item = &Guard> {
+        self.guards.iter().filter(|guard| guard.is_needed)
+    }
+
+    /// The formula that all guards are true for some parameters; `None` without guards.
+    pub(crate) fn enabled(&self) -> Option<Tree> {
+        let guards = self.guards.iter().map(|guard| guard.formula.clone());
+        guards.reduce(Tree::and).map(Tree::witnessed)
+    }
+
+    /// Whether the action can make a fact of the relation true.
+    pub(crate) fn inserts(&self, symbol: usize) -> bool {
+        let updates = self.updates.iter().filter(|one| one.0 != Update::Remove);
+        let conditional = self.conditional.iter().map(|(atom, _)| atom);
+        let mut atoms = updates.map(|(_, atom)| atom).chain(conditional);
+        atoms.any(|atom| atom.symbol == symbol)
     }
 
     pub(crate) fn changes(&self, symbol: usize) -> bool {

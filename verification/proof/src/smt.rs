@@ -25,31 +25,21 @@ impl Step<'_> {
     /// The declarations and the assumptions of the step, without the guard that is named by `omitted`.
     pub(crate) fn assumptions(self, omitted: Option<&str>) -> String {
         let rules = self.rules;
-        let mut text = declarations(rules);
-        let mut assumed = Vec::from_iter(rules.axioms.iter().map(|(_, axiom)| axiom));
-        let state = rules.symbols.iter().enumerate();
-        let state = state.filter(|(_, symbol)| symbol.kind.is_state());
-        match self.action {
-            None => text.extend(state.map(|(symbol, _)| initial(rules, symbol))),
-            Some(action) => {
-                for (symbol, declared) in state {
-                    text += &declare(symbol, &declared.arguments, "Bool");
-                }
-                for variable in &action.parameters {
-                    let sort = rules.variables[*variable].1.0;
-                    text += &format!("(declare-const v{variable} s{sort})\n");
-                }
-                let changed = (0..rules.symbols.len()).filter(|symbol| action.changes(*symbol));
-                text.extend(changed.map(|symbol| next(rules, action, symbol)));
-                assumed.extend(rules.invariants.iter().map(|one| &one.formula));
-                let guards = action.guards.iter();
-                let guards = guards.filter(|guard| guard.is_needed && Some(guard.name) != omitted);
-                assumed.extend(guards.map(|guard| &guard.formula));
-            }
+        let mut text = any_state(rules, &|_| self.action.is_none());
+        let Some(action) = self.action else {
+            return text;
+        };
+        for variable in &action.parameters {
+            let sort = rules.variables[*variable].1.0;
+            text += &format!("(declare-const v{variable} s{sort})\n");
         }
-        for formula in assumed {
-            text += &format!("(assert {})\n", tree(rules, formula, None));
-        }
+        let changed = (0..rules.symbols.len()).filter(|symbol| action.changes(*symbol));
+        text.extend(changed.map(|symbol| next(rules, action, symbol)));
+        let invariants = rules.invariants.iter().map(|one| &one.formula);
+        let guards = action.needed_guards();
+        let guards = guards.filter(|guard| Some(guard.name) != omitted);
+        let assumed = invariants.chain(guards.map(|guard| &guard.formula));
+        text.extend(assumed.map(|formula| assertion(rules, formula)));
         text
     }
 
@@ -59,6 +49,42 @@ impl Step<'_> {
         let after = affected.map(|one| tree(self.rules, &one.formula, self.action));
         format!("(assert (not {}))\n", call("and", with("true", after)))
     }
+}
+
+/// The declarations and the axioms. The relations for which `is_initial` is true are as at the start.
+pub(crate) fn any_state(rules: &Rules, is_initial: &dyn Fn(usize) -> bool) -> String {
+    let mut text = declarations(rules);
+    for (symbol, declared) in rules.symbols.iter().enumerate() {
+        text += &match declared.kind.is_state() {
+            true if is_initial(symbol) => initial(rules, symbol),
+            true => declare(symbol, &declared.arguments, "Bool"),
+            false => continue,
+        };
+    }
+    text.extend(
+        rules
+            .axioms
+            .iter()
+            .map(|(_, axiom)| assertion(rules, axiom)),
+    );
+    text
+}
+
+pub(crate) fn assertion(rules: &Rules, formula: &Tree) -> String {
+    format!("(assert {})\n", tree(rules, formula, None))
+}
+
+/// The assertion that a sort has at least `size` values, which is two or more.
+pub(crate) fn distinct(sort: Sort, size: usize) -> String {
+    let names = || (0..size).map(|number| format!("d{}_{number}", sort.0));
+    let declarations = names().map(|name| format!("(declare-const {name} s{})\n", sort.0));
+    String::from_iter(declarations) + &format!("(assert {})\n", call("distinct", names()))
+}
+
+/// The name of a symbol in the state after `action`, or in the present state.
+pub(crate) fn relation(symbol: usize, action: Option<&Action>) -> String {
+    let is_next = action.is_some_and(|action| action.changes(symbol));
+    format!("r{symbol}{}", if is_next { "_next" } else { "" })
 }
 
 /// Limits each sort to the constants [`element`] up to its size. The constants need not differ.
@@ -167,8 +193,7 @@ fn tree(rules: &Rules, formula: &Tree, action: Option<&Action>) -> String {
     let part = |formula: &Tree| tree(rules, formula, action);
     match formula {
         Tree::Atom(atom) => {
-            let is_next = action.is_some_and(|action| action.changes(atom.symbol));
-            let name = format!("r{}{}", atom.symbol, if is_next { "_next" } else { "" });
+            let name = relation(atom.symbol, action);
             call(&name, atom.arguments.iter().copied().map(expression))
         }
         Tree::Equal(left, right) => call("=", [*left, *right].map(expression)),

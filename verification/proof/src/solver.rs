@@ -1,5 +1,6 @@
-//! Runs the program z3. Each query gets a process of its own, so that no answer depends on an earlier query.
+//! Runs the program z3. Each query gets a process of its own, so that no obligation depends on an earlier one.
 
+use crate::circuit::{Bit, Circuit};
 use std::io::{self, Read, Write};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -29,6 +30,10 @@ pub struct Solver {
     pub rlimit: u32,
     /// The time limit of one query.
     pub timeout: Duration,
+    /// The length of the runs in which actions and premises must be reached. In one round every node may take every
+    /// action once. The search begins with one round and three values of each sort, and adds a value each time it
+    /// doubles the rounds.
+    pub rounds: NonZeroUsize,
     /// A flag that stops all queries.
     pub interrupt: Arc<AtomicBool>,
 }
@@ -40,6 +45,7 @@ impl Default for Solver {
             threads: thread::available_parallelism().unwrap_or(NonZeroUsize::MIN),
             rlimit: 20_000_000,
             timeout: Duration::from_secs(600),
+            rounds: const { NonZeroUsize::new(8).unwrap() },
             interrupt: Arc::default(),
         }
     }
@@ -118,6 +124,34 @@ impl Solver {
             }
         }
         Err(SolverError::Unknown)
+    }
+
+    /// For each goal, whether the circuit has a solution in which it is true; `None` if the solver gave up.
+    pub(crate) fn can_be_true(
+        &self,
+        circuit: &Circuit,
+        goals: &[Bit],
+    ) -> Result<Vec<Option<bool>>, SolverError> {
+        let checks = goals
+            .iter()
+            .map(|goal| format!("(check-sat-assuming ({goal}))\n"));
+        // The limit is set after the circuit is read, because reading counts as work.
+        let input = format!(
+            "(set-logic QF_FD)\n{}(set-option :rlimit {})\n{}",
+            circuit.script(),
+            self.rlimit,
+            String::from_iter(checks)
+        );
+        let output = self.run(&["-in", &format!("-memory:{MEMORY_MAX_MEBIBYTES}")], &input)?;
+        let answers = output.lines().map(|line| match line {
+            "sat" => Some(Some(true)),
+            "unsat" => Some(Some(false)),
+            "unknown" => Some(None),
+            _ => None,
+        });
+        let answers: Option<Vec<_>> = answers.collect();
+        let answers = answers.filter(|answers| answers.len() == goals.len());
+        answers.ok_or_else(|| SolverError::Unexpected(beginning(&output)))
     }
 
     fn is_interrupted(&self) -> bool {

@@ -1,7 +1,14 @@
 //! Sorts that come with their axioms: nodes, ordered sorts and quorums.
 
 use crate::rules::{Kind, relation};
-use crate::{Expr, Formula, Rules, Sort, equal, exists, implies};
+use crate::{Action, Expr, Formula, Rules, Sort, equal, exists, implies};
+use std::collections::BTreeSet;
+
+/// The field's names for values that no node stands behind. Without a declaration, nothing but its name tells a term
+/// that "grants itself to one node" from a lock server that does.
+const NAMES_OF_DATA: &str = "ballot command config configuration decree entry epoch generation height id index instance key \
+    lease lock log message number phase position quorum request round sequence session slot stamp term time timestamp \
+    token transaction txn value version view zxid";
 
 /// What the values of a sort stand for.
 #[doc(hidden)]
@@ -111,12 +118,73 @@ impl Rules {
         let (q, r) = (self.variable(one, "q"), self.variable(other, "r"));
         let is_shared = relation(first)([n, q]) & relation(second)([n, r]);
         self.axiom(name, exists([n], is_shared));
+        self.intersecting.extend([one, other]);
     }
 
     /// The symbol of the relation `member`, if `sort` is a sort of quorums.
     pub(crate) fn membership(&self, sort: Sort) -> Option<usize> {
         let mut symbols = self.symbols.iter();
         symbols.position(|symbol| self.meaning(symbol.name) == Some(Meaning::Member(sort)))
+    }
+
+    /// The symbol of the first total order on a sort.
+    pub(crate) fn order(&self, sort: Sort) -> Option<usize> {
+        let mut symbols = self.symbols.iter();
+        symbols.position(|symbol| symbol.kind == Kind::Order && symbol.arguments[0] == sort)
+    }
+
+    /// The number of constants of a sort.
+    pub(crate) fn constants(&self, sort: Sort) -> usize {
+        let symbols = self.symbols.iter().filter(|one| one.arguments.is_empty());
+        symbols
+            .filter(|one| one.kind == Kind::Function(sort))
+            .count()
+    }
+
+    /// The sort of the node that takes an action.
+    pub(crate) fn actor(&self, action: &Action) -> Sort {
+        self.variables[action.parameters[0]].1
+    }
+
+    pub(crate) fn acting_sorts(&self) -> BTreeSet<Sort> {
+        self.actions.iter().map(|one| self.actor(one)).collect()
+    }
+
+    fn is_declared_as_nodes(&self, sort: Sort) -> bool {
+        self.roles[sort.0] == Role::Nodes || self.roles.contains(&Role::Quorums { node: sort })
+    }
+
+    /// The reason why the values of a sort cannot take actions.
+    pub(crate) fn why_not_nodes(&self, sort: Sort) -> Option<&'static str> {
+        let is_called = |sort: Sort, name: &str| {
+            let own = self.sorts[sort.0].to_lowercase();
+            own == name || own.strip_suffix('s') == Some(name)
+        };
+        let is_known = |sort: &Sort| self.is_declared_as_nodes(*sort) || is_called(*sort, "node");
+        let mut sorts = (0..self.sorts.len()).map(Sort);
+        if self.is_declared_as_nodes(sort) {
+            None
+        } else if self.roles.contains(&Role::Nodes) || self.roles[sort.0] != Role::Plain {
+            Some("that is not a sort of nodes")
+        } else if NAMES_OF_DATA.split(' ').any(|name| is_called(sort, name)) {
+            Some("that is not the name of a sort of nodes")
+        } else if sorts.any(|one| is_known(&one)) && !self.acting_sorts().iter().any(is_known) {
+            Some("the nodes are another sort, which takes no action")
+        } else {
+            None
+        }
+    }
+
+    /// A note on the sorts that act without a declaration, if there is more than one candidate for the nodes.
+    pub(crate) fn inferred_nodes(&self) -> Option<String> {
+        let acting = self.acting_sorts();
+        let inferred = acting
+            .iter()
+            .filter(|one| !self.is_declared_as_nodes(**one));
+        let names = Vec::from_iter(inferred.map(|sort| self.sorts[sort.0])).join(" and each ");
+        (acting.len() > 1 && !names.is_empty()).then(|| {
+            format!("each {names} is taken for a node with state of its own; confirm that with `Rules::nodes`")
+        })
     }
 
     /// Each sort with its name and its role.

@@ -51,11 +51,25 @@ pub enum RulesError {
         /// The restriction that is violated.
         rule: &'static str,
     },
+    /// The first parameter of an action is not a node. Guards could then read what all nodes know about that value.
+    #[error(
+        "the action `{action}` is taken by its first parameter, a {sort}, but {reason}; put the node first, or declare \
+         the sort with `Rules::nodes`"
+    )]
+    Actor {
+        /// The action.
+        action: &'static str,
+        /// The sort of its first parameter.
+        sort: &'static str,
+        /// The reason why the sort is not taken for nodes.
+        reason: &'static str,
+    },
     /// The proof is not in the decidable fragment. Each entry is one edge of a cycle among the sorts.
     #[error(
-        "the proof may be undecidable, because these functions and quantifiers form a cycle of sorts: {}; replace one \
-         of them by a relation that stores its result",
-        .0.join(", ")
+        "the proof may be undecidable, because these functions and quantifiers form a cycle of sorts: {}. Remove one \
+         of them: store the value that \"there is\" as a further argument of a relation, or record the whole condition \
+         with `Rules::history` (see \"A cycle of sorts\" in docs/verification/proving.md)",
+        .0.join("; ")
     )]
     Cycle(Vec<String>),
 }
@@ -96,6 +110,14 @@ impl Rules {
             self.check_formula(&place, &invariant.formula, &|_, _, _| None)?;
         }
         for action in &self.actions {
+            let actor = self.actor(action);
+            if let Some(reason) = self.why_not_nodes(actor) {
+                return Err(RulesError::Actor {
+                    action: action.name,
+                    sort: self.sorts[actor.0],
+                    reason,
+                });
+            }
             self.check_guards(action)?;
             self.check_updates(action)?;
         }

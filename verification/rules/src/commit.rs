@@ -4,13 +4,13 @@
 //! choose "commit". The rules keep every vote and decision for ever, so a node that forgets one too early shows as a
 //! step that they refuse.
 
-use crate::paxos::synod;
+use super::paxos::synod;
 use quorate_proof::{Rules, equal, exists, implies};
 
 /// The rules of two-phase commit.
 pub fn commit() -> Rules {
     let mut rules = Rules::new();
-    let (node, value) = (rules.sort("Node"), rules.sort("Value"));
+    let (node, value) = (rules.nodes("Node"), rules.sort("Value"));
     let [n, m] = rules.variables(node, ["n", "m"]);
 
     let coordinator = rules.constant("coordinator", node);

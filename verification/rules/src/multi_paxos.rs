@@ -1,12 +1,13 @@
 //! Multi-Paxos: the rules of [Paxos](crate::paxos()) for every slot, with one promise for all slots.
 
-use crate::same;
+use super::same;
 use quorate_proof::{Expr, Rules, all, equal, exists, implies};
 
 /// The rules of Multi-Paxos.
 pub fn multi_paxos() -> Rules {
     let mut rules = Rules::new();
-    let [node, slot, ballot, value] = ["Node", "Slot", "Ballot", "Value"].map(|s| rules.sort(s));
+    let node = rules.nodes("Node");
+    let [slot, ballot, value] = ["Slot", "Ballot", "Value"].map(|s| rules.sort(s));
     let (quorum, member) = rules.quorums(node);
     let [n, m, p] = rules.variables(node, ["n", "m", "p"]);
     let [s] = rules.variables(slot, ["s"]);

@@ -3,13 +3,13 @@
 //! A promise reports the acceptor's latest vote. The rules use only a consequence of that report: the acceptor has no
 //! vote between some ballot and the promised one, and never will have.
 
-use crate::{Relation, same};
+use super::{Relation, same};
 use quorate_proof::{Expr, Formula, Rules, Sort, all, equal, exists, implies};
 
 /// The rules of Paxos.
 pub fn paxos() -> Rules {
     let mut rules = Rules::new();
-    let (node, value) = (rules.sort("Node"), rules.sort("Value"));
+    let (node, value) = (rules.nodes("Node"), rules.sort("Value"));
     let _chosen = synod(&mut rules, node, value, &|v| equal(v, v));
     rules
 }

@@ -4,13 +4,13 @@
 //! take part in a later discovery after each of them. The leader election has no rule, because safety does not depend
 //! on it.
 
-use crate::same;
+use super::same;
 use quorate_proof::{Rules, all, equal, exists, implies};
 
 /// The rules of ZAB.
 pub fn zab() -> Rules {
     let mut rules = Rules::new();
-    let node = rules.sort("Node");
+    let node = rules.nodes("Node");
     let (quorum, member) = rules.quorums(node);
     let logs = rules.logs("Epoch");
     let (epoch, zero, empty, last) = (logs.term, logs.zero, logs.empty, &logs.last);

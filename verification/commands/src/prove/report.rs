@@ -65,16 +65,45 @@ pub(super) fn text(results: &[Proved], version: &str, has_details: bool) -> Stri
         text += &format!("\n{unlinked}");
     }
     let findings = Vec::from_iter(results.iter().flat_map(|one| &one.proof.findings));
-    let properties = count(&findings, |one| one.claim == Claim::Property);
-    let proved = count(&findings, |one| {
-        one.claim == Claim::Property && one.verdict == Verdict::Proved
-    });
+    for result in results {
+        let notes = result.proof.notes.iter();
+        text.extend(notes.map(|note| format!("\nnote: in {}, {note}\n", result.protocol)));
+    }
     let duration: Duration = results.iter().map(|one| one.duration).sum();
     text + &format!(
-        "\n{}: {proved} of {properties} properties of the rules proved for any number of nodes; {version}, {:.0} s\n",
+        "\n{}: {}; {version}, {:.0} s\n",
         verdict(&findings),
+        conclusion(results, &findings),
         duration.as_secs_f64()
     )
+}
+
+/// The number of proved properties with their extent, and the claims that spoil an otherwise complete proof.
+fn conclusion(results: &[Proved], findings: &[&Finding]) -> String {
+    let properties = count(findings, |one| one.claim == Claim::Property);
+    let proved = count(findings, |one| {
+        one.claim == Claim::Property && one.verdict == Verdict::Proved
+    });
+    let limits = results
+        .iter()
+        .filter_map(|one| Some((one.proof.nodes_max?, &one.protocol)));
+    let limits =
+        Vec::from_iter(limits.map(|(most, name)| format!("at most {most} nodes in {name}")));
+    let extent = match limits.join(" and ") {
+        _ if proved == 0 => String::new(),
+        _ if limits.is_empty() => " for any number of nodes".to_owned(),
+        limits => format!(" for the nodes that the axioms allow: {limits}"),
+    };
+    let text = format!("{proved} of {properties} properties of the rules proved{extent}");
+    match count(findings, |one| one.verdict != Verdict::Proved) {
+        open @ 1.. if proved == properties => {
+            format!(
+                "{open} of {} claims not proved, although {text}",
+                findings.len()
+            )
+        }
+        _ => text,
+    }
 }
 
 /// One row for each protocol.

@@ -1,5 +1,7 @@
 //! Proofs of a small election, and of variants with one mistake each.
 
+mod vacuity;
+
 use quorate_proof::{
     Claim, Execution, Expr, Finding, Formula, Interpretation, Proof, Refusal, Rules, RulesError,
     Solver, SolverError, Sort, Verdict, all, equal, exists, implies, prove,
@@ -62,14 +64,17 @@ fn election() -> Election {
     e
 }
 
+fn has_z3() -> bool {
+    let is_missing = matches!(Solver::default().version(), Err(SolverError::Missing(_)));
+    if is_missing {
+        quorate_skip::skip("the tests of proofs", "z3 is not installed");
+    }
+    !is_missing
+}
+
 /// The result of z3; `None` if it is not installed.
 fn proved(rules: &Rules) -> Option<Proof> {
-    let solver = Solver::default();
-    if let Err(SolverError::Missing(_)) = solver.version() {
-        quorate_skip::skip("the tests of proofs", "z3 is not installed");
-        return None;
-    }
-    Some(prove(rules, &solver).expect("the rules are valid"))
+    has_z3().then(|| prove(rules, &Solver::default()).expect("the rules are valid"))
 }
 
 fn failures(proof: &Proof) -> Vec<(Claim, &str)> {
@@ -91,8 +96,9 @@ fn correct_rules_are_proved() {
         return;
     };
     assert!(proof.passed(), "{proof:#?}");
-    // Three invariants, the start and three actions, and two guards.
-    assert_eq!(proof.findings.len(), 9);
+    // Three invariants, two claims on the axioms, three actions, two claims on the property, and two guards.
+    assert_eq!(proof.findings.len(), 12);
+    assert!(proof.nodes_max.is_none() && proof.notes.is_empty());
 }
 
 #[test]
@@ -118,6 +124,13 @@ fn a_missing_guard_gives_a_smallest_counterexample_and_proves_nothing_else() {
         "{text}"
     );
     assert_eq!(finding(&proof, "one leader").verdict, Verdict::Undecided);
+    let example = finding(&proof, "one vote").example.clone().unwrap();
+    let facts = Vec::from_iter(example.states.iter().map(Vec::len));
+    assert_eq!(
+        (facts[0] + 1, example.steps.len()),
+        (facts[1], 1),
+        "{example:?}"
+    );
 }
 
 #[test]
@@ -142,6 +155,12 @@ fn contradictory_axioms_fail() {
         return;
     };
     assert!(failures(&proof).contains(&(Claim::Possible, "the start")));
+    let evidence = finding(&proof, "the start").evidence.clone().unwrap();
+    assert!(
+        evidence.ends_with(": `any two quorums share a node`, `quorums are empty`"),
+        "{evidence}"
+    );
+    assert_eq!(finding(&proof, "one leader").verdict, Verdict::Undecided);
 }
 
 #[test]
@@ -324,7 +343,9 @@ fn a_cycle_of_sorts_is_named() {
         e.rules.invariant("every node is in a quorum", has_quorum);
     });
     assert!(
-        cycle.contains("Node to Quorum in `every node is in a quorum`"),
+        cycle.contains(
+            "Node to Quorum in `every node is in a quorum`, which says \"for all `n` there is `q`\""
+        ),
         "{cycle}"
     );
     assert!(
@@ -337,7 +358,10 @@ fn a_cycle_of_sorts_is_named() {
         e.rules
             .invariant("i", exists([n], all([m], !(e.voted)([m, n]))));
     });
-    assert!(negated.contains("Node to Node in `i`"), "{negated}");
+    assert!(
+        negated.contains("Node to Node in `i`, whose negation says \"for all `n` there is `m`\""),
+        "{negated}"
+    );
     let function = error(|e| _ = e.rules.function("next", e.node, e.node));
     assert!(function.contains("Node to Node in `next`"), "{function}");
 }
