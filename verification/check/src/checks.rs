@@ -282,7 +282,7 @@ impl Checks {
         checks.simulation(part, move |random| pace.run(&make, random))
     }
 
-    /// Adds rules for the command `prove`. [`Checks::link`] tests that the machine follows them, which needs no solver.
+    /// Adds a set of rules for the command `prove`. [`Checks::link`] tests that the machine follows them, which needs no solver.
     #[must_use]
     pub fn rules(mut self, make: fn() -> Rules) -> Self {
         self.rules.push(LinkedRules::new(make));
@@ -302,12 +302,6 @@ impl Checks {
     #[doc(hidden)]
     pub fn has_rules(&self) -> bool {
         !self.rules.is_empty()
-    }
-
-    /// See [`Checks::rules`].
-    #[doc(hidden)]
-    pub fn make_rules(&self) -> Option<Rules> {
-        self.rules.last().map(|rules| (rules.make)())
     }
 
     /// Adds a task of any kind.

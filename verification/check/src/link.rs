@@ -150,21 +150,28 @@ impl Checks {
         rules.clone()
     }
 
+    /// Each set of [rules](Checks::rules) with its name, and with a line of text if it has no link.
+    #[doc(hidden)]
+    pub fn rule_sets(&self) -> impl Iterator<Item = (String, fn() -> Rules, String)> {
+        self.rules.iter().zip(1..).map(|(rules, number)| {
+            let name = match self.rules.len() {
+                1 => self.name().to_owned(),
+                all => format!("{} (set {number} of {all})", self.name()),
+            };
+            let note = match rules.has_link {
+                true => String::new(),
+                false => format!(
+                    "note: the rules of {name} have no link to a machine, so their proof says nothing about the code; add one with `Checks::link`\n"
+                ),
+            };
+            (name, rules.make, note)
+        })
+    }
+
     /// A line of text for each set of rules that has no link.
     #[doc(hidden)]
     pub fn unlinked_notes(&self) -> String {
-        let unlinked = self.rules.iter().zip(1..).filter(|one| !one.0.has_link);
-        let note = |(_, number): (_, usize)| {
-            let which = match self.rules.len() {
-                1 => String::new(),
-                all => format!(" (set {number} of {all})"),
-            };
-            format!(
-                "note: the rules of {}{which} have no link to a machine, so their proof says nothing about the code; add one with `Checks::link`\n",
-                self.name()
-            )
-        };
-        unlinked.map(note).collect()
+        self.rule_sets().map(|(_, _, note)| note).collect()
     }
 }
 

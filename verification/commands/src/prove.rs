@@ -1,6 +1,8 @@
 //! `prove`: proves the rules of protocols for any number of nodes, with z3.
 
 mod report;
+#[cfg(test)]
+mod tests;
 
 use self::report::Proved;
 use crate::check::write_file;
@@ -154,14 +156,10 @@ impl ProveArgs {
                 return Err(Failure::Usage(text));
             }
         };
-        let with_rules = |checks: &Checks| {
-            Some((
-                checks.name().to_owned(),
-                checks.make_rules()?,
-                checks.unlinked_notes(),
-            ))
-        };
-        Ok(chosen.iter().filter_map(with_rules).collect())
+        let sets = chosen.iter().flat_map(Checks::rule_sets);
+        Ok(sets
+            .map(|(name, make, note)| (name, make(), note))
+            .collect())
     }
 
     fn solver(&self) -> Result<Solver, Failure> {

@@ -13,7 +13,7 @@ use quorate::{Checks, command_line};
 
 fn rules() -> Rules {
     let mut rules = Rules::new();
-    let (node, term) = (rules.sort("Node"), rules.sort("Term"));
+    let (node, term) = (rules.nodes("Node"), rules.sort("Term"));
     let (quorum, member) = rules.quorums(node);
     let [n, m, c] = rules.variables(node, ["n", "m", "c"]);
     let [t] = rules.variables(term, ["t"]);

@@ -52,8 +52,6 @@ struct Comparison {
     solver: Solver,
     random: Rng,
     walks: usize,
-    /// The number of rules of each class that are still to be given to `prove`.
-    quota: usize,
     /// For each class the number of rules that were compared, and the number of those that are proved.
     counts: BTreeMap<Class, (usize, usize)>,
 }
@@ -73,7 +71,6 @@ impl Comparison {
             solver,
             random: Rng::with_seed(seed),
             walks,
-            quota: 0,
             counts: BTreeMap::new(),
         })
     }
@@ -81,18 +78,23 @@ impl Comparison {
     /// Compares up to `quota` rules of each class. Rules that are clearly not inductive test little, unless they are
     /// refuted, so they are left out.
     fn run(&mut self, quota: usize, all: impl IntoIterator<Item = (String, Rules)>) {
-        (self.quota, self.counts) = (quota, BTreeMap::new());
+        self.counts.clear();
+        let mut searched = BTreeMap::new();
         for (what, rules) in all.into_iter().filter(|one| one.1.validate().is_ok()) {
             let found = reference::search(&rules, self.walks, &mut self.random);
             let class = class(&rules, &found);
+            *searched.entry(class).or_insert(0) += 1;
             let compared = self.counts.get(&class).map_or(0, |count| count.0);
-            if compared < self.quota && (class == Class::Refuted || !found.is_not_inductive) {
+            if compared < quota && (class == Class::Refuted || !found.is_not_inductive) {
                 let is_proved = self.compare(&what, &rules, &found, class);
                 let count = self.counts.entry(class).or_default();
                 *count = (count.0 + 1, count.1 + usize::from(is_proved));
             }
         }
-        println!("compared and proved: {:?}", self.counts);
+        println!(
+            "searched: {searched:?}\ncompared and proved: {:?}",
+            self.counts
+        );
     }
 
     /// Returns whether all properties are proved.

@@ -48,7 +48,7 @@ pub(super) fn rules(random: &mut Rng) -> Rules {
         for name in &["g", "h"][[0, 1, 1, 2][generator.random.usize(..4)]..] {
             // Most drawn guards read what their node cannot know.
             generator.add_valid(|this| {
-                let guard = match this.random.u8(..8) {
+                let guard = match this.random.u8(..12) {
                     0 => implies(member([m, q]), this.atom(3).1),
                     1 => exists([m, w], this.literal() & this.literal()),
                     2 => this.literal() | this.literal(),
@@ -79,7 +79,7 @@ pub(super) fn rules(random: &mut Rng) -> Rules {
         0 => !(a & b),
         1 => implies(a, exists([m], b)),
         2 | 3 => implies(a & b, conclusion),
-        4 => implies(a & !b, conclusion),
+        4 | 5 => implies(a & !conclusion, b),
         _ => implies(a, exists([c, q], conclusion)),
     };
     generator.rules.property("p", property);
@@ -101,15 +101,28 @@ impl Generator<'_> {
         )
     }
 
+    /// A fact or an equation, or its negation. Most positive ones can become true: they have no variable that stands
+    /// for all values, and an action inserts their relation.
     fn literal(&mut self) -> Formula {
-        let leaf = match self.random.usize(..8) {
-            sort @ (0 | 1) => equal(
-                self.expressions[sort][0],
-                self.expressions[sort][self.random.usize(1..3)],
-            ),
-            _ => self.atom(3).1,
-        };
-        if self.random.bool() { leaf } else { !leaf }
+        if let sort @ (0 | 1) = self.random.usize(..12) {
+            let [first, second, _] = self.expressions[sort];
+            let equation = equal(first, second);
+            return if self.random.bool() {
+                equation
+            } else {
+                !equation
+            };
+        }
+        let is_careful = self.random.u8(..8) > 0;
+        let fact = self.atom(if is_careful { 2 } else { 3 }).1;
+        let actions = self.rules.actions.split_last().map_or(&[][..], |all| all.1);
+        let is_inserted = fact
+            .0
+            .mentions(&|symbol| actions.iter().any(|one| one.inserts(symbol)));
+        match is_inserted || !is_careful {
+            true => fact,
+            false => !self.atom(3).1,
+        }
     }
 
     fn update(&mut self) {
