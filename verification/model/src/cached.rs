@@ -1,9 +1,9 @@
 //! Values that are shared between states and hashed once.
 
-use ahash::RandomState;
+use ahash::{AHasher, RandomState};
 use std::any::Any;
 use std::fmt;
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
@@ -26,19 +26,29 @@ struct Inner<T> {
     value: T,
     /// The value in the types of its protocol, once it was needed; see [`Cached::converted`].
     converted: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// See [`Cached::image_labels`].
+    image_labels: OnceLock<(usize, Box<[u64]>)>,
 }
 
 /// The 64-bit hash of `value` under the checker's fixed seeds.
+#[inline]
 pub(crate) fn fixed_hash<T: Hash + ?Sized>(value: &T) -> u64 {
-    // Any four constants will do; these are the first digits of pi, to hide nothing.
-    RandomState::with_seeds(
-        0x243f_6a88_85a3_08d3,
-        0x1319_8a2e_0370_7344,
-        0xa409_3822_299f_31d0,
-        0x082e_fa98_ec4e_6c89,
-    )
-    .hash_one(value)
+    FIXED.hash_one(value)
 }
+
+/// The hasher of [`fixed_hash`].
+#[inline]
+pub(crate) fn fixed_hasher() -> AHasher {
+    FIXED.build_hasher()
+}
+
+/// Any four constants will do; these are the first digits of pi, to hide nothing.
+const FIXED: RandomState = RandomState::with_seeds(
+    0x243f_6a88_85a3_08d3,
+    0x1319_8a2e_0370_7344,
+    0xa409_3822_299f_31d0,
+    0x082e_fa98_ec4e_6c89,
+);
 
 /// A 128-bit hash: [`fixed_hash`], and another one under the first digits of e.
 pub(crate) fn wide_hash<T: Hash + ?Sized>(value: &T) -> u128 {
@@ -58,6 +68,7 @@ impl<T: Hash> Cached<T> {
             hash: fixed_hash(&value),
             value,
             converted: OnceLock::new(),
+            image_labels: OnceLock::new(),
         }))
     }
 }
@@ -74,6 +85,7 @@ impl<T> Cached<T> {
             hash,
             value,
             converted: OnceLock::new(),
+            image_labels: OnceLock::new(),
         }))
     }
 
@@ -102,6 +114,20 @@ impl<T> Cached<T> {
                 .downcast()
                 .expect("a value is converted to one type"),
         )
+    }
+
+    /// Whether `other` is the result of [`Cached::converted`].
+    #[inline]
+    pub(crate) fn is_converted_to<U>(&self, other: &Cached<U>) -> bool {
+        let converted = self.0.converted.get();
+        converted.is_some_and(|own| std::ptr::addr_eq(Arc::as_ptr(own), Arc::as_ptr(&other.0)))
+    }
+
+    /// Room for a search with symmetry reduction to keep the labels of the value's images, with the index of the node
+    /// that they are valid for.
+    #[inline]
+    pub(crate) fn image_labels(&self) -> &OnceLock<(usize, Box<[u64]>)> {
+        &self.0.image_labels
     }
 
     /// The hash of the value, computed when it was made.

@@ -3,18 +3,19 @@
 mod actors;
 mod disk;
 mod found;
+mod safety;
 
 pub(crate) use self::found::{Example, Outcome};
 
 use self::disk::Walked;
 use self::found::{Examples, Found, Planned};
+use self::safety::SafetyModel;
 use crate::any::AnyProtocol;
 use crate::memory::{default_memory_limit, rss_bytes};
 use crate::plain::confirm;
 use crate::protocol::Expectation;
 use crate::report::{Report, Stop};
 use crate::step::panic_text;
-use crate::trace::PathStep;
 use crate::watchdog::{Abandoned, Activities, Watchdog};
 use crate::{Covered, LivenessError, NO_SYMMETRY, Protocol, System, Trace, Tuning};
 use stateright::{Checker, CheckerBuilder, HasDiscoveries, Model, Path};
@@ -25,8 +26,10 @@ use std::sync::atomic::AtomicBool;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// How often a search is looked at: short, so that a small one ends at once.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The shortest and the longest time between two looks at a search. A small search must end at once, and a long one
+/// should spend little time on measuring its memory.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(25);
 /// How often progress is told.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -199,7 +202,10 @@ pub(crate) fn check_any(
     }
     let begin = move |plan: &Plan<'_>| match plan.search {
         Search::Bfs => plan.breadth_first(plan.system(&protocol)),
-        Search::Dfs => Box::new(Searching::new(plan.of(plan.system(&protocol)).spawn_dfs())),
+        Search::Dfs => {
+            let model = SafetyModel::new(plan.system(&protocol));
+            Box::new(Searching::new(plan.of(model).spawn_dfs()))
+        }
     };
     confirm(original, options, |options| {
         judge(planned, Box::new(begin), options, tuning)
@@ -297,26 +303,17 @@ pub(crate) trait Watched {
 /// A model that can be searched.
 trait Searched: Model {
     fn watched(&self) -> &dyn Watched;
+    /// The model's own version of stateright's [`Running::counts`].
+    fn counts(&self, counts: [usize; 3]) -> [usize; 3] {
+        counts
+    }
+    /// Called before stateright follows the paths of its discoveries again.
+    fn end_search(&self) {}
     /// See [`System::example`].
     fn example(&self, slot: usize, path: Steps<Self>, shortens: bool) -> (&'static str, Example);
 }
 
 type Steps<M> = Vec<(<M as Model>::State, Option<<M as Model>::Action>)>;
-
-impl<P: Protocol> Searched for System<P> {
-    fn watched(&self) -> &dyn Watched {
-        self
-    }
-
-    fn example(
-        &self,
-        slot: usize,
-        path: Vec<PathStep<P>>,
-        shortens: bool,
-    ) -> (&'static str, Example) {
-        System::example(self, slot, path, shortens)
-    }
-}
 
 struct Searching<M, C> {
     checker: C,
@@ -342,11 +339,11 @@ where
 
     fn counts(&self) -> [usize; 3] {
         let checker = &self.checker;
-        [
+        checker.model().counts([
             checker.state_count(),
             checker.unique_state_count(),
             checker.max_depth(),
-        ]
+        ])
     }
 
     fn system(&self) -> &dyn Watched {
@@ -356,6 +353,7 @@ where
     fn examples(&self, shortens: bool) -> Examples {
         // Paths are found again by following actions, which a stopped system does not have.
         self.system().set_stopped(false);
+        self.checker.model().end_search();
         let mut paths = self.checker.discoveries();
         let listed = self.system().listed().into_iter().enumerate();
         let examples = listed.filter_map(|(slot, (name, _))| {
@@ -401,7 +399,9 @@ impl Plan<'_> {
     }
 
     fn breadth_first<P: Protocol>(&self, system: System<P>) -> Box<dyn Running> {
-        Box::new(Searching::new(self.of(system).spawn_bfs()))
+        Box::new(Searching::new(
+            self.of(SafetyModel::new(system)).spawn_bfs(),
+        ))
     }
 
     /// Waits for a search to end, and ends it when a limit is reached.
@@ -420,7 +420,7 @@ impl Plan<'_> {
         let mut stopped = None;
         let mut told = (Duration::ZERO, 0);
         while !workers.iter().all(JoinHandle::is_finished) {
-            thread::sleep(POLL_INTERVAL);
+            thread::sleep((began.elapsed() / 20).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
             let rss = rss_bytes();
             peak_rss_bytes = peak_rss_bytes.max(rss);
             let progress = self.progress(&*running, began, told, rss);

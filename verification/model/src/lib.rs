@@ -22,7 +22,8 @@
 //! - **A message is lost** by never arriving; that needs no action, since no property but the
 //!   built-in one about disks reads the network, and that one wants to see the message. Only when
 //!   the network holds more than its bound must it lose something, and then every choice is
-//!   explored. Nothing needs to be done either about a delivery that changes nothing: the message
+//!   explored. A search makes that choice within the sending step, and does not store or count the
+//!   overfull state. Nothing needs to be done either about a delivery that changes nothing: the message
 //!   stays. On [ordered links](Protocol::is_ordered) only the oldest message of a link arrives or is lost.
 //! - **A timer fires**, if it is armed. Ticks mean nothing here, so more orders are explored than
 //!   clocks allow, and no property may rest on durations.
@@ -73,9 +74,11 @@ mod damage;
 mod deadlock;
 mod declared;
 mod determinism;
+mod draft;
 mod erased;
 mod explore;
 mod identity;
+mod known;
 mod known_bad_design;
 mod linearizable;
 mod links;
@@ -84,10 +87,13 @@ mod memory;
 #[doc(hidden)]
 pub mod monitor;
 mod mutant_search;
+mod overflow;
 mod plain;
 mod pool;
 mod properties;
 mod protocol;
+#[doc(hidden)]
+pub mod reads;
 mod recent;
 mod replay;
 mod report;

@@ -6,6 +6,7 @@
 
 use crate::{Cached, Envelope, Protocol, State};
 use quorate_machine::Machine;
+use std::borrow::Borrow;
 
 /// The beginning of the [note](crate::Covered::notes) of a search on ordered links.
 pub const ORDERED: &str = "ordered links";
@@ -32,19 +33,13 @@ impl<P: Protocol> State<P> {
         });
         groups.filter_map(<[_]>::first)
     }
-
-    /// The messages in flight, each with the number of older messages on its link.
-    pub(crate) fn queued(&self) -> impl Iterator<Item = (usize, &Sent<P::Machine>)> {
-        let links = self.network.chunk_by(is_same_link);
-        links.flat_map(|link| link.iter().enumerate())
-    }
 }
 
 /// Brings messages into the order of a state's network. Those of an ordered link keep their order.
-pub(crate) fn sort<M: Machine>(network: &mut [Sent<M>], is_ordered: bool) {
+pub(crate) fn sort<M: Machine>(network: &mut [impl Borrow<Sent<M>>], is_ordered: bool) {
     match is_ordered {
-        true => network.sort_by_key(|sent| (sent.from, sent.to)),
-        false => network.sort_by_key(Cached::order),
+        true => network.sort_by_key(|sent| (sent.borrow().from, sent.borrow().to)),
+        false => network.sort_by_key(|sent| sent.borrow().order()),
     }
 }
 

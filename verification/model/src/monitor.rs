@@ -98,7 +98,6 @@ impl<P: Protocol, W: Monitor<P::Machine>> Monitored<P, W> {
             network: state.network.clone(),
             clients: state.clients.own.clone(),
             spent: state.spent,
-            orbit: None,
         }
     }
 }

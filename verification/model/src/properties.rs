@@ -121,7 +121,8 @@ pub(crate) fn no_failure<P: Protocol>(state: &State<P>, protocol: &P) -> Result<
 }
 
 fn backed<P: Protocol>(state: &State<P>, protocol: &P) -> Result<(), String> {
-    for Envelope { from, to, message } in state.network() {
+    // A search tracks this property for each message, so it must not note that it reads the network.
+    for Envelope { from, to, message } in state.network.iter().map(|sent| &**sent) {
         let mut nodes = protocol.nodes().iter().zip(state.nodes());
         let sender = nodes.find(|(id, _)| *id == from);
         // Claims of a node whose disk is lost cannot be checked any more.

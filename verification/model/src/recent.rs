@@ -1,4 +1,4 @@
-//! A cache of the latest turns of nodes.
+//! Caches of the latest turns of nodes, and of the latest hashes.
 //!
 //! States that are searched one after the other differ in one node, so the others take the same turns again. A machine is
 //! deterministic: the same node, action and clients give the same result.
@@ -7,10 +7,33 @@ use crate::cached::fixed_hash;
 use crate::coverage::ShapeId;
 use crate::state::{Envelope, Node};
 use crate::{Action, Cached, Protocol};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Less than a megabyte when all are in use.
-const SLOTS: usize = 4096;
+/// Under three megabytes when all are in use.
+const SLOTS: usize = 1 << 14;
+/// One megabyte.
+const HASHES: usize = 1 << 17;
+
+/// A set of hashes that all threads share. A new hash replaces the one in its slot.
+pub(crate) struct RecentHashes(Vec<AtomicU64>);
+
+impl RecentHashes {
+    pub(crate) fn new() -> Self {
+        RecentHashes((0..HASHES).map(|_| AtomicU64::new(0)).collect())
+    }
+
+    /// If this returns true, the caller also sees all that a thread has written before it inserted the hash.
+    #[inline]
+    pub(crate) fn contains(&self, hash: u64) -> bool {
+        self.0[hash as usize % HASHES].load(Ordering::Acquire) == hash
+    }
+
+    #[inline]
+    pub(crate) fn insert(&self, hash: u64) {
+        self.0[hash as usize % HASHES].store(hash, Ordering::Release);
+    }
+}
 
 /// The part of a state that most turns read and write.
 pub(crate) type Local<P> = (

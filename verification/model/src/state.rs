@@ -1,11 +1,11 @@
 //! A state of the whole system.
 
+use crate::reads::{Reads, note};
 use crate::{Cached, Protocol};
 use quorate_machine::{Host, Machine, NodeId};
 use std::collections::VecDeque;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::num::NonZeroU64;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -21,8 +21,6 @@ pub struct State<P: Protocol> {
     pub(crate) network: Vec<Cached<Envelope<P::Machine>>>,
     pub(crate) clients: Cached<P::Clients>,
     pub(crate) spent: Spent,
-    /// In a search with symmetry reduction, the hash that the state shares with its permutations.
-    pub(crate) orbit: Option<NonZeroU64>,
 }
 
 /// A node of the system.
@@ -104,13 +102,23 @@ impl<M: Machine> Node<M> {
         let durable = Cached::unhashed(durable.clone());
         match host {
             None => Node::Down { durable },
-            Some(host) => Node::Up(Up {
-                host: host.clone(),
-                unsynced: VecDeque::from_iter((!unsynced.is_empty()).then_some(unsynced)),
-                timers: Vec::new(),
-                durable,
-            }),
+            Some(host) => Self::seen_running(host, unsynced, durable),
         }
+    }
+
+    /// [`Node::seen`] for a running node whose disk is still that of `earlier`.
+    #[doc(hidden)]
+    pub fn seen_again(host: &Host<M>, unsynced: Vec<M::Record>, earlier: &Self) -> Self {
+        Self::seen_running(host, unsynced, earlier.durable_handle())
+    }
+
+    fn seen_running(host: &Host<M>, unsynced: Vec<M::Record>, durable: Cached<M::Durable>) -> Self {
+        Node::Up(Up {
+            host: host.clone(),
+            unsynced: VecDeque::from_iter((!unsynced.is_empty()).then_some(unsynced)),
+            timers: Vec::new(),
+            durable,
+        })
     }
 
     /// A node that has lost its disk, for use by another engine.
@@ -134,6 +142,11 @@ impl<M: Machine> Node<M> {
     /// The node's durable state, whether it is running or not.
     #[inline]
     pub fn durable(&self) -> &M::Durable {
+        self.hashed_durable()
+    }
+
+    #[inline]
+    pub(crate) fn hashed_durable(&self) -> &Cached<M::Durable> {
         match self {
             Node::Up(up) => &up.durable,
             Node::Down { durable } | Node::Lost { durable, .. } | Node::Failed { durable, .. } => {
@@ -143,12 +156,7 @@ impl<M: Machine> Node<M> {
     }
 
     pub(crate) fn durable_handle(&self) -> Cached<M::Durable> {
-        match self {
-            Node::Up(up) => up.durable.clone(),
-            Node::Down { durable } | Node::Lost { durable, .. } | Node::Failed { durable, .. } => {
-                durable.clone()
-            }
-        }
+        self.hashed_durable().clone()
     }
 
     /// The running node.
@@ -186,7 +194,6 @@ impl<P: Protocol> State<P> {
             network: Vec::new(),
             clients: Cached::unhashed(clients),
             spent: Spent::default(),
-            orbit: None,
         }
     }
 
@@ -202,6 +209,7 @@ impl<P: Protocol> State<P> {
 
     /// The clients of a state that is not searched, to be changed.
     pub fn clients_mut(&mut self) -> &mut P::Clients {
+        note(Reads::CLIENTS);
         self.clients.unhashed_mut()
     }
 
@@ -223,7 +231,7 @@ impl<P: Protocol> State<P> {
 
     /// The nodes, in the order of [`Protocol::nodes`].
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Node<P::Machine>> {
-        self.nodes.iter().map(|node| &**node)
+        self.hashed_nodes().iter().map(|node| &**node)
     }
 
     /// The machines of the running nodes.
@@ -233,31 +241,35 @@ impl<P: Protocol> State<P> {
 
     /// The messages in flight; those of an ordered link oldest first.
     pub fn network(&self) -> impl ExactSizeIterator<Item = &Envelope<P::Machine>> {
-        self.network.iter().map(|envelope| &**envelope)
+        self.hashed_network().iter().map(|envelope| &**envelope)
     }
 
     /// The clients and what they saw.
     pub fn clients(&self) -> &P::Clients {
-        &self.clients
+        self.hashed_clients()
     }
 
     /// The nodes with their hashes, for an abstraction that caches its result for each.
     pub fn hashed_nodes(&self) -> &[Cached<Node<P::Machine>>] {
+        note(Reads::NODES);
         &self.nodes
     }
 
     /// The messages in flight with their hashes.
     pub fn hashed_network(&self) -> &[Cached<Envelope<P::Machine>>] {
+        note(Reads::NETWORK);
         &self.network
     }
 
     /// The clients with their hash.
     pub fn hashed_clients(&self) -> &Cached<P::Clients> {
+        note(Reads::CLIENTS);
         &self.clients
     }
 
     /// The faults of the run so far, which count against its bounds.
     pub fn spent(&self) -> Spent {
+        note(Reads::NODES);
         self.spent
     }
 }
@@ -279,13 +291,13 @@ impl<P: Protocol> Clone for State<P> {
             network: self.network.clone(),
             clients: self.clients.clone(),
             spent: self.spent,
-            orbit: self.orbit,
         }
     }
 }
 
 impl<P: Protocol> PartialEq for State<P> {
     fn eq(&self, other: &Self) -> bool {
+        note(Reads::ALL);
         self.spent == other.spent
             && self.nodes == other.nodes
             && self.network == other.network
@@ -297,9 +309,7 @@ impl<P: Protocol> Eq for State<P> {}
 
 impl<P: Protocol> Hash for State<P> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        if let Some(orbit) = self.orbit {
-            return state.write_u64(orbit.get());
-        }
+        note(Reads::ALL);
         // Both lists go with their lengths: an encoding that could be read in two ways would merge
         // states that differ.
         self.nodes.hash(state);
@@ -311,6 +321,7 @@ impl<P: Protocol> Hash for State<P> {
 
 impl<P: Protocol> fmt::Debug for State<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        note(Reads::ALL);
         f.debug_struct("State")
             .field("nodes", &self.nodes)
             .field("network", &self.network)

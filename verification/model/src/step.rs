@@ -1,6 +1,7 @@
 //! One transition of the system: the node's side of the world, as the production driver plays it.
 
 use crate::cached::fixed_hash;
+use crate::draft::{Draft, InFlight};
 use crate::monitor::TurnLog;
 use crate::pool::Parts;
 use crate::recent::Played;
@@ -120,7 +121,6 @@ pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, V
         network: Vec::new(),
         clients: parts.clients.share(protocol.clients()),
         spent: Default::default(),
-        orbit: None,
     };
     let mut sent = vec![Vec::new(); disks.len()];
     for (node, disk) in disks.into_iter().enumerate() {
@@ -134,7 +134,9 @@ pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, V
         let played = turn.end(node, &Action::Recover(node), started);
         let played = log.follow(parts, played);
         (state.nodes[node], state.clients) = played.after;
-        send(protocol, &mut state, &played.sent);
+        let mut next = Draft::of(&state);
+        send(protocol, &mut next.messages, &played.sent);
+        state = next.build();
         sent[node] = played.sent;
     }
     (state, sent)
@@ -149,20 +151,16 @@ pub(crate) fn successor<P: Protocol>(
     observer: &mut dyn Observer<P::Machine>,
 ) -> Option<State<P>> {
     if let Action::Lose(envelope) = action {
-        return Some(lose(before, envelope));
+        return Some(lose(before, envelope).build());
     }
     let played = play(protocol, parts, before, action, observer)?;
-    apply(protocol, before, &played)
+    apply(protocol, before, &played).map(|after| after.build())
 }
 
 /// The state after the network has lost a message.
-pub(crate) fn lose<P: Protocol>(
-    before: &State<P>,
-    envelope: &Cached<Envelope<P::Machine>>,
-) -> State<P> {
-    let mut after = before.clone();
-    after.orbit = None;
-    take(&mut after.network, envelope);
+pub(crate) fn lose<'a, P: Protocol>(before: &'a State<P>, envelope: &InFlight<P>) -> Draft<'a, P> {
+    let mut after = Draft::of(before);
+    take(&mut after.messages, envelope);
     after
 }
 
@@ -184,11 +182,11 @@ pub(crate) fn play<P: Protocol>(
 }
 
 /// The state after a turn; `None` if nothing worth exploring changes.
-pub(crate) fn apply<P: Protocol>(
+pub(crate) fn apply<'a, P: Protocol>(
     protocol: &P,
-    before: &State<P>,
-    played: &Played<P>,
-) -> Option<State<P>> {
+    before: &'a State<P>,
+    played: &'a Played<P>,
+) -> Option<Draft<'a, P>> {
     let Played { action, sent, .. } = played;
 
     // A message whose delivery changes nothing stays in the network, instead of making a state that
@@ -204,16 +202,16 @@ pub(crate) fn apply<P: Protocol>(
         return None;
     }
 
-    let (after, clients) = played.after.clone();
-    let mut nodes = before.nodes.clone();
-    nodes[played.node] = after;
+    let mut after = Draft::with_network(before, Vec::new());
+    after.set_node(played.node, &played.after.0);
+    after.clients = &played.after.1;
+    let (ids, mut spent) = (protocol.nodes(), before.spent);
     let mut network = Vec::with_capacity(before.network.len() + sent.len());
-    let alive = before.network.iter().filter(|envelope| {
-        let receiver = node_index(protocol, envelope.to);
-        receiver.is_some_and(|node| !protocol.is_dead(&envelope.message, nodes[node].durable()))
-    });
-    network.extend(alive.cloned());
-    let mut spent = before.spent;
+    network.extend(before.network.iter().filter(|envelope| {
+        let receiver = ids.iter().position(|id| *id == envelope.to);
+        let disk = receiver.map(|node| after.node(node).durable());
+        disk.is_some_and(|disk| !protocol.is_dead(&envelope.message, disk))
+    }));
     if let Action::Request(request) = action {
         let is_own = |one: &Envelope<_>| one.from == request.node || one.to == request.node;
         match protocol.disk_fault(request) {
@@ -234,21 +232,15 @@ pub(crate) fn apply<P: Protocol>(
         network.retain(|envelope| (envelope.from, envelope.to) != (node, by));
     }
     if let Action::Restore { node, .. } = action
-        && !nodes[*node].is_lost()
+        && !played.after.0.is_lost()
     {
-        // A node that returns is connected anew to all.
+        // A node that returns has new connections to all others.
         let node = node_id(protocol, *node);
         network.retain(|envelope| envelope.from != node && envelope.to != node);
     }
-    let mut state = State {
-        nodes,
-        network,
-        clients,
-        spent,
-        orbit: None,
-    };
-    send(protocol, &mut state, sent);
-    Some(state)
+    send(protocol, &mut network, sent);
+    (after.messages, after.spent) = (network, spent);
+    Some(after)
 }
 
 /// The count of crashes after one more. If crashes repeat without limit, the count stops at the bound, so that there are
@@ -268,25 +260,29 @@ pub(crate) fn node_index<P: Protocol>(protocol: &P, id: NodeId) -> Option<usize>
     protocol.nodes().iter().position(|node| *node == id)
 }
 
-fn take<M: Machine>(network: &mut Vec<Cached<Envelope<M>>>, envelope: &Cached<Envelope<M>>) {
-    if let Some(position) = network.iter().position(|other| other == envelope) {
+fn take<M: Machine>(network: &mut Vec<&Cached<Envelope<M>>>, envelope: &Cached<Envelope<M>>) {
+    if let Some(position) = network.iter().position(|other| *other == envelope) {
         network.remove(position);
     }
 }
 
-fn send<P: Protocol>(protocol: &P, state: &mut State<P>, sent: &[Cached<Envelope<P::Machine>>]) {
+fn send<'a, P: Protocol>(
+    protocol: &P,
+    network: &mut Vec<&'a InFlight<P>>,
+    sent: &'a [InFlight<P>],
+) {
     if protocol.is_ordered() {
-        state.network.extend_from_slice(sent);
-        return links::sort(&mut state.network, true);
+        network.extend(sent);
+        return links::sort(network, true);
     }
     for envelope in sent {
         let order = envelope.order();
-        let position = state.network.partition_point(|other| other.order() < order);
+        let position = network.partition_point(|other| other.order() < order);
         // Beyond the bound, a message that is sent again while it is still in flight is not one more: that it
         // arrives again is what a duplication is for, and that it is lost is always possible.
-        let equal = state.network[position..].iter();
-        if equal.take_while(|other| *other == envelope).count() < protocol.copies() {
-            state.network.insert(position, envelope.clone());
+        let equal = network[position..].iter();
+        if equal.take_while(|other| **other == envelope).count() < protocol.copies() {
+            network.insert(position, envelope);
         }
     }
 }

@@ -2,11 +2,13 @@
 
 use crate::cached::fixed_hash;
 use crate::coverage::{Held, Shape, ShapeId, Tally};
-use crate::cut::Harmless;
 use crate::determinism::Repeated;
+use crate::draft::Draft;
+use crate::known::Known;
 use crate::pool::Parts;
 use crate::properties::{self, Slot};
 use crate::protocol::{CRASHES, DUPLICATIONS, IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
+use crate::reads::{Reads, note};
 use crate::recent::Recent;
 use crate::state::{Node, State};
 use crate::step::{self, Action, node_index};
@@ -26,7 +28,9 @@ pub struct System<P: Protocol> {
     pub(crate) parts: Parts<P>,
     recent: Recent<P>,
     pub(crate) repeated: Repeated,
-    pub(crate) harmless: Harmless,
+    pub(crate) known: Known,
+    /// Whether an invariant has panicked in a [transient](crate::overflow) state that the search has yet to visit.
+    pub(crate) has_panicking_witness: AtomicBool,
     /// Present in a search that reports its coverage.
     pub(crate) tally: Option<Tally>,
     /// Present in a search with symmetry reduction.
@@ -72,14 +76,16 @@ impl<P: Protocol> System<P> {
 
     /// The system within other bounds than the protocol's.
     pub(crate) fn bounded(protocol: Arc<P>, bounds: Bounds) -> Self {
+        let slots = properties::slots(&*protocol, &bounds);
         System {
-            slots: properties::slots(&*protocol, &bounds),
+            known: Known::new(slots.iter().map(|slot| slot.property.name)),
+            slots,
             protocol,
             bounds,
             parts: Parts::default(),
             recent: Recent::new(),
             repeated: Repeated::new(),
-            harmless: Harmless::new(),
+            has_panicking_witness: AtomicBool::new(false),
             tally: None,
             mirror: None,
             stopped: AtomicBool::new(false),
@@ -165,8 +171,18 @@ impl<P: Protocol> System<P> {
         state: &State<P>,
         action: &Action<P::Machine>,
     ) -> Option<(State<P>, ShapeId)> {
+        self.with_draft(state, action, |next, shape| (next.build(), shape))
+    }
+
+    /// [`System::advance`] for a caller that may not need to build the state.
+    pub(crate) fn with_draft<R>(
+        &self,
+        state: &State<P>,
+        action: &Action<P::Machine>,
+        read: impl FnOnce(Draft<'_, P>, ShapeId) -> R,
+    ) -> Option<R> {
         if let Action::Lose(envelope) = action {
-            return Some((step::lose(state, envelope), ShapeId::LOSS));
+            return Some(read(step::lose(state, envelope), ShapeId::LOSS));
         }
         let index = action.node(&*self.protocol)?;
         let play = || {
@@ -183,12 +199,19 @@ impl<P: Protocol> System<P> {
         let played = self
             .recent
             .get_or_play(node, &state.clients, action, play)?;
-        Some((step::apply(&*self.protocol, state, &played)?, played.shape))
+        let next = step::apply(&*self.protocol, state, &played)?;
+        Some(read(next, played.shape))
+    }
+
+    /// Whether the network has ordered links, and this many messages exceed its bound.
+    pub(crate) fn overfills_links(&self, messages: usize) -> bool {
+        messages > self.bounds.in_flight && self.protocol.is_ordered()
     }
 
     /// The name of a bound that `state` exceeds, other than that on the messages of an unordered network.
     pub(crate) fn exceeded(&self, state: &State<P>) -> Option<&'static str> {
-        if self.protocol.is_ordered() && state.network.len() > self.bounds.in_flight {
+        if self.overfills_links(state.network.len()) {
+            note(Reads::NETWORK);
             return Some(IN_FLIGHT);
         }
         let mut running = state.nodes().filter_map(Node::up);
@@ -435,11 +458,10 @@ impl<P: Protocol> Model for System<P> {
     type Action = Action<P::Machine>;
 
     fn init_states(&self) -> Vec<State<P>> {
-        let mut state = self.initial();
+        let state = self.initial();
         if self.tally.is_some() && self.exceeded(&state).is_some() {
             return Vec::new();
         }
-        state.orbit = self.mirror.as_ref().and_then(|mirror| mirror.orbit(&state));
         vec![state]
     }
 
@@ -459,12 +481,9 @@ impl<P: Protocol> Model for System<P> {
 
     /// A counting search applies the bounds here, where the shape of the step is known.
     fn next_state(&self, last_state: &State<P>, action: Self::Action) -> Option<State<P>> {
-        let (mut next, shape) = self.advance(last_state, &action)?;
+        let (next, shape) = self.advance(last_state, &action)?;
         if self.tally.is_some() && !self.admits(&next, shape) {
             return None;
-        }
-        if let Some(mirror) = &self.mirror {
-            next.orbit = mirror.orbit(&next);
         }
         Some(next)
     }

@@ -7,18 +7,41 @@ use super::{AnyMachine, AnyProtocol, AnyValue};
 use crate::monitor::Observed;
 use crate::{Cached, Envelope, Node, Protocol, Request, State, Up};
 use quorate_machine::Machine;
+use std::any::Any;
+use std::cell::Cell;
+use std::rc::Rc;
+
+thread_local! {
+    /// The latest result of [`typed`]. An engine calls many functions of a protocol for one state.
+    static LATEST: Cell<Option<Rc<dyn Any>>> = const { Cell::new(None) };
+}
 
 /// The same state as a state of `P`, the protocol that the [`AnyProtocol`] was made of.
-pub(crate) fn typed<P: Protocol>(state: &State<AnyProtocol>) -> State<P> {
-    let nodes = state.nodes.iter();
-    let network = state.network.iter();
-    State {
-        nodes: nodes.map(|one| one.converted(node)).collect(),
-        network: network.map(|one| one.converted(envelope)).collect(),
-        clients: state.clients.converted(AnyValue::cloned),
-        spent: state.spent,
-        orbit: None,
+pub(crate) fn typed<P: Protocol>(state: &State<AnyProtocol>) -> Rc<State<P>> {
+    let latest = LATEST.take().and_then(|latest| latest.downcast().ok());
+    let latest = latest.filter(|latest: &Rc<State<P>>| is_converted(state, latest));
+    let typed = latest.unwrap_or_else(|| {
+        let (nodes, network) = (state.nodes.iter(), state.network.iter());
+        Rc::new(State {
+            nodes: nodes.map(|one| one.converted(node)).collect(),
+            network: network.map(|one| one.converted(envelope)).collect(),
+            clients: state.clients.converted(AnyValue::cloned),
+            spent: state.spent,
+        })
+    });
+    LATEST.set(Some(Rc::<State<P>>::clone(&typed)));
+    typed
+}
+
+fn is_converted<P: Protocol>(state: &State<AnyProtocol>, typed: &State<P>) -> bool {
+    fn all<T, U>(parts: &[Cached<T>], typed: &[Cached<U>]) -> bool {
+        let mut pairs = parts.iter().zip(typed);
+        parts.len() == typed.len() && pairs.all(|(part, typed)| part.is_converted_to(typed))
     }
+    all(&state.nodes, &typed.nodes)
+        && all(&state.network, &typed.network)
+        && state.clients.is_converted_to(&typed.clients)
+        && state.spent == typed.spent
 }
 
 pub(super) fn envelope<M: Machine>(envelope: &Envelope<AnyMachine>) -> Envelope<M> {

@@ -7,6 +7,7 @@ pub(crate) use saved::SavedTally;
 use super::kind::{Cause, Outline};
 use super::{Category, Coverage, Shape, ShapeId, name};
 use crate::Spent;
+use crate::protocol::IN_FLIGHT;
 use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -146,6 +147,13 @@ impl Tally {
     /// Counts a transition to a state that has spent these faults.
     pub(crate) fn taken(&self, shape: ShapeId, spent: Spent) {
         self.own().of(shape).taken[faults(spent)] += 1;
+    }
+
+    /// Counts a step that overfills the network, and the choices of losses that follow it.
+    pub(crate) fn overflow(&self, choices: usize, spent: Spent) {
+        let mut counts = self.own();
+        counts.of(ShapeId::LOSS).taken[faults(spent)] += choices as u64;
+        add(&mut counts.held, IN_FLIGHT, 1);
     }
 
     /// Counts a transition that exceeds `bound`.

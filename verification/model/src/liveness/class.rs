@@ -213,8 +213,8 @@ impl fmt::Display for Pattern {
 /// Tells the class of an action. The kind of a message is read off its debug text, once for each message.
 pub(super) struct Classes<M: Machine> {
     nodes: Vec<NodeId>,
-    kinds: RefCell<HashMap<u64, Arc<str>>>,
-    timers: RefCell<HashMap<M::Timer, Arc<str>>>,
+    kinds: RefCell<HashMap<u64, Arc<str>, ahash::RandomState>>,
+    timers: RefCell<HashMap<M::Timer, Arc<str>, ahash::RandomState>>,
 }
 
 impl<M: Machine> Classes<M> {

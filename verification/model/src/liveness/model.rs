@@ -185,7 +185,7 @@ impl<P: Protocol> Live<P> {
         let (mut next, shape) = match (advanced, action) {
             (Some((next, shape)), _) => (next, Some(shape)),
             (None, Action::Deliver(envelope)) if !self.protocol().keeps_delivered() => {
-                (crate::step::lose(&last.whole, envelope), None)
+                (crate::step::lose(&last.whole, envelope).build(), None)
             }
             (None, _) => return None,
         };

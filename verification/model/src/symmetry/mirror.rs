@@ -8,14 +8,16 @@
 use super::orbits::{Image, Orbits};
 use super::{PERMUTATIONS_MAX, Symmetry};
 use crate::cached::{fixed_hash, wide_hash};
+use crate::draft::Draft;
+use crate::known::Fact;
 use crate::pool::Parts;
+use crate::reads::track_network;
 use crate::recent::Played;
 use crate::step;
 use crate::trace::describe;
-use crate::{Action, Cached, Envelope, Expectation, Node, Protocol, Request, State, System};
+use crate::{Action, Cached, Envelope, Node, Protocol, Request, State, System};
 use quorate_machine::NodeId;
 use std::collections::HashSet;
-use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{OnceLock, PoisonError, RwLock};
 
@@ -101,67 +103,56 @@ impl<P: Protocol> Mirror<P> {
     }
 
     /// A hash that a state shares with all its permutations.
-    pub(crate) fn orbit(&self, state: &State<P>) -> Option<NonZeroU64> {
-        let mut sums = [0_u64; PERMUTATIONS_MAX];
-        let sums = &mut sums[..self.permutations.len()];
+    pub(crate) fn orbit(&self, state: &Draft<'_, P>) -> Option<u64> {
         // The rotation keeps the sum from being linear in the hashes of similar values.
-        self.sum_images(state, sums, |sum, label| {
-            sum.wrapping_add(label.wrapping_mul(label.rotate_left(29) | 1))
-        })?;
-        NonZeroU64::new(fixed_hash(&(sums.iter().min(), state.spent)))
+        let add =
+            |sum: u64, label: u64| sum.wrapping_add(label.wrapping_mul(label.rotate_left(29) | 1));
+        let least = self.least_sum(state, add)?;
+        Some(fixed_hash(&(least, state.spent, state.is_transient)))
     }
 
     /// [`Mirror::orbit`] with twice the bits.
-    pub(crate) fn wide_orbit(&self, state: &State<P>) -> Option<u128> {
+    pub(crate) fn wide_orbit(&self, state: &Draft<'_, P>) -> Option<u128> {
         let add = |sum: u128, label: u64| {
             sum.wrapping_add(u128::from(label) * u128::from(label.rotate_left(29) | 1))
         };
-        let hash = |sums: &mut [u128]| {
-            self.sum_images(state, sums, add)?;
-            Some(wide_hash(&(sums.iter().min(), state.spent)))
-        };
-        // Clearing room for all permutations would take longer than summing a few.
-        match self.permutations.len() {
-            count @ ..=6 => hash(&mut [0; 6][..count]),
-            count => hash(&mut [0; PERMUTATIONS_MAX][..count]),
-        }
+        let least = self.least_sum(state, add)?;
+        Some(wide_hash(&(least, state.spent, state.is_transient)))
     }
 
-    /// For each permutation, adds the labels of the images of the state's parts to its element of `sums`.
+    /// For each permutation, adds the labels of the images of the state's parts, and returns the least of these sums.
     #[inline]
-    fn sum_images<S: Copy>(
+    fn least_sum<S: Copy + Default + Ord>(
         &self,
-        state: &State<P>,
-        sums: &mut [S],
+        state: &Draft<'_, P>,
         add: impl Fn(S, u64) -> S + Copy,
-    ) -> Option<()> {
-        fn sum<T, S: Copy>(
-            orbits: &Orbits<T>,
-            label: u64,
-            sums: &mut [S],
-            add: impl Fn(S, u64) -> S,
-        ) -> Option<()> {
-            orbits.with(label, |images| {
-                for (sum, label) in sums.iter_mut().zip(images.labels()) {
-                    *sum = add(*sum, label);
-                }
-            })
+    ) -> Option<S> {
+        // Clearing room for all permutations would take longer than summing a few.
+        let sums = match self.permutations.len() {
+            count @ ..=6 => &mut [S::default(); 6][..count],
+            count => &mut [S::default(); PERMUTATIONS_MAX][..count],
+        };
+        for (index, node) in state.nodes().enumerate() {
+            let label = || node_label(index, node);
+            self.nodes.add_labels(node, index, label, sums, add)?;
         }
-        for (index, node) in state.nodes.iter().enumerate() {
-            sum(&self.nodes, node_label(index, node), sums, add)?;
-        }
-        if self.is_ordered {
+        let (mut link, mut position) = (None, 0_usize);
+        for sent in state.network() {
+            let label = || sent.cached_hash();
+            if !self.is_ordered {
+                self.envelopes.add_labels(sent, 0, label, sums, add)?;
+                continue;
+            }
             // A permutation moves a message to another link, but not to another position in its link.
-            for (position, envelope) in state.queued() {
-                let add = |sum, label| add(sum, fixed_hash(&(position, label)));
-                sum(&self.envelopes, envelope.cached_hash(), sums, add)?;
-            }
-        } else {
-            for envelope in &state.network {
-                sum(&self.envelopes, envelope.cached_hash(), sums, add)?;
-            }
+            let is_same_link = link.replace((sent.from, sent.to)) == Some((sent.from, sent.to));
+            position = if is_same_link { position + 1 } else { 0 };
+            let add = |sum, label| add(sum, fixed_hash(&(position, label)));
+            self.envelopes.add_labels(sent, 0, label, sums, add)?;
         }
-        sum(&self.clients, state.clients.cached_hash(), sums, add)
+        let label = || state.clients.cached_hash();
+        self.clients
+            .add_labels(state.clients, 0, label, sums, add)?;
+        sums.iter().copied().min()
     }
 
     /// A hash of each known part, with a hash of its images. If two mirrors of a protocol have different images of one
@@ -312,17 +303,43 @@ impl<P: Protocol> Mirror<P> {
     ) {
         let number = self.expanded.fetch_add(1, Ordering::Relaxed);
         let is_sampled = number < AUDITED_STATES || number.is_multiple_of(AUDIT_INTERVAL);
+        if !is_sampled && system.knows(state, Fact::Mirrored) {
+            return;
+        }
+        let compare = || self.compare_steps(system, state, actions, is_sampled);
+        let (is_equally_busy, reads_network) = track_network(compare);
+        // An overfull state offers only losses, so it says nothing about the steps of its nodes.
+        if is_equally_busy && !reads_network && state.network.len() <= system.bounds.in_flight {
+            system.learn(state, Fact::Mirrored);
+        }
+    }
+
+    /// The comparison of [`Mirror::audit`]. Returns whether the same nodes are busy in each permutation, so that any other
+    /// network would offer the same deliveries too.
+    fn compare_steps(
+        &self,
+        system: &System<P>,
+        state: &State<P>,
+        actions: &[Action<P::Machine>],
+        is_sampled: bool,
+    ) -> bool {
         let outcome = |state: &State<P>, action: &Action<P::Machine>| {
             let (next, _) = system.advance(state, action)?;
-            Some((self.orbit(&next), system.exceeded(&next).is_some()))
+            Some((
+                self.orbit(&Draft::of(&next)),
+                system.exceeded(&next).is_some(),
+            ))
         };
         let sample = actions.iter().filter(|_| is_sampled);
         let outcomes: Vec<_> = sample.map(|one| outcome(state, one)).collect();
-        let mut offered = Vec::new();
+        let (mut offered, mut is_equally_busy) = (Vec::new(), true);
         self.compare(state, |by, image| {
-            if let Some(name) = Self::reporting(system, image) {
-                return Some(format!("the property `{name}` tells the nodes apart"));
+            if let Some(difference) = Self::reporting(system, image) {
+                return Some(difference);
             }
+            let is_busy = |node| system.protocol().is_node_busy(node);
+            let mut nodes = state.nodes.iter().zip(&self.permutations[by]);
+            is_equally_busy &= nodes.all(|(node, to)| is_busy(node) == is_busy(&image.nodes[*to]));
             offered.clear();
             system.bounded_actions(image, &mut offered);
             if offered.len() != actions.len() {
@@ -340,6 +357,12 @@ impl<P: Protocol> Mirror<P> {
             let step = describe(system.protocol(), action);
             Some(format!("other nodes have no step like `{step}`"))
         });
+        is_equally_busy
+    }
+
+    /// Makes sure that no permutation of `state` decides a property that is still open.
+    pub(crate) fn audit_properties(&self, system: &System<P>, state: &State<P>) {
+        self.compare(state, |_, image| Self::reporting(system, image));
     }
 
     /// Makes sure that the permutations of a state beyond the bounds are beyond them too, and violate no invariant.
@@ -367,14 +390,9 @@ impl<P: Protocol> Mirror<P> {
         }
     }
 
-    /// A property that is still open, and of which `image` would be a counterexample or an example.
-    fn reporting(system: &System<P>, image: &State<P>) -> Option<&'static str> {
-        let open = system.slots.iter().filter(|slot| !slot.is_of_steps);
-        let mut open = open.filter(|slot| !slot.decided.load(Ordering::Relaxed));
-        let slot = open.find(|slot| {
-            let is_invariant = slot.property.expectation == Expectation::Always;
-            slot.property.holds(image, system.protocol()) != is_invariant
-        })?;
-        Some(slot.property.name)
+    /// The difference that `image` makes, if it would be a counterexample or an example of a property that is still open.
+    fn reporting(system: &System<P>, image: &State<P>) -> Option<String> {
+        let name = system.slots[system.decided_slot(image)?].property.name;
+        Some(format!("the property `{name}` tells the nodes apart"))
     }
 }

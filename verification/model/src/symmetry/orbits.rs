@@ -62,6 +62,34 @@ impl<T> Orbits<T> {
         Some(read(self.images(orbit, *position)))
     }
 
+    /// For each permutation, adds the label of the image of `part` to its element of `sums`. `index` is the part's place
+    /// among the nodes, or else 0.
+    #[inline]
+    pub(super) fn add_labels<S: Copy>(
+        &self,
+        part: &Cached<T>,
+        index: usize,
+        label: impl FnOnce() -> u64,
+        sums: &mut [S],
+        add: impl Fn(S, u64) -> S,
+    ) -> Option<()> {
+        let mut add_all = |labels: &[u64]| {
+            for (sum, label) in sums.iter_mut().zip(labels) {
+                *sum = add(*sum, *label);
+            }
+        };
+        match part.image_labels().get() {
+            Some((at, labels)) if *at == index => add_all(labels),
+            _ => {
+                let labels: Box<[u64]> = self.with(label(), |images| images.labels().collect())?;
+                add_all(&labels);
+                // Nodes that are down can share a value. Then only the first keeps its labels.
+                let _ = part.image_labels().set((index, labels));
+            }
+        }
+        Some(())
+    }
+
     /// The image of a part under one permutation.
     pub(super) fn image(&self, label: u64, permutation: usize) -> Option<Cached<T>> {
         self.with(label, |images| {

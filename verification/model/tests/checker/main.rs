@@ -5,6 +5,7 @@ mod disk;
 mod explorer;
 mod hazards;
 mod liveness;
+mod overflow;
 mod replay;
 mod results;
 mod scenario;

@@ -352,7 +352,8 @@ impl Searching<'_> {
         self.generated_now += expansion.generated;
         let reached = &mut self.reached;
         reached.generated += expansion.generated;
-        reached.expanded += expansion.states as usize;
+        reached.unique -= expansion.witnesses;
+        reached.expanded = reached.expanded + expansion.states as usize - expansion.witnesses;
         reached.depth = reached.depth.max(expansion.depth);
         reached.probes.merge(expansion.probes, self.budget.probes());
         for discovery in expansion.discoveries {

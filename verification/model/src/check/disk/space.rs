@@ -8,6 +8,8 @@ use super::{Error, FREE_BITS, Fingerprint};
 use crate::cached::{fixed_hash, wide_hash};
 use crate::check::{Example, Watched};
 use crate::coverage::{SavedTally, Tally};
+use crate::draft::Draft;
+use crate::overflow::{Choice, Frontier};
 use crate::{Action, Expectation, Protocol, State, System};
 use serde::{Deserialize, Serialize};
 use stateright::Model;
@@ -70,6 +72,8 @@ pub(in crate::check) struct Discovery {
 #[derive(Default)]
 pub(in crate::check) struct Expansion {
     pub(super) states: u32,
+    /// Those of the states that are [witnesses](crate::overflow), and so do not count.
+    pub(super) witnesses: usize,
     /// States on the longest path.
     pub(super) depth: usize,
     /// The number of successors before repetitions were removed.
@@ -102,32 +106,65 @@ pub(in crate::check) struct Walked<P: Protocol> {
 /// A state on a path, with the actions that it offers.
 type Ancestor<P> = (State<P>, Vec<Action<<P as Protocol>::Machine>>);
 
+/// The choice with this index, in a state that offers this many actions.
+fn choice(index: ActionIndex, actions: usize) -> Option<Choice> {
+    Some(Choice {
+        action: usize::from(index).checked_rem(actions)?,
+        losses: usize::from(index) / actions,
+    })
+}
+
+/// The successors of a state that offers this many actions, as part of an expansion.
+struct Successors<'a, P: Protocol> {
+    space: &'a Walked<P>,
+    actions: usize,
+    expansion: &'a mut Expansion,
+}
+
+impl<P: Protocol> Frontier<P> for Successors<'_, P> {
+    fn is_repeated(&mut self, _: &Draft<'_, P>) -> bool {
+        false
+    }
+
+    fn add(&mut self, choice: Choice, next: &Draft<'_, P>) {
+        self.expansion.successors.push(Successor {
+            fingerprint: self.space.fingerprint(next),
+            parent: self.expansion.states,
+            action: (choice.losses * self.actions + choice.action) as ActionIndex,
+        });
+    }
+}
+
 impl<P: Protocol> Walked<P> {
     pub(in crate::check) fn boxed(system: System<P>) -> Box<dyn Space> {
         let initial = system.init_states().pop();
         Box::new(Walked { system, initial })
     }
 
-    fn fingerprint(&self, state: &State<P>) -> Fingerprint {
+    fn fingerprint(&self, state: &Draft<'_, P>) -> Fingerprint {
         let mirror = self.system.mirror.as_ref();
         let orbit = mirror.and_then(|mirror| mirror.wide_orbit(state));
-        let own = || wide_hash(&(&state.nodes, &state.network, &state.clients, state.spent));
-        orbit.unwrap_or_else(own) & !FREE_BITS
+        orbit.unwrap_or_else(|| wide_hash(state)) & !FREE_BITS
     }
 
-    /// The state at the end of `path`. `ancestors` has the first states of the path, and afterwards all but the last.
-    fn rebuild(&self, ancestors: &mut Vec<Ancestor<P>>, path: &[ActionIndex]) -> Option<State<P>> {
+    /// The state at the end of `path`, and whether it is a witness. `ancestors` has the first states of the path, and
+    /// afterwards all but the last.
+    fn rebuild(
+        &self,
+        ancestors: &mut Vec<Ancestor<P>>,
+        path: &[ActionIndex],
+    ) -> Option<(State<P>, bool)> {
         loop {
-            let state = match ancestors.last() {
-                None => self.initial.clone()?,
+            let (state, is_witness) = match ancestors.last() {
+                None => (self.initial.clone()?, false),
                 Some((parent, actions)) => {
-                    let index = *path.get(ancestors.len() - 1)?;
-                    self.system
-                        .successor(parent, actions.get(usize::from(index))?)?
+                    let choice = choice(*path.get(ancestors.len() - 1)?, actions.len())?;
+                    let build = |next: &Draft<'_, P>| (next.build(), next.is_transient);
+                    self.system.with_chosen(parent, actions, choice, build)?
                 }
             };
             if ancestors.len() == path.len() {
-                return Some(state);
+                return Some((state, is_witness));
             }
             let mut actions = Vec::with_capacity(16);
             self.system.bounded_actions(&state, &mut actions);
@@ -183,7 +220,7 @@ impl<P: Protocol> Space for Walked<P> {
     }
 
     fn initial(&self) -> Option<Fingerprint> {
-        Some(self.fingerprint(self.initial.as_ref()?))
+        Some(self.fingerprint(&Draft::of(self.initial.as_ref()?)))
     }
 
     fn sample(&self) -> u64 {
@@ -222,7 +259,7 @@ impl<P: Protocol> Space for Walked<P> {
                 .count();
             ancestors.truncate((shared + 1).min(path.len()));
             let state = self.rebuild(&mut ancestors, path);
-            hash = fixed_hash(&(hash, state.map(|state| self.behaviour_in(&state))));
+            hash = fixed_hash(&(hash, state.map(|(state, _)| self.behaviour_in(&state))));
             previous = path;
             self.system.repeated.activities.advance();
         }
@@ -240,31 +277,40 @@ impl<P: Protocol> Space for Walked<P> {
         let (mut paths, mut ancestors, mut actions) = (Paths::new(chunk), Vec::new(), Vec::new());
         while let Some((shared, check)) = paths.advance() {
             ancestors.truncate(shared + 1);
-            let state = self.rebuild(&mut ancestors, &paths.path);
-            let state = state.map(|state| (self.fingerprint(&state), state));
-            let state = state.filter(|(fingerprint, _)| check_of(*fingerprint) == check);
-            let (fingerprint, state) = state.ok_or(Error::NotDeterministic)?;
+            let rebuilt = self.rebuild(&mut ancestors, &paths.path);
+            let (state, is_witness) = rebuilt.ok_or(Error::NotDeterministic)?;
+            let mut draft = Draft::of(&state);
+            draft.is_transient = is_witness;
+            let fingerprint = self.fingerprint(&draft);
+            if check_of(fingerprint) != check {
+                return Err(Error::NotDeterministic);
+            }
             expansion.probes.offer(fingerprint, &paths.path, rank_max);
-            expansion.depth = paths.path.len() + 1;
+            if !is_witness {
+                expansion.depth = paths.path.len() + 1;
+            }
             self.evaluate(&state, &paths.path, &mut open, &mut expansion);
             if expansion.has_violation() {
                 break;
             }
+            expansion.witnesses += usize::from(is_witness);
             actions.clear();
-            system.actions(&state, &mut actions);
-            for (index, action) in actions.iter().enumerate() {
-                let advanced = system.advance(&state, action);
-                let Some((next, _)) = advanced.filter(|(next, shape)| system.admits(next, *shape))
-                else {
-                    continue;
-                };
-                expansion.generated += 1;
-                expansion.successors.push(Successor {
-                    fingerprint: self.fingerprint(&next),
-                    parent: expansion.states,
-                    action: index.try_into().map_err(|_| Error::TooManyActions)?,
-                });
+            match is_witness {
+                true => system.audit_transient(&state),
+                false => system.actions(&state, &mut actions),
             }
+            if actions.len() > usize::from(ActionIndex::MAX) + 1 {
+                return Err(Error::TooManyActions);
+            }
+            let mut successors = Successors {
+                space: self,
+                actions: actions.len(),
+                expansion: &mut expansion,
+            };
+            let generate = |action| system.generate(&state, &actions, action, &mut successors);
+            let generated = (0..actions.len()).map(generate);
+            let generated: usize = generated.map(|generated| generated.states).sum();
+            expansion.generated += generated;
             expansion.states += 1;
             system.repeated.activities.advance();
         }
@@ -278,13 +324,12 @@ impl<P: Protocol> Space for Walked<P> {
     ) -> Result<(&'static str, Example), Error> {
         let mut ancestors = Vec::new();
         let last = self.rebuild(&mut ancestors, &discovery.path);
-        let last = last.filter(|last| self.system.is_decided_by(discovery.slot, last));
-        let last = last.ok_or(Error::NotDeterministic)?;
-        let steps = ancestors.into_iter().zip(&discovery.path);
-        let steps = steps
-            .map(|((state, actions), index)| (state, actions.into_iter().nth((*index).into())));
+        let last = last.filter(|(last, _)| self.system.is_decided_by(discovery.slot, last));
+        let steps = ancestors.iter().zip(&discovery.path);
+        let choices = steps.filter_map(|((_, actions), index)| choice(*index, actions.len()));
+        let path = last.and_then(|_| self.system.path(self.initial.clone()?, choices));
+        let path = path.ok_or(Error::NotDeterministic)?;
         let slot = self.system.first_joined(discovery.slot);
-        let path = steps.chain([(last, None)]).collect();
         Ok(self.system.example(slot, path, shortens))
     }
 

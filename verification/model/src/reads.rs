@@ -1,0 +1,100 @@
+//! Finds out which parts of a [`State`](crate::State) a function of a protocol reads.
+//!
+//! A property is a function of the state. If it has not read the network, it has the same result for every other network,
+//! and an engine need not evaluate it again. The public accessors of a state [`note`] what they return. A property that
+//! this crate defines must therefore use them, and not the fields.
+
+use std::cell::Cell;
+use std::ops::BitOr;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// A set of parts of a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reads(u8);
+
+impl Reads {
+    /// No part.
+    pub const NONE: Reads = Reads(0);
+    /// The nodes, and the counts of faults.
+    pub const NODES: Reads = Reads(1);
+    /// The messages in flight.
+    pub const NETWORK: Reads = Reads(2);
+    /// The clients.
+    pub const CLIENTS: Reads = Reads(4);
+    /// The whole state.
+    pub const ALL: Reads = Reads(7);
+
+    /// Whether both sets have a part in common.
+    #[inline]
+    pub fn overlaps(self, other: Reads) -> bool {
+        self.0 & other.0 != 0
+    }
+}
+
+impl BitOr for Reads {
+    type Output = Reads;
+
+    #[inline]
+    fn bitor(self, other: Reads) -> Reads {
+        Reads(self.0 | other.0)
+    }
+}
+
+thread_local! {
+    /// The parts that this thread has read in the current call of [`track`]; `None` if it has never called that.
+    static NOTED: Cell<Option<Reads>> = const { Cell::new(None) };
+}
+
+/// A thread that does not track its reads makes this odd, and [`track`] makes it even again. A function may hand the state
+/// to such a thread, so it counts as having read everything if this number changes while it runs.
+static UNTRACKED: AtomicU64 = AtomicU64::new(0);
+
+#[inline]
+pub(crate) fn note(part: Reads) {
+    match NOTED.get() {
+        Some(noted) => NOTED.set(Some(noted | part)),
+        None if UNTRACKED.load(Ordering::Relaxed) & 1 == 0 => {
+            UNTRACKED.fetch_or(1, Ordering::Relaxed);
+        }
+        None => {}
+    }
+}
+
+/// Calls `function`, and returns its result with at least the parts that it has read. Calls can be nested.
+#[inline]
+pub fn track<R>(function: impl FnOnce() -> R) -> (R, Reads) {
+    let outer = NOTED.replace(Some(Reads::NONE)).unwrap_or(Reads::NONE);
+    let make_even = |count: u64| (count & 1 == 1).then_some(count + 1);
+    let before = UNTRACKED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, make_even);
+    let before = before.map_or_else(|even| even, |odd| odd + 1);
+    let result = function();
+    let is_tracked = UNTRACKED.load(Ordering::Relaxed) == before;
+    let reads = NOTED.get().filter(|_| is_tracked).unwrap_or(Reads::ALL);
+    NOTED.set(Some(outer | reads));
+    (result, reads)
+}
+
+/// [`track`] for a search, which asks only whether `function` may have read the network.
+#[inline]
+pub(crate) fn track_network<R>(function: impl FnOnce() -> R) -> (R, bool) {
+    let (result, reads) = track(function);
+    (result, reads.overlaps(Reads::NETWORK))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_of_nested_calls_and_of_other_threads_count() {
+        let ((), outer) = track(|| {
+            note(Reads::CLIENTS);
+            track(|| note(Reads::NETWORK));
+        });
+        assert!(outer.overlaps(Reads::CLIENTS) && outer.overlaps(Reads::NETWORK));
+        for _ in 0..2 {
+            let (_, reads) = track(|| std::thread::spawn(|| note(Reads::NETWORK)).join());
+            assert!(reads.overlaps(Reads::NETWORK));
+        }
+    }
+}
