@@ -1,10 +1,13 @@
 //! A protocol's model in virtual time: one description for all engines.
 //!
 //! The model checker takes every request that clients may make, the simulator draws one. What must hold in every state
-//! is evaluated after every event, and what must happen in the end must have happened once faults are over.
+//! is evaluated after every event that can change it, and what must happen in the end must have happened once faults are over.
 
+mod tracked;
+
+use self::tracked::{Call, Tracked};
 use crate::link::{Feed, Notify};
-use quorate_machine::{Machine, NodeId, Promise};
+use quorate_machine::{Host, Machine, NodeId, Promise};
 use quorate_model::liveness::Followed;
 use quorate_model::{Envelope, Expectation, Liveness, Node, Property, Protocol, Request, State};
 use quorate_simulator::fault::Kind;
@@ -25,6 +28,9 @@ const NAP: Time = Time::seconds(3);
 const APART: Time = Time(500);
 /// Longest time between two requests that are made together.
 const TOGETHER: Time = Time::millis(2);
+/// An `Eq` may omit a field that a property reads. So a node that seems unchanged is still copied into the state after
+/// its first such events, and then after one in this many.
+const REFRESH: u64 = 16;
 /// Name of the [coverage](Subject::coverage) counter for the requests of a run.
 pub const REQUESTS: &str = "requests";
 /// Name of the [coverage](Subject::coverage) counter for the virtual seconds, under faults, in which no client had a
@@ -46,6 +52,32 @@ pub enum RunEvent<'a, M: Machine> {
     Output(NodeId, &'a M::Output),
 }
 
+/// The place of a node's machine after its latest step.
+#[derive(Clone)]
+enum Latest<M> {
+    Down,
+    /// The state has the machine.
+    InState,
+    /// The state has an earlier machine, because the node has yet to handle its own messages.
+    Kept(M),
+    /// The state is about to take the machine from the simulator.
+    Pending,
+}
+
+impl<M: Machine> Latest<M> {
+    fn get<'a, P: Protocol<Machine = M>>(
+        &'a self,
+        state: &'a State<P>,
+        node: usize,
+    ) -> Option<&'a M> {
+        match self {
+            Latest::Down | Latest::Pending => None,
+            Latest::InState => state.hashed_nodes()[node].machine(),
+            Latest::Kept(machine) => Some(machine),
+        }
+    }
+}
+
 /// A [`Protocol`] in one run of the simulator: its clients and its safety and liveness properties are those that the
 /// model checker reads.
 ///
@@ -55,19 +87,27 @@ pub struct SimulatedModel<P: Protocol> {
     protocol: P,
     /// Each node as it was after its latest event. Like in the model, what has become durable is known to the
     /// node, and what it said has been heard. Of the messages in flight it has those of each node's latest turn.
-    state: State<P>,
+    state: Tracked<P>,
     /// What the node whose turn it is has sent, and the state does not have yet.
     sent: Vec<Envelope<P::Machine>>,
     /// Of each node whether the state has messages of its present turn already.
     in_turn: Vec<bool>,
-    /// Each node that is up after its latest step.
-    machines: Vec<Option<P::Machine>>,
+    /// The machine of each node after its latest step.
+    machines: Vec<Latest<P::Machine>>,
+    /// For each node, whether the state has its present disk.
+    has_disk: Vec<bool>,
+    /// For each node, the number of events that have left it unchanged.
+    idle_events: Vec<u64>,
     /// One for each node if the protocol has a monitor, and otherwise none.
     feeds: Vec<Feed<P::Machine>>,
     properties: Vec<Property<P>>,
     /// For each `sometimes` property, whether it was true of a state.
     reached: Vec<bool>,
     promises: Followed<P>,
+    /// The latest evaluation of each property, and of the promises.
+    evaluated: (Vec<Call>, Call),
+    /// The requests that clients may make, as of that call.
+    offered: (Vec<Request<P::Machine>>, Call),
     requests: u64,
     /// Before this moment no request is made, unless faults are over.
     next: Time,
@@ -100,16 +140,20 @@ impl<P: Protocol> SimulatedModel<P> {
         let mut properties = protocol.properties();
         properties.retain(|property| !property.needs_network());
         SimulatedModel {
-            state: State::seen(nodes.collect(), protocol.clients()),
+            state: Tracked::new(State::seen(nodes.collect(), protocol.clients())),
             sent: Vec::new(),
             in_turn: vec![false; protocol.nodes().len()],
-            machines: vec![None; protocol.nodes().len()],
+            machines: vec![Latest::Down; protocol.nodes().len()],
+            has_disk: vec![false; protocol.nodes().len()],
+            idle_events: vec![0; protocol.nodes().len()],
             feeds: match protocol.is_monitored() {
                 true => protocol.nodes().iter().copied().map(Feed::new).collect(),
                 false => Vec::new(),
             },
             reached: vec![false; properties.len()],
             promises: Followed::new(&protocol.liveness()),
+            evaluated: (vec![Call::NEVER; properties.len()], Call::NEVER),
+            offered: (Vec::new(), Call::NEVER),
             properties,
             requests: 0,
             next: Time(0),
@@ -260,8 +304,8 @@ impl<P: Protocol> SimulatedModel<P> {
     }
 
     /// Asks the protocol whether the latest step of `node` may have done what it did.
-    fn stepped(&mut self, node: usize, after: &P::Machine) -> Result<(), Violation> {
-        let before = self.machines[node].as_ref();
+    fn stepped(&mut self, node: usize, host: &Host<P::Machine>) -> Result<(), Violation> {
+        let (before, after) = (self.machines[node].get(&self.state, node), &host.machine);
         if before == Some(after) {
             return Ok(());
         }
@@ -275,7 +319,10 @@ impl<P: Protocol> SimulatedModel<P> {
                 self.state.set_clients(clients);
             }
         }
-        self.machines[node] = Some(after.clone());
+        self.machines[node] = match host.own().len() {
+            0 => Latest::Pending,
+            _ => Latest::Kept(after.clone()),
+        };
         Ok(())
     }
 
@@ -284,18 +331,47 @@ impl<P: Protocol> SimulatedModel<P> {
         let Some(durable) = view.durable(node) else {
             return Ok(());
         };
-        let unsynced = view.unsynced(node).cloned().collect();
-        let seen = Node::seen(view.host(node), unsynced, durable);
-        self.judge_with(node, seen.with_timers(view.timers(node)))
+        let is_unchanged = self.is_unchanged(view, node);
+        self.idle_events[node] += u64::from(is_unchanged);
+        let idle = self.idle_events[node];
+        if !is_unchanged || idle < REFRESH || idle.is_multiple_of(REFRESH) {
+            let unsynced = view.unsynced(node).cloned().collect();
+            let seen = match view.host(node).filter(|_| self.has_disk[node]) {
+                Some(host) => Node::seen_again(host, unsynced, &self.state.hashed_nodes()[node]),
+                None => Node::seen(view.host(node), unsynced, durable),
+            };
+            self.has_disk[node] = true;
+            self.machines[node] = seen.up().map_or(Latest::Down, |_| Latest::InState);
+            self.state
+                .set_node(node, seen.with_timers(view.timers(node)));
+        }
+        self.evaluate(node)
     }
 
-    fn judge_with(&mut self, place: usize, node: Node<P::Machine>) -> Result<(), Violation> {
-        self.state.set_node(place, node);
-        for (property, reached) in self.properties.iter().zip(&mut self.reached) {
+    /// Whether the state has the running `node` as it is, apart from the order of its timers.
+    fn is_unchanged(&self, view: View<'_, P::Machine>, node: usize) -> bool {
+        let both = self.state.hashed_nodes()[node].up().zip(view.host(node));
+        both.is_some_and(|(up, host)| {
+            matches!(self.machines[node], Latest::InState)
+                && self.has_disk[node]
+                && up.gate() == host.gate()
+                && up.unsynced.iter().flatten().eq(view.unsynced(node))
+                && up.timers.len() == view.timers(node).count()
+                && view.timers(node).all(|timer| up.timers.contains(&timer))
+        })
+    }
+
+    /// Evaluates the properties that an event of the node at `place` may have changed.
+    fn evaluate(&mut self, place: usize) -> Result<(), Violation> {
+        let properties = self.properties.iter().zip(&mut self.evaluated.0);
+        for ((property, latest), reached) in properties.zip(&mut self.reached) {
             if *reached {
                 continue;
             }
-            let holds = property.is_true(&self.state, &self.protocol);
+            let is_true = |state: &State<P>| property.is_true(state, &self.protocol);
+            let Some(holds) = self.state.call(latest, is_true) else {
+                continue;
+            };
             match property.expectation() {
                 Expectation::Always => Violation::unless(holds, property.name(), || {
                     let reason = property.reason(&self.state, &self.protocol);
@@ -306,7 +382,8 @@ impl<P: Protocol> SimulatedModel<P> {
                 Expectation::Sometimes => *reached = holds,
             }
         }
-        self.promises.see(&self.state, &self.protocol);
+        let see = |state: &State<P>| self.promises.see(state, &self.protocol);
+        self.state.call(&mut self.evaluated.1, see);
         if self.promises.open().is_some() {
             (self.satisfied_since, self.has_lasted) = (None, false);
         }
@@ -314,19 +391,22 @@ impl<P: Protocol> SimulatedModel<P> {
     }
 
     /// Draws one of the requests that clients may make.
-    fn draw(&self, random: &mut Random) -> Option<Request<P::Machine>> {
-        let mut requests = Vec::new();
-        self.protocol.requests(&self.state, &mut requests);
+    fn draw(&mut self, random: &mut Random) -> Option<Request<P::Machine>> {
+        let (offered, latest) = &mut self.offered;
+        self.state.call(latest, |state| {
+            offered.clear();
+            self.protocol.requests(state, offered);
+        });
         let spares = random.below(OPTIONAL) == 0 && self.calm.is_none();
         // First a client, so that one with much to choose from is not heard more often.
-        let clients: BTreeSet<u8> = requests.iter().map(|request| request.client).collect();
+        let clients: BTreeSet<u8> = offered.iter().map(|request| request.client).collect();
         let client = random.pick(&Vec::from_iter(clients))?;
-        requests.retain(|request| request.client == client);
+        let mut requests = Vec::from_iter(offered.iter().filter(|one| one.client == client));
         while !requests.is_empty() {
             let drawn = random.below(requests.len() as u64) as usize;
             let request = requests.swap_remove(drawn);
-            if (self.is_optional)(&self.state, &self.protocol, &request) == spares {
-                return Some(request);
+            if (self.is_optional)(&self.state, &self.protocol, request) == spares {
+                return Some(request.clone());
             }
         }
         None
@@ -423,10 +503,11 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
             (Happened::Crashed, _) => feed.crashed(),
             _ => {}
         });
-        match (what, view.machine(node)) {
-            (Happened::Stepped, Some(machine)) => {
-                self.count_event(&RunEvent::Stepped(machine));
-                self.stepped(node, machine)
+        self.has_disk[node] &= what == Happened::Stepped;
+        match (what, view.host(node)) {
+            (Happened::Stepped, Some(host)) => {
+                self.count_event(&RunEvent::Stepped(&host.machine));
+                self.stepped(node, host)
             }
             (Happened::LostDisk, _) => {
                 let id = self.protocol.nodes()[node];
@@ -434,12 +515,14 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
                     self.state.set_clients(clients);
                 }
                 // The node stays lost in the state until it has started with another disk.
-                self.machines[node] = None;
-                self.judge_with(node, Node::seen_lost())
+                self.machines[node] = Latest::Down;
+                self.state.set_node(node, Node::seen_lost());
+                self.evaluate(node)
             }
             (Happened::Crashed, _) => {
                 self.in_turn[node] = false;
-                if let Some(machine) = self.machines[node].take() {
+                let latest = std::mem::replace(&mut self.machines[node], Latest::Down);
+                if let Some(machine) = latest.get(&self.state, node).cloned() {
                     let id = self.protocol.nodes()[node];
                     self.count_event(&RunEvent::Crashed(id, &machine));
                 }
@@ -447,8 +530,10 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
                 self.judge(view, node)
             }
             // Messages and outputs that follow belong to the node's next event.
-            (Happened::Started | Happened::Synced | Happened::Stepped, _) => {
-                self.machines[node] = view.machine(node).cloned();
+            (Happened::Synced, _) => Ok(()),
+            (Happened::Started | Happened::Stepped, host) => {
+                let kept = host.map(|host| Latest::Kept(host.machine.clone()));
+                self.machines[node] = kept.unwrap_or(Latest::Down);
                 Ok(())
             }
         }

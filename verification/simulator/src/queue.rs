@@ -2,7 +2,7 @@
 
 use crate::Time;
 use quorate_machine::Machine;
-use std::cmp::{Ordering, Reverse};
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// Something that happens at its time.
@@ -38,58 +38,55 @@ pub(crate) struct Delivery<M: Machine> {
 
 /// Events by their times; those of the same moment in the order in which they were scheduled.
 pub(crate) struct Queue<M: Machine> {
-    events: BinaryHeap<Reverse<Scheduled<M>>>,
+    /// The time, the number and the slot of each event. Events are large, so the heap does not move them.
+    order: BinaryHeap<Reverse<u128>>,
+    slots: Vec<Option<What<M>>>,
+    free_slots: Vec<usize>,
     /// The number of the latest event.
     sequence: u64,
 }
 
+/// The low bits of a key are its slot, and the others of its lower half are its number.
+const SLOT_BITS: u32 = 28;
+
 impl<M: Machine> Queue<M> {
     pub(crate) fn new() -> Self {
         Queue {
-            events: BinaryHeap::new(),
+            order: BinaryHeap::new(),
+            slots: Vec::new(),
+            free_slots: Vec::new(),
             sequence: 0,
         }
     }
 
     pub(crate) fn push(&mut self, at: Time, what: What<M>) {
         self.sequence += 1;
-        self.events.push(Reverse(Scheduled {
-            at,
-            sequence: self.sequence,
-            what,
-        }));
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some(what);
+        let fits = slot >> SLOT_BITS == 0 && self.sequence >> (u64::BITS - SLOT_BITS) == 0;
+        assert!(fits, "a run has too many events");
+        let low = self.sequence << SLOT_BITS | slot as u64;
+        self.order
+            .push(Reverse(u128::from(at.0) << u64::BITS | u128::from(low)));
     }
 
     /// The time of the next event.
     pub(crate) fn next_at(&self) -> Option<Time> {
-        self.events.peek().map(|Reverse(next)| next.at)
+        self.order.peek().map(|Reverse(key)| time_of(*key))
     }
 
     pub(crate) fn pop(&mut self) -> Option<(Time, What<M>)> {
-        let Reverse(next) = self.events.pop()?;
-        Some((next.at, next.what))
+        let Reverse(key) = self.order.pop()?;
+        let slot = key as usize % (1 << SLOT_BITS);
+        self.free_slots.push(slot);
+        Some((time_of(key), self.slots[slot].take()?))
     }
 }
 
-struct Scheduled<M: Machine> {
-    at: Time,
-    sequence: u64,
-    what: What<M>,
-}
-
-impl<M: Machine> PartialEq for Scheduled<M> {
-    fn eq(&self, other: &Self) -> bool {
-        self.sequence == other.sequence
-    }
-}
-impl<M: Machine> Eq for Scheduled<M> {}
-impl<M: Machine> PartialOrd for Scheduled<M> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-impl<M: Machine> Ord for Scheduled<M> {
-    fn cmp(&self, other: &Self) -> Ordering {
-        (self.at, self.sequence).cmp(&(other.at, other.sequence))
-    }
+#[inline]
+fn time_of(key: u128) -> Time {
+    Time((key >> u64::BITS) as u64)
 }

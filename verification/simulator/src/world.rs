@@ -526,11 +526,15 @@ impl<S: Subject> World<S> {
         let Some(up) = &mut self.nodes[node].up else {
             return Ok(());
         };
-        let sent = std::mem::take(&mut up.turn.sent);
-        let sent_in = std::mem::take(&mut up.turn.sent_in);
+        let mut sent = std::mem::take(&mut up.turn.sent);
+        let mut sent_in = std::mem::take(&mut up.turn.sent_in);
         let more = up.is_restless();
-        for ((to, message), sent_in) in sent.into_iter().zip(sent_in) {
+        for ((to, message), sent_in) in sent.drain(..).zip(sent_in.drain(..)) {
             self.send(node, to, message, sent_in);
+        }
+        if let Some(up) = &mut self.nodes[node].up {
+            // The next turn uses the same buffers.
+            (up.turn.sent, up.turn.sent_in) = (sent, sent_in);
         }
         self.subject.turn_ended(View(&self.nodes), node)?;
         if more {
