@@ -110,6 +110,30 @@ impl Timeline {
         };
     }
 
+    /// Arms the timers of the actions that can have an effect. Any other would cost the search a step that changes nothing.
+    fn arm(&self, fx: &mut Effects<Self>) {
+        let [first, second] = &self.leaders;
+        let actions = [
+            (Action::Tick, true),
+            (Action::Elect, self.current == 0),
+            (Action::Look(0), first.epoch.is_some() || self.current == 0),
+            (Action::Look(1), self.current == 1),
+            (Action::Commit(0), first.proposed.is_some()),
+            (Action::Commit(1), second.proposed.is_some()),
+            (Action::Record, first.checkpoint.is_some()),
+            (
+                Action::KeepAlive,
+                self.keep_alive.is_some() || self.now_ms < SILENT_MS,
+            ),
+        ];
+        for (action, is_possible) in actions {
+            match is_possible {
+                true => fx.arm(action, 1..=1),
+                false => fx.disarm(action),
+            }
+        }
+    }
+
     /// Time stops when nothing waits for it, which keeps the model finite.
     fn waits_for_time(&self) -> bool {
         let mut tracker = self.leaders[self.current].tracker.clone();
@@ -130,24 +154,12 @@ impl Machine for Timeline {
     fn apply((): &mut (), (): &()) {}
 
     fn start((): &(), (): &(), fx: &mut Effects<Self>) -> Self {
-        use Action::{Commit, Elect, KeepAlive, Look, Record, Tick};
-        for action in [
-            Tick,
-            Elect,
-            Look(0),
-            Look(1),
-            Commit(0),
-            Commit(1),
-            Record,
-            KeepAlive,
-        ] {
-            fx.arm(action, 1..=1);
-        }
         let mut timeline = Timeline {
             trusted_ms: TTL_MS,
             ..Timeline::default()
         };
         timeline.log(&Command::Open { ttl_ms: TTL_MS });
+        timeline.arm(fx);
         timeline
     }
 
@@ -172,7 +184,7 @@ impl Machine for Timeline {
             }
             Action::KeepAlive => self.keep_alive(),
         }
-        fx.arm(action, 1..=1);
+        self.arm(fx);
     }
 
     fn backed(_: NodeId, (): &(), (): &()) -> bool {
