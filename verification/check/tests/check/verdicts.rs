@@ -9,5 +9,6 @@ mod endings;
 mod files;
 mod identity;
 mod random;
+mod skipped;
 mod toy;
 mod unchecked;
