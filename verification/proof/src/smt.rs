@@ -81,6 +81,14 @@ pub(crate) fn distinct(sort: Sort, size: usize) -> String {
     String::from_iter(declarations) + &format!("(assert {})\n", call("distinct", names()))
 }
 
+/// The assertion that a node is a `member` of one set and not of another.
+pub(crate) fn different_sets(rules: &Rules, member: usize) -> String {
+    let [node, set] = [0, 1].map(|at| rules.symbols[member].arguments[at].0);
+    format!(
+        "(assert (exists ((n s{node}) (q s{set}) (r s{set})) (and (r{member} n q) (not (r{member} n r)))))\n"
+    )
+}
+
 /// The name of a symbol in the state after `action`, or in the present state.
 pub(crate) fn relation(symbol: usize, action: Option<&Action>) -> String {
     let is_next = action.is_some_and(|action| action.changes(symbol));

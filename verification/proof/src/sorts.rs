@@ -6,11 +6,13 @@ use std::collections::BTreeSet;
 
 /// The field's names for values that no node stands behind. Without a declaration, nothing but its name tells a term
 /// that "grants itself to one node" from a lock server that does.
-const NAMES_OF_DATA: &str = "ballot command config configuration decree entry epoch generation height id index instance key \
-    lease lock log message number phase position quorum request round sequence session slot stamp term time timestamp \
-    token transaction txn value version view zxid";
+const NAMES_OF_DATA: &str = "ballot command config configuration decree entry epoch generation height index key log \
+    message number phase position quorum round sequence slot stamp term time timestamp value version view zxid";
 
-/// What the values of a sort stand for.
+/// The name of the sort that [`Rules::quorums`] declares.
+pub(crate) const QUORUM: &str = "Quorum";
+
+/// The use of a sort.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -82,7 +84,7 @@ impl Rules {
     /// Declares the sort `Quorum` and the fixed relation `member(node, quorum)`, with the axiom that any two quorums
     /// share a node. Majorities are such quorums. For several kinds of quorum, use [`Rules::quorum_kind`].
     pub fn quorums(&mut self, node: Sort) -> (Sort, impl Fn([Expr; 2]) -> Formula + Copy + use<>) {
-        let (quorum, member) = self.quorum_kind("Quorum", "member", node);
+        let (quorum, member) = self.quorum_kind(QUORUM, "member", node);
         self.intersect("any two quorums share a node", quorum, quorum);
         (quorum, member)
     }

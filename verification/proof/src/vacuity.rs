@@ -9,7 +9,8 @@ use crate::formula::Tree;
 use crate::prove::Objection;
 use crate::reach::SEVERAL;
 use crate::rules::Invariant;
-use crate::smt::{Step, any_state, assertion, distinct};
+use crate::smt::{Step, any_state, assertion, different_sets, distinct};
+use crate::sorts::QUORUM;
 use crate::{Action, Rules, Solver, SolverError, Sort};
 
 /// Axioms that allow this many nodes are taken to allow any number.
@@ -35,19 +36,17 @@ fn expect_model(
     }
 }
 
-/// Whether the axioms allow the sorts to have these numbers of values, or more.
-fn allows(rules: &Rules, solver: &Solver, sizes: &[(Sort, usize)]) -> Result<bool, SolverError> {
-    let mut script = any_state(rules, &|_| true);
-    script.extend(sizes.iter().map(|(sort, size)| distinct(*sort, *size)));
-    solver.is_satisfiable(&script)
+/// Whether the axioms allow the assertions in `demand`.
+fn allows(rules: &Rules, solver: &Solver, demand: &str) -> Result<bool, SolverError> {
+    solver.is_satisfiable(&(any_state(rules, &|_| true) + demand))
 }
 
-/// The names of a set of axioms that forbids these sizes, and from which no axiom can be left out.
-fn culprits(rules: &Rules, solver: &Solver, sizes: &[(Sort, usize)]) -> String {
+/// The names of a set of axioms that forbids `demand`, and from which no axiom can be left out.
+fn culprits(rules: &Rules, solver: &Solver, demand: &str) -> String {
     let mut fewer = rules.clone();
     for at in (0..rules.axioms.len()).rev() {
         let axiom = fewer.axioms.remove(at);
-        if !matches!(allows(&fewer, solver, sizes), Ok(false)) {
+        if !matches!(allows(&fewer, solver, demand), Ok(false)) {
             fewer.axioms.insert(at, axiom);
         }
     }
@@ -57,8 +56,8 @@ fn culprits(rules: &Rules, solver: &Solver, sizes: &[(Sort, usize)]) -> String {
 
 /// Objects if the axioms contradict each other.
 pub(crate) fn consistent(rules: &Rules, solver: &Solver) -> Option<Objection> {
-    expect_model(allows(rules, solver, &[]), || {
-        let names = culprits(rules, solver, &[]);
+    expect_model(allows(rules, solver, ""), || {
+        let names = culprits(rules, solver, "");
         format!("these axioms cannot be true together: {names}")
     })
 }
@@ -67,30 +66,30 @@ pub(crate) fn consistent(rules: &Rules, solver: &Solver) -> Option<Objection> {
 ///
 /// A limit on nodes is accepted only if there is a constant for each node, as in a protocol for a primary and a backup.
 pub(crate) fn room(rules: &Rules, solver: &Solver) -> Result<Option<usize>, Objection> {
-    let allows = |sizes: &[(Sort, usize)]| {
-        allows(rules, solver, sizes).map_err(|error| Objection::undecided(error.to_string()))
+    let allows = |demand: &str| {
+        allows(rules, solver, demand).map_err(|error| Objection::undecided(error.to_string()))
     };
-    let refuse = |limit: String, sizes: &[(Sort, usize)]| {
+    let refuse = |limit: &str, demand: &str| {
         Err(Objection::failed(format!(
             "{limit}, because of {}; note that a free variable in an axiom stands for all values",
-            culprits(rules, solver, sizes)
+            culprits(rules, solver, demand)
         )))
     };
-    let several = Vec::from_iter((0..rules.sorts.len()).map(|sort| (Sort(sort), SEVERAL)));
-    if !allows(&several)? {
-        for (alone, name) in several.chunks(1).zip(&rules.sorts) {
+    let several = Vec::from_iter((0..rules.sorts.len()).map(|sort| distinct(Sort(sort), SEVERAL)));
+    if !allows(&several.concat())? {
+        for (alone, name) in several.iter().zip(&rules.sorts) {
             if !allows(alone)? {
-                return refuse(format!("the sort {name} has only one value"), alone);
+                return refuse(&format!("the sort {name} has only one value"), alone);
             }
         }
-        return refuse("some sort has only one value".to_owned(), &several);
+        return refuse("some sort has only one value", &several.concat());
     }
     let mut limits = Vec::new();
     for sort in rules.acting_sorts() {
         let with = |nodes| {
-            let mut sizes = several.clone();
-            sizes[sort.0].1 = nodes;
-            sizes
+            let mut demands = several.clone();
+            demands[sort.0] = distinct(sort, nodes);
+            demands.concat()
         };
         let mut most = MANY_NODES;
         while most > SEVERAL && !allows(&with(most))? {
@@ -98,9 +97,18 @@ pub(crate) fn room(rules: &Rules, solver: &Solver) -> Result<Option<usize>, Obje
         }
         if most < MANY_NODES && most > rules.constants(sort) {
             let limit = format!("the sort {} has at most {most} values", rules.sorts[sort.0]);
-            return refuse(limit, &with(most + 1));
+            return refuse(&limit, &with(most + 1));
         }
         limits.push(most);
+    }
+    // Other kinds of quorum may be one set on purpose, such as all nodes. So may the majorities of two nodes.
+    let majorities = rules.sorts.iter().position(|name| *name == QUORUM);
+    if let Some(member) = majorities.and_then(|sort| rules.membership(Sort(sort)))
+        && limits.iter().all(|most| *most > SEVERAL)
+        && let demand = different_sets(rules, member)
+        && !allows(&demand)?
+    {
+        return refuse("all quorums have the same members", &demand);
     }
     let is_limited = limits.iter().all(|most| *most < MANY_NODES);
     Ok(is_limited.then(|| limits.iter().sum()))

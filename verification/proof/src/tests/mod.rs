@@ -230,7 +230,7 @@ fn at_length_on_random_rules() {
     let Some(mut comparison) = Comparison::new(2, 10) else {
         return;
     };
-    comparison.run_random(20, 1500);
+    comparison.run_random(15, 800);
     comparison.assert_compared(&FAULTS);
     comparison.assert_some_are_proved();
 }

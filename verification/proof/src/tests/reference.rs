@@ -1,7 +1,7 @@
 //! A brute-force search of rules on two and three nodes. It shares no evaluation with `prove`.
 
 use crate::formula::{Atom, Operand, Tree};
-use crate::rules::{Kind, Update};
+use crate::rules::{Kind, Symbol, Update};
 use crate::{Action, Expr, Meaning, Role, Rules, Sort};
 use fastrand::Rng;
 use std::collections::{HashSet, VecDeque};
@@ -105,7 +105,8 @@ struct World<'a> {
 
 impl<'a> World<'a> {
     fn new(rules: &'a Rules, nodes: usize) -> Self {
-        let sizes = rules.roles().map(|(sort, _, role)| match role {
+        let sizes = rules.roles().map(|(sort, name, role)| match role {
+            _ if name == "NodeSet" => nodes,
             Role::Quorums { .. } => nodes,
             Role::Logs => LOGS.len(),
             _ if rules.acting_sorts().contains(&sort) => nodes,
@@ -149,6 +150,7 @@ impl<'a> World<'a> {
                 let table = tuples.iter().map(|tuple| {
                     match (self.rules.meaning(symbol.name), symbol.kind) {
                         (Some(meaning), _) => self.standard(meaning, tuple),
+                        _ if let Some(value) = self.of_raft(symbol, tuple) => value,
                         (_, Kind::Function(sort)) => random.usize(..self.sizes[sort.0]) as u8,
                         (_, Kind::Fixed) => u8::from(random.u8(..5) < 2),
                         (_, Kind::Register(initial)) => {
@@ -166,9 +168,8 @@ impl<'a> World<'a> {
             {
                 starts.push(tables);
             }
-            let is_drawn = |one: &crate::rules::Symbol| {
-                !one.kind.is_state() && self.rules.meaning(one.name).is_none()
-            };
+            let is_drawn =
+                |one: &Symbol| !one.kind.is_state() && self.rules.meaning(one.name).is_none();
             if starts.len() == WORLDS || !symbols.iter().any(is_drawn) {
                 break;
             }
@@ -186,6 +187,21 @@ impl<'a> World<'a> {
             Meaning::Prefix => log(1).starts_with(log(0)),
             Meaning::NotLonger => log(0).len() <= log(1).len(),
             Meaning::Extends => log(0).split_last().is_some_and(|(_, rest)| rest == log(1)),
+        })
+    }
+
+    /// The configurations of Raft's rules, whose axioms no drawn meaning satisfies. The fourth log ends with the only
+    /// change, and all voters have the same majorities.
+    fn of_raft(&self, symbol: &Symbol, tuple: &[usize]) -> Option<u8> {
+        Some(match symbol.name {
+            "member" => self.standard(Meaning::Member(symbol.arguments[1]), tuple),
+            "majority" => 1,
+            "old_voters" => 0,
+            "new_voters" => tuple[0] as u8,
+            "entry" => [0, 3][tuple[0]],
+            "latest" => u8::from((tuple[0] == 1) == (tuple[1] == 3)),
+            "follows" => u8::from(tuple[1] == 0),
+            _ => return None,
         })
     }
 

@@ -38,6 +38,18 @@ fn an_axiom_that_allows_one_node_is_named() {
 }
 
 #[test]
+fn an_axiom_that_puts_every_node_into_every_quorum_is_named() {
+    let mut e = election();
+    e.rules
+        .axiom("a quorum has a member", (e.member)([e.nodes[0], e.q]));
+    let Some(proof) = proved(&e.rules) else {
+        return;
+    };
+    let text = "the same members, because of `a quorum has a member`;";
+    assert_objection(&proof, Claim::Room, Verdict::Failed, text);
+}
+
+#[test]
 fn a_limit_on_nodes_is_accepted_only_if_each_node_has_a_name() {
     let mut accident = election();
     let [n, m, c] = accident.nodes;
