@@ -1,8 +1,8 @@
-// Walks the pages of two running explorers, of Raft and of known-bad designs, in headless Chromium, asserts on what they say, and
-// takes pictures.
+// Walks the pages of three running explorers in headless Chromium: Raft, the known-bad designs, and Raft with --stateright.
+// Asserts on what they say, and takes pictures.
 //
 //     npm install
-//     node explorer.mjs http://127.0.0.1:3000 http://127.0.0.1:3001 explorer.png
+//     node explorer.mjs http://127.0.0.1:3000 http://127.0.0.1:3001 http://127.0.0.1:3002 explorer.png
 //
 // Exit code 1 if anything is not as it should be, console errors included. CHROMIUM names another browser.
 
@@ -10,9 +10,9 @@ import assert from "node:assert/strict";
 
 import { chromium } from "playwright-core";
 
-const [address, designs, picture] = process.argv.slice(2);
-if (!address || !designs || !picture) {
-  console.error("usage: node explorer.mjs RAFT_URL KNOWN_BAD_DESIGNS_URL PICTURE");
+const [address, designs, stateright, picture] = process.argv.slice(2);
+if (!address || !designs || !stateright || !picture) {
+  console.error("usage: node explorer.mjs RAFT_URL KNOWN_BAD_DESIGNS_URL STATERIGHT_URL PICTURE");
   process.exit(2);
 }
 const browser = await chromium.launch({
@@ -36,6 +36,29 @@ await page.locator("#about", { hasText: "Client 0 appends" }).waitFor();
 await node("n3").waitFor();
 assert.equal(await page.locator("#title").inputValue(), "a command and two leaders");
 await page.locator("#properties").getByText("always: a leader only appends to its log").waitFor();
+
+const groups = await page.locator("#title optgroup").evaluateAll((all) => all.map((group) => group.label));
+assert.deepEqual([groups.length, groups.at(-1)], [5, "Liveness"]);
+
+// With skipped syncs, one click takes a step and its sync, and the way back passes over both.
+await page.getByLabel("Skip syncs").check();
+await choose("n1 timer fires: Election");
+await title(2);
+await node("n1").locator("mark", { hasText: "candidate" }).waitFor();
+await page.locator("#one-back").click();
+await title(0);
+await page.locator("#one-on").click();
+await title(2);
+await page.getByLabel("Skip syncs").uncheck();
+
+// One more click completes the election.
+await page.getByRole("button", { name: "Run until quiet" }).click();
+await page.locator("#notice", { hasText: /^Quiet after \d+ steps/ }).waitFor();
+await node("n1").getByText("leader in term t1").waitFor();
+assert.equal(await page.locator("#choices button:enabled", { hasText: /→|synced/ }).count(), 0);
+await page.screenshot({ path: picture.replace(/(\.\w+)?$/, "-quiet$1") });
+await page.locator("#restart").click();
+await title(0);
 
 // An election by hand, in which a message is lost and a node crashes.
 await choose("n1 timer fires: Election");
@@ -161,6 +184,15 @@ await page.locator("#about", { hasText: "The mistake: " }).waitFor();
 await page.getByRole("button", { name: "Show the mistake" }).click();
 await page.locator("#properties").getByText("violated here").waitFor({ timeout: 120_000 });
 await page.screenshot({ path: picture.replace(/(\.\w+)?$/, "-mistake$1") });
+
+// stateright's page opens in the initial state, with its steps in sight.
+await page.goto(stateright);
+await page.locator("h1", { hasText: "raft: a command and two leaders" }).waitFor();
+const election = page.getByRole("link", { name: "n1 timer fires: Election" });
+assert.ok((await election.boundingBox()).y < 300, "the steps are at the top");
+await election.click();
+await page.getByRole("link", { name: "n1 disk has synced" }).waitFor();
+await page.screenshot({ path: picture.replace(/(\.\w+)?$/, "-stateright$1") });
 await browser.close();
 const refused = /ERR_FAILED/; // what was aborted above
 assert.deepEqual(complaints.filter((text) => !refused.test(text)), []);

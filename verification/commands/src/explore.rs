@@ -1,7 +1,10 @@
 //! `explore`: walking through the states of a protocol, in a browser.
 
+mod proof;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use proof::ShowArgs;
 
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -59,6 +62,11 @@ fn address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
+fn announce(subject: &str, address: SocketAddr) {
+    // A closed output is no failure, because the user has chosen the address.
+    let _ = writeln!(io::stdout(), "{subject}: http://{address} (Ctrl-C ends)");
+}
+
 impl ExploreArgs {
     /// Serves the explorer until the process is interrupted.
     pub(crate) fn run(self, protocols: Protocols<'_>) -> Result<Outcome, Failure> {
@@ -74,10 +82,7 @@ impl ExploreArgs {
             // That page shows only one configuration.
             protocol += &format!(", configuration `{}`", configurations[0].title());
         }
-        let tell = |address| {
-            // An output that nobody reads is no failure: the address is the one that was asked for.
-            let _ = writeln!(io::stdout(), "{protocol}: http://{address} (Ctrl-C ends)");
-        };
+        let tell = |address| announce(&protocol, address);
         let attempt = format!("serving the explorer at {}", self.address);
         let served = if self.stateright {
             let network = self.network.unwrap_or_default().into();

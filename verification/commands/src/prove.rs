@@ -6,6 +6,7 @@ mod tests;
 
 use self::report::Proved;
 use crate::check::write_file;
+use crate::explore::ShowArgs;
 use crate::interrupt::on_interrupt;
 use crate::invocation::program;
 use crate::protocols::{chosen, names};
@@ -60,6 +61,9 @@ pub struct ProveArgs {
     /// Also write the results to this file, as JUnit XML.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
+
+    #[command(flatten)]
+    show: ShowArgs,
 }
 
 fn help() -> String {
@@ -130,11 +134,15 @@ impl ProveArgs {
         let text = report::text(&results, &version, self.tables);
         let printed = io::stdout().write_all(text.as_bytes());
         written.and(printed.map_err(Failure::local("printing the result")))?;
-        Ok(match results.iter().all(|one| one.proof.passed()) {
+        let outcome = match results.iter().all(|one| one.proof.passed()) {
             _ if solver.interrupt.load(Ordering::Relaxed) => Outcome::Interrupted,
             true => Outcome::Holds,
             false => Outcome::Refuted,
-        })
+        };
+        let proofs = results
+            .iter()
+            .map(|one| (one.protocol.as_str(), &one.proof));
+        self.show.show(proofs, &solver.interrupt).map(|()| outcome)
     }
 
     /// The selected protocols with their rules, and the notes on rules that have no link.

@@ -160,16 +160,21 @@ fn a_known_bad_design_has_a_mistake_to_show() {
 #[test]
 #[ignore = "needs Node.js and Chromium; run with --ignored"]
 fn in_a_browser_states_are_walked_and_examples_found() {
-    let explorers = ["raft", "known-bad-designs"].map(|name| Explorer::start(&[name]));
+    let explorers = [
+        &["raft"][..],
+        &["known-bad-designs"],
+        &["raft", "--stateright"],
+    ]
+    .map(Explorer::start);
     let folder = tempfile::tempdir().unwrap();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/web");
     for file in ["package.json", "explorer.mjs"] {
         fs::copy(source.join(file), folder.path().join(file)).unwrap();
     }
-    let [raft, designs] = explorers
+    let [raft, designs, stateright] = explorers
         .each_ref()
         .map(|one| format!("http://{}", one.address));
-    let walk = ["explorer.mjs", &raft, &designs, "explorer.png"];
+    let walk = ["explorer.mjs", &raft, &designs, &stateright, "explorer.png"];
     for (program, arguments) in [
         ("npm", &["install", "--no-audit", "--no-fund"][..]),
         ("node", &walk),

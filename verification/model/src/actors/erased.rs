@@ -12,6 +12,9 @@ use std::fmt::{self, Write};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// The words between a node's name and all its fields, in the debug output of a state.
+pub(super) const IN_FULL: &str = " in full: ";
+
 /// Any [`ActorSystem`].
 pub(crate) struct QuorateProtocol {
     typed: Arc<dyn Typed>,
@@ -234,7 +237,7 @@ impl<P: Protocol> Typed for ActorSystem<P> {
             .zip(self.system.protocol().nodes())
             .filter(|_| in_full)
         {
-            writeln!(text, "\n{id} in full: {node:?}")?;
+            writeln!(text, "\n{id}{IN_FULL}{node:?}")?;
         }
         Ok(text)
     }

@@ -2,12 +2,13 @@
 //!
 //! stateright's page has no settings: it names the model by its Rust type, and opens before the initial state, with the
 //! steps below all properties. So stateright listens on a port of the loopback interface, and a small server in front of
-//! it replaces the name and adds a script to the page. All other answers pass through unchanged.
+//! it replaces the name, adds a script to the page and summarises the initial state. Other answers pass through unchanged.
 
 use super::ActorNetwork;
+use super::erased::IN_FULL;
 use crate::explore::{Answer, content};
 use crate::{Explorable, escape};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use stateright::Model;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -122,13 +123,30 @@ fn adapted(url: &str, body: String, title: &str) -> Answer {
                 .replacen("</title>", &format!(" – {title}</title>"), 1);
             Response::from_data(page).with_header(content("text/html; charset=utf-8"))
         }
-        "/.status" => match serde_json::from_str(&body) {
-            Ok(Value::Object(mut status)) => {
-                status.insert("model".to_owned(), title.into());
-                Response::from_data(Value::Object(status).to_string())
-            }
-            _ => Response::from_data(body),
-        },
+        "/.status" => edited(body, "", |status| {
+            status.insert("model".to_owned(), title.into());
+        }),
+        // An initial state has no outcome of a step, and stateright would show all its fields instead.
+        "/.states" => edited(body, "/0", |initial| {
+            let state = initial
+                .get("state")
+                .and_then(Value::as_str)
+                .unwrap_or_default();
+            let lines = state.lines().take_while(|line| !line.contains(IN_FULL));
+            let outcome = Vec::from_iter(lines).join("\n");
+            initial.insert("outcome".to_owned(), outcome.into());
+        }),
         _ => Response::from_data(body),
     }
+}
+
+/// The JSON text `body` after a change of the object at `pointer`, if it has one.
+fn edited(body: String, pointer: &str, edit: impl FnOnce(&mut Map<String, Value>)) -> Answer {
+    let Ok(mut json) = serde_json::from_str::<Value>(&body) else {
+        return Response::from_data(body);
+    };
+    if let Some(Value::Object(object)) = json.pointer_mut(pointer) {
+        edit(object);
+    }
+    Response::from_data(json.to_string())
 }

@@ -6,7 +6,7 @@ use crate::counterexample::line;
 use crate::{Action, Effect, Expectation, Protocol, Trace};
 use stateright::Model;
 
-/// The most steps that one request takes, because nodes may exchange messages for ever.
+/// The most steps that one request takes, because nodes may exchange messages for ever. The page and the manual state it.
 const STEPS_MAX: usize = 100;
 
 /// The kinds of step to take. Timers, client requests and faults are always left to the user.

@@ -300,6 +300,9 @@ fn stateright_page_has_the_protocol_name_and_opens_on_the_steps() {
         body(&ask(address, "GET", "/.status", ""))["model"],
         "a<b: toy"
     );
+    let initial = body(&ask(address, "GET", "/.states", ""))[0].clone();
+    let has = |field: &str, text| initial[field].as_str().unwrap().contains(text);
+    assert!(has("outcome", "n2: ") && !has("outcome", "in full") && has("state", "in full"));
     let steps = body(&ask(address, "GET", "/.states/0", ""));
     assert_eq!(steps[0]["action"], "client 1 asks n1: 1");
     assert!(ask(address, "POST", "/.runtocompletion", "").contains(" 200 "));

@@ -51,7 +51,8 @@ const faults = (all) => all.map(({ name, step }) => button(step, name, { classNa
 
 export function showChoices({ now, before }) {
   const known = new Set((before ?? now).choices.map((choice) => choice.step));
-  const choices = now.choices.map(({ step, not, faults: instead }) => {
+  const possibleFirst = now.choices.toSorted((one, other) => Boolean(one.not) - Boolean(other.not));
+  const choices = possibleFirst.map(({ step, not, faults: instead }) => {
     const text = known.has(step) ? step : element("mark", step);
     const why = not ? [" ", element("small", `(${not})`)] : [];
     return element("div", [button(step, [text, ...why], { disabled: Boolean(not) }), ...faults(instead)], { className: "choice" });
@@ -115,11 +116,12 @@ export function showPast({ steps, changes }) {
 export const onWidth = (draw) => isNarrow.addEventListener("change", draw);
 
 /** What the configuration is about, and the notation of its protocol. */
-export function showWords({ name, title, groups, about, notation }) {
+export function showWords({ name, title, groups, about, breaks, notation }) {
   document.title = `${name}: ${title}, step ${at()}`;
   byId("name").textContent = name;
   const option = (one) => element("option", one, { value: one, selected: one === title });
   byId("title").replaceChildren(...groups.map((group) => element("optgroup", group.titles.map(option), { label: group.name })));
+  byId("about").hidden = !about && !breaks;
   byId("about").firstElementChild.textContent = about;
   byId("notation").replaceChildren(...notation.flatMap(([sign, meaning]) => [element("dt", sign), element("dd", meaning)]));
 }

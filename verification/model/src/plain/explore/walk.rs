@@ -6,11 +6,13 @@
 
 use crate::counterexample::line;
 use crate::explore::fields;
+use crate::identity::text_hash;
 use crate::plain::search::key;
 use crate::plain::{ModelScenario, SharedModel};
 use crate::step::panic_text;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The most states that a walk keeps of all the paths that fit its steps.
@@ -126,7 +128,7 @@ pub(super) struct Walk<'a, S> {
     pub(super) limit: Option<String>,
 }
 
-impl<'a, S: std::hash::Hash> Walk<'a, S> {
+impl<'a, S: Hash + fmt::Debug> Walk<'a, S> {
     /// Takes `steps` as far as they are possible. Of several paths, one whose last state `is_wanted` is preferred.
     pub(super) fn along<M: SharedModel<State = S>>(
         scenario: &ModelScenario<M>,
@@ -197,11 +199,13 @@ impl<'a, S: std::hash::Hash> Walk<'a, S> {
             let named = offers.filter(|offer| offer.step == step || offer.label == step);
             let next = Vec::from_iter(named.filter_map(|offer| {
                 let state = offer.next.ok().filter(|after| fits(before, after))?;
-                seen.insert(key(&state)).then_some(Reached {
-                    state,
-                    parent: Some(parent),
-                    step: Some(offer.step),
-                })
+                // The debug output tells apart states whose `Hash` omits a field.
+                seen.insert((key(&state), text_hash(&state)))
+                    .then_some(Reached {
+                        state,
+                        parent: Some(parent),
+                        step: Some(offer.step),
+                    })
             }));
             self.reached.extend(next);
         }

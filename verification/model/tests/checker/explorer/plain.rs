@@ -4,6 +4,7 @@ use super::{after, ask, body, rows, search, serve, texts};
 use quorate_model::{Explorable, LivenessCheck, ModelScenario};
 use serde_json::json;
 use stateright::{Model, Property};
+use std::hash::{Hash, Hasher};
 
 /// A counter that grows by 1 or by 2. Both actions have the same text, and there may be several initial states.
 struct Counter {
@@ -12,10 +13,17 @@ struct Counter {
     fails_at: u8,
 }
 
-#[derive(Debug, Hash)]
+#[derive(Debug)]
 struct Count {
     value: u8,
     start: u8,
+}
+
+/// Omits the value, which must not hide a path from the explorer.
+impl Hash for Count {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.start.hash(hasher);
+    }
 }
 
 impl Model for Counter {
