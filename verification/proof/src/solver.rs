@@ -14,8 +14,15 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The memory of one z3 process, at most.
 const MEMORY_MAX_MEBIBYTES: u32 = 2048;
-/// The number of random seeds that are tried before a query counts as undecided. The effort varies widely between seeds.
-const SEEDS: u32 = 3;
+/// The options of the attempts at a query, after which it counts as undecided. The effort varies widely between them.
+/// Trying `false` first for every fact keeps the candidate models small, which is several times faster for Raft's rules.
+const ATTEMPTS: [&str; 5] = [
+    "(set-option :auto_config false)\n(set-option :smt.phase_selection 0)",
+    "(set-option :smt.random_seed 0)",
+    "(set-option :auto_config false)\n(set-option :smt.phase_selection 0)\n(set-option :smt.random_seed 1)",
+    "(set-option :smt.random_seed 1)",
+    "(set-option :smt.random_seed 2)",
+];
 
 /// The solver and its limits.
 #[derive(Clone, Debug)]
@@ -71,7 +78,7 @@ pub enum SolverError {
     /// The program printed this instead of an answer.
     #[error("the solver's answer is not understood: {0:?}")]
     Unexpected(String),
-    /// The solver gave up with every seed.
+    /// The solver gave up in every attempt.
     #[error("the solver answered `unknown`; raise its limit (--rlimit)")]
     Unknown,
     /// The time limit was reached.
@@ -107,9 +114,9 @@ impl Solver {
         let evaluate = |term: &String| format!("(eval {term} :completion true)\n");
         let evaluations = String::from_iter(terms.iter().map(evaluate));
         let memory = format!("-memory:{MEMORY_MAX_MEBIBYTES}");
-        for seed in 0..SEEDS {
+        for options in ATTEMPTS {
             let input = format!(
-                "(set-option :smt.random_seed {seed})\n(set-option :rlimit {})\n(set-logic UF)\n\
+                "{options}\n(set-option :rlimit {})\n(set-logic UF)\n\
                  {script}(check-sat)\n{evaluations}",
                 self.rlimit
             );
