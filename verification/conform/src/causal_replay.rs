@@ -72,7 +72,8 @@ impl<'a, M: RaftLike> CausalReplay<'a, M> {
             names: vec![TraceNames::default(); count],
             beforehand: vec![None; count],
             history: History::new(founders, count, all_disks),
-            rules: (all_disks && founders.len() <= MEMBERS_MAX).then(|| Rules::<M>::new(founders)),
+            rules: (all_disks && count <= MEMBERS_MAX)
+                .then(|| Rules::<M>::with_joiners(founders, &cluster.ids)),
             base,
             awaited: order.receipts.clone(),
             on_their_way: HashMap::new(),

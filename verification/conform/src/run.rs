@@ -14,8 +14,9 @@ use crate::windows::Base;
 use crate::{ConformError, Fault};
 use quorate_driver::{Divergence, DrivenMachine, around_difference, shortened};
 use quorate_machine::{Event, NodeId};
-use quorate_raft::{Config, Message, Saved, StateMachine};
+use quorate_raft::{Config, Message, Payload, Saved, StateMachine};
 use quorate_verify_raft::abstraction::Abstraction;
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 
@@ -116,10 +117,23 @@ struct Replayed {
 
 impl<'a, M: RaftLike> Cluster<'a, M> {
     fn new(lives: &'a [MemberLogs<M>]) -> Result<Self, ConformError> {
-        let Some(first) = lives.first() else {
+        if lives.is_empty() {
             return Err(ConformError::Usage("no event logs".into()));
+        }
+        // A member that has joined later does not know the first members.
+        let Some(first) = lives.iter().find(|life| !life.config.joins) else {
+            return Err(ConformError::Usage(
+                "the event logs of one of the group's first members are needed".into(),
+            ));
         };
-        let ids = first.config.members.clone();
+        let mut ids = first.config.members.clone();
+        let joiners = lives.iter().filter(|life| life.config.joins);
+        let joiners = BTreeSet::from_iter(joiners.map(|life| life.config.id));
+        ids.extend(
+            joiners
+                .iter()
+                .filter(|id| !first.config.members.contains(id)),
+        );
         let mut of_members = vec![None; ids.len()];
         for life in lives {
             let config = &life.config;
@@ -148,11 +162,10 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
         self.ids.iter().position(|one| *one == id)
     }
 
-    /// A configuration, alike for all members.
+    /// The configuration of one of the first members. The others differ only in their ids and in whether they join.
     pub(crate) fn config(&self) -> &'a Config<M::State> {
-        let life = self.lives.iter().flatten().next();
-        // `new` takes one life at least.
-        &life.expect("at least one member has event logs").config
+        let life = self.lives.iter().flatten().find(|life| !life.config.joins);
+        &life.expect("a first member has event logs").config
     }
 
     fn key(
@@ -192,7 +205,12 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
             if let Some(fault) = ended {
                 report.findings.push(finding_of(&member, fault)?);
             }
-            if member.compacted || member.disk().saved != Saved::default() {
+            let mut entries = member.disk().log.entries();
+            if life.config.joins
+                || entries.any(|entry| matches!(entry.payload, Payload::Members(_)))
+            {
+                uncovered = Some("changes of members");
+            } else if member.compacted || member.disk().saved != Saved::default() {
                 uncovered = Some("a compacted or rewritten log");
             } else if member.postponed {
                 uncovered = Some("steps that postponed calls of a slow state machine");
@@ -279,12 +297,11 @@ impl<'a, M: RaftLike> Cluster<'a, M> {
 fn same_group<S: StateMachine>(one: &Config<S>, other: &Config<S>) -> bool {
     let what = |config: &Config<S>| {
         (
-            config.members.clone(),
             (config.pre_vote, config.check_quorum),
             (config.batch_entries, config.window_entries),
         )
     };
-    what(one) == what(other)
+    (one.joins || one.members == other.members) && what(one) == what(other)
 }
 
 pub(crate) fn absent(id: NodeId) -> MemberReport {

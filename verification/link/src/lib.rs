@@ -5,7 +5,8 @@
 //! wrong choice can make a correct run fail, but cannot make the rules take a step that they forbid.
 //!
 //! A mapping reads a node's state from its disk, so that a crash is no step. It reads from memory only what takes
-//! effect before a sync: a leader's proposals, and what a node applies.
+//! effect before a sync: a leader's proposals, and what a node applies. For a replicated log, the runs also compare
+//! each node's state machine with the result of the committed entries.
 //!
 //! The runs come from the simulator, from a small exhaustive search, and from the event logs of real clusters. This is
 //! testing: it does not prove the machines.
@@ -13,6 +14,8 @@
 #![warn(missing_docs)]
 
 mod commit;
+mod configurations;
+mod executed;
 mod logs;
 mod mapping;
 mod members;
@@ -32,9 +35,10 @@ pub use members::MEMBERS_MAX;
 pub use raft::RaftMapping;
 pub use search::{Bounds, Ending, Searched};
 
+use executed::Digest;
 use quorate_proof::Rules;
 use quorate_simulator::{Plan, RunReport};
-use workload::{Counter, Registers, Replicated, Transactions};
+use workload::{Registers, Replicated, Transactions};
 
 /// The name of the property that the link checks.
 pub const PROPERTY: &str = "every step follows the proved rules";
@@ -54,6 +58,8 @@ pub struct Linked {
     pub search: fn(&Bounds, &dyn Fn() -> bool) -> Searched,
     /// The bounds of a quick search with two nodes, and of a longer one with three.
     pub bounds: [Bounds; 2],
+    /// The bounds of a search in large steps, which reaches a second leader; only for a replicated log.
+    pub large_steps: Option<Bounds>,
 }
 
 /// All protocols that have rules.
@@ -62,9 +68,10 @@ pub static LINKED: &[Linked] = &[
         protocol: "raft",
         simulation: "raft-rules",
         rules: quorate_rules::raft,
-        simulate: simulation::simulate::<Replicated<RaftMapping<Counter>>>,
-        search: search::search::<Replicated<RaftMapping<Counter>>>,
+        simulate: simulation::simulate::<Replicated<RaftMapping<Digest>>>,
+        search: search::search::<Replicated<RaftMapping<Digest>>>,
         bounds: [Bounds::new([2, 1, 2, 1, 14]), Bounds::new([3, 1, 2, 1, 10])],
+        large_steps: Some(Bounds::new([3, 1, 4, 1, 4]).in_large_steps(2)),
     },
     Linked {
         protocol: "zab",
@@ -73,6 +80,7 @@ pub static LINKED: &[Linked] = &[
         simulate: simulation::simulate::<Replicated<zab::ZabMapping>>,
         search: search::search::<Replicated<zab::ZabMapping>>,
         bounds: [Bounds::new([2, 1, 2, 1, 14]), Bounds::new([3, 1, 2, 1, 10])],
+        large_steps: Some(Bounds::new([3, 2, 4, 1, 4]).in_large_steps(0)),
     },
     Linked {
         protocol: "paxos",
@@ -81,6 +89,7 @@ pub static LINKED: &[Linked] = &[
         simulate: simulation::simulate::<Registers>,
         search: search::search::<Registers>,
         bounds: [Bounds::new([2, 2, 1, 1, 12]), Bounds::new([3, 2, 0, 1, 11])],
+        large_steps: None,
     },
     Linked {
         protocol: "multi-paxos",
@@ -89,6 +98,7 @@ pub static LINKED: &[Linked] = &[
         simulate: simulation::simulate::<Replicated<multi_paxos::MultiPaxosMapping>>,
         search: search::search::<Replicated<multi_paxos::MultiPaxosMapping>>,
         bounds: [Bounds::new([2, 1, 2, 1, 14]), Bounds::new([3, 1, 2, 1, 10])],
+        large_steps: Some(Bounds::new([3, 2, 4, 1, 4]).in_large_steps(0)),
     },
     Linked {
         protocol: "commit",
@@ -97,5 +107,6 @@ pub static LINKED: &[Linked] = &[
         simulate: simulation::simulate::<Transactions>,
         search: search::search::<Transactions>,
         bounds: [Bounds::new([2, 1, 1, 1, 14]), Bounds::new([3, 2, 1, 0, 8])],
+        large_steps: None,
     },
 ];

@@ -7,7 +7,7 @@ use crate::Departure;
 use crate::members::Members;
 use quorate_machine::{NodeId, Value};
 use quorate_proof::Interpretation;
-use quorate_replicated::{Entry, Index, Log, Position};
+use quorate_replicated::{Entry, Index, Log, Payload, Position};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The value of the log without entries.
@@ -18,6 +18,8 @@ pub(crate) const EMPTY: u64 = 0;
 pub(crate) struct Logs<C> {
     pub(crate) members: Members,
     logs: Vec<Vertex<C>>,
+    /// The empty log, and the logs that end with a configuration.
+    configurations: Vec<u64>,
     /// The first and the latest log of the leader of each term.
     leaders: BTreeMap<u64, (u64, u64)>,
 }
@@ -32,6 +34,8 @@ struct Vertex<C> {
     /// random-access stack", 1983).
     jump: u64,
     children: Vec<u64>,
+    /// The longest prefix that ends with a configuration, or the empty log.
+    configuration: u64,
 }
 
 impl<C: Value> Logs<C> {
@@ -42,10 +46,12 @@ impl<C: Value> Logs<C> {
             parent: EMPTY,
             jump: EMPTY,
             children: Vec::new(),
+            configuration: EMPTY,
         };
         Logs {
             members: Members::new(members),
             logs: vec![empty],
+            configurations: vec![EMPTY],
             leaders: BTreeMap::new(),
         }
     }
@@ -68,8 +74,25 @@ impl<C: Value> Logs<C> {
         self.vertex(log).parent
     }
 
+    /// The longest prefix of `log` that ends with a configuration, or the empty log.
+    pub(crate) fn configuration(&self, log: u64) -> u64 {
+        self.vertex(log).configuration
+    }
+
+    pub(crate) fn configurations(&self) -> &[u64] {
+        &self.configurations
+    }
+
+    /// The configuration in the last entry of `log`, if that has one.
+    pub(crate) fn members_at(&self, log: u64) -> Option<&quorate_replicated::Members> {
+        match &self.vertex(log).entry.as_ref()?.payload {
+            Payload::Members(members) => Some(members),
+            _ => None,
+        }
+    }
+
     /// The first `length` entries of `log`, or all of them.
-    fn truncated(&self, mut log: u64, length: u64) -> u64 {
+    pub(crate) fn truncated(&self, mut log: u64, length: u64) -> u64 {
         while self.length(log) > length {
             let Vertex { parent, jump, .. } = *self.vertex(log);
             log = if self.length(jump) >= length {
@@ -94,6 +117,11 @@ impl<C: Value> Logs<C> {
         let far = self.vertex(near).jump;
         let [own, to_near, to_far] = [log, near, far].map(|one| self.length(one));
         let new = self.logs.len() as u64;
+        let mut configuration = self.configuration(log);
+        if let Payload::Members(_) = entry.payload {
+            configuration = new;
+            self.configurations.push(new);
+        }
         self.logs[log as usize].children.push(new);
         self.logs.push(Vertex {
             entry: Some(entry.clone()),
@@ -105,6 +133,7 @@ impl<C: Value> Logs<C> {
                 log
             },
             children: Vec::new(),
+            configuration,
         });
         new
     }
@@ -147,17 +176,22 @@ impl<C: Value> Logs<C> {
         self.leaders.entry(term).or_insert((log, log)).1 = log;
     }
 
+    /// The first log of the leader of `term`; the empty log if the term has no leader.
+    pub(crate) fn first(&self, term: u64) -> u64 {
+        self.leaders.get(&term).map_or(EMPTY, |(first, _)| *first)
+    }
+
     /// The latest log of the leader of `term`; the empty log if the term has no leader.
     pub(crate) fn latest(&self, term: u64) -> u64 {
         self.leaders.get(&term).map_or(EMPTY, |(_, latest)| *latest)
     }
 
-    /// A term and a log of its leader by which `log` is committed, given which members have acknowledged what. If there
-    /// is none, the result is `log` itself, which the rules refuse to commit.
+    /// A term and a log of its leader that commit `log`, given which of them a quorum has acknowledged. If there is none,
+    /// the result is `log` itself, which the rules refuse to commit.
     pub(crate) fn committed_by(
         &self,
         log: u64,
-        has_acked: impl Fn(u64, u64, u64) -> bool,
+        has_quorum: impl Fn(u64, u64) -> bool,
     ) -> (u64, u64) {
         let leaders = self.leaders.range(self.last_term(log)..);
         let leaders = leaders.filter(|(_, (_, latest))| self.is_prefix(log, *latest));
@@ -165,12 +199,8 @@ impl<C: Value> Logs<C> {
             true => (*term, *first),
             false => (*term, log),
         });
-        let is_committed = |(term, whole): &(u64, u64)| {
-            let has_acked = |member| has_acked(member, *term, *whole);
-            self.members.has_majority(has_acked)
-        };
         shortest
-            .find(is_committed)
+            .find(|(term, whole)| has_quorum(*term, *whole))
             .unwrap_or((self.last_term(log), log))
     }
 }

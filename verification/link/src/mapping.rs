@@ -24,7 +24,7 @@ pub(crate) type Mapped = Result<(), Departure>;
 
 /// The events that the rules do not describe.
 pub(crate) const LOST_DISK: &str = "a lost disk";
-pub(crate) const NEW_MEMBERS: &str = "a change of members";
+pub(crate) const UNKNOWN_VOTER: &str = "a new voter whose steps are not known";
 
 /// Translates the events of a protocol's machines into steps of its rules.
 ///
@@ -33,8 +33,17 @@ pub trait Mapping: Clone + Hash {
     /// The production machine.
     type Machine: Machine;
 
+    /// Whether the rules describe changes of members.
+    const CHANGES_MEMBERS: bool = false;
+
     /// The initial state of a group.
     fn new(members: &[NodeId]) -> Self;
+
+    /// The initial state of a group of `founders`, which the rest of `nodes` may join. A mapping that
+    /// [changes members](Mapping::CHANGES_MEMBERS) must implement this.
+    fn with_joiners(founders: &[NodeId], _nodes: &[NodeId]) -> Self {
+        Self::new(founders)
+    }
 
     /// The records of one step have become durable, and `disk` includes them.
     fn synced(
@@ -82,9 +91,14 @@ pub struct Link<P: Mapping> {
 impl<P: Mapping> Link<P> {
     /// The start of a run, with empty disks.
     pub fn new(members: &[NodeId]) -> Self {
+        Self::with_joiners(members, members)
+    }
+
+    /// The start of a run in which only the `founders` among the `nodes` are members.
+    pub fn with_joiners(founders: &[NodeId], nodes: &[NodeId]) -> Self {
         Link {
-            mapping: P::new(members),
-            disks: members.iter().map(|id| (*id, Default::default())).collect(),
+            mapping: P::with_joiners(founders, nodes),
+            disks: nodes.iter().map(|id| (*id, Default::default())).collect(),
             has_departed: false,
         }
     }
@@ -136,6 +150,10 @@ impl<P: Mapping> Link<P> {
     pub(crate) fn steps(&self) -> u64 {
         let taken = self.mapping.instances().flat_map(|(one, _)| one.taken());
         taken.map(|(_, steps)| steps).sum()
+    }
+
+    pub(crate) fn mapping(&self) -> &P {
+        &self.mapping
     }
 
     pub(crate) fn disk(&self, node: NodeId) -> &<P::Machine as Machine>::Durable {

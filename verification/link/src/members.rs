@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// The largest group that a mapping can follow.
 pub const MEMBERS_MAX: usize = 64;
 
-/// The fixed members of a group.
+/// The nodes of a run. Their majorities are the quorums of all protocols but Raft.
 #[derive(Clone, Hash)]
 pub(crate) struct Members(Arc<[u64]>);
 
@@ -35,7 +35,8 @@ impl Members {
         2 * set.count_ones() as usize > self.0.len()
     }
 
-    fn set(&self, is_included: impl Fn(u64) -> bool) -> u64 {
+    /// The set of the members for which `is_included` is true.
+    pub(crate) fn set(&self, is_included: impl Fn(u64) -> bool) -> u64 {
         let included = self.0.iter().enumerate().filter(|one| is_included(*one.1));
         included.map(|(place, _)| 1 << place).sum()
     }

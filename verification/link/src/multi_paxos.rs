@@ -1,10 +1,10 @@
 //! The mapping from the machine of Multi-Paxos to its rules.
 
 use crate::Mapping;
+use crate::executed::Digest;
 use crate::mapping::Mapped;
 use crate::members::{Members, value};
 use crate::synod::{Ballots, Synod, World};
-use crate::workload::Counter;
 use quorate_machine::NodeId;
 use quorate_multi_paxos::{Durable, Message, MultiPaxos, Record, Run};
 use quorate_proof::{Execution, Interpretation, Rules};
@@ -49,7 +49,7 @@ impl MultiPaxosMapping {
 }
 
 impl Mapping for MultiPaxosMapping {
-    type Machine = MultiPaxos<Counter>;
+    type Machine = MultiPaxos<Digest>;
 
     fn new(members: &[NodeId]) -> Self {
         MultiPaxosMapping {
@@ -67,7 +67,7 @@ impl Mapping for MultiPaxosMapping {
         })
     }
 
-    fn stepped(&mut self, node: NodeId, member: &MultiPaxos<Counter>) -> Mapped {
+    fn stepped(&mut self, node: NodeId, member: &MultiPaxos<Digest>) -> Mapped {
         let commit = member.commit().0;
         let before = self.executed.insert(node, commit).unwrap_or(0);
         // The slots that a snapshot has replaced have no payload.

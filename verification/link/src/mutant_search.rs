@@ -5,7 +5,7 @@
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 
-use quorate_link::{Ending, LINKED, Linked, PROPERTY};
+use quorate_link::{Bounds, Ending, LINKED, Linked, PROPERTY};
 use quorate_simulator::Plan;
 use std::process::ExitCode;
 
@@ -25,7 +25,9 @@ fn main() -> ExitCode {
         eprintln!("usage: hunt-link PROTOCOL RUNS");
         return ExitCode::from(2);
     };
-    if let Some(found) = simulate(linked, runs).or_else(|| search(linked)) {
+    let mut searches = [linked.bounds[0]].into_iter().chain(linked.large_steps);
+    let searched = || searches.find_map(|bounds| search(linked, bounds));
+    if let Some(found) = simulate(linked, runs).or_else(searched) {
         println!("{found}");
     }
     ExitCode::SUCCESS
@@ -39,8 +41,8 @@ fn simulate(linked: &Linked, runs: u64) -> Option<String> {
     })
 }
 
-fn search(linked: &Linked) -> Option<String> {
-    let (search, bounds) = (linked.search, linked.bounds[0]);
+fn search(linked: &Linked, bounds: Bounds) -> Option<String> {
+    let search = linked.search;
     let searched = std::panic::catch_unwind(|| search(&bounds, &|| false));
     match searched.ok()?.ending {
         Ending::Departure { reason, .. } => Some(format!("search: {reason}")),

@@ -1,6 +1,6 @@
 //! Simulated runs that are followed by a mapping.
 
-use crate::mapping::{LOST_DISK, Mapped, NEW_MEMBERS};
+use crate::mapping::{LOST_DISK, Mapped};
 use crate::workload::{CommandOf, ConfigOf, MachineOf, OutputOf, Workload};
 use crate::{Departure, Link, Mapping, PROPERTY};
 use quorate_machine::{Machine, NodeId};
@@ -20,6 +20,8 @@ const SIZES: [&str; 6] = [
 ];
 /// The share of runs in which disks may be lost. The rules follow such a run only up to the loss.
 const LOSSY_PERCENT: u64 = 10;
+/// The share of runs whose last node is no member at the start, if members can change.
+const JOINING_PERCENT: u64 = 25;
 
 /// Executes one run. Consecutive seeds have consecutive numbers of nodes.
 pub(crate) fn simulate<W: Workload>(plan: &Plan) -> RunReport {
@@ -45,14 +47,16 @@ impl<W: Workload> Followed<W> {
         let nodes = 2 + (seed % SIZES.len() as u64) as u32;
         let members = Vec::from_iter((1..=nodes).map(NodeId));
         let shared = random.below(u64::MAX);
-        let config = |id: &NodeId| W::config(*id, &members, Some(Random::new(shared, 0)));
+        let has_joiner = W::Mapping::CHANGES_MEMBERS && random.percent(JOINING_PERCENT);
+        let founders = &members[..members.len() - usize::from(has_joiner)];
+        let config = |id: &NodeId| W::config(*id, founders, Some(Random::new(shared, 0)));
         Followed {
             configs: members.iter().map(config).collect(),
             workload: W::default(),
             requests: 0,
             answers: VecDeque::new(),
             loses_disks: random.percent(LOSSY_PERCENT),
-            link: Link::new(&members),
+            link: Link::with_joiners(founders, &members),
             departure: None,
             events: 0,
             axiom_checks: 0,
@@ -180,17 +184,13 @@ impl<W: Workload> Subject for Followed<W> {
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
-        let left_at = |event| u64::from(self.departure == Some(Departure::Unproved(event)));
+        let has_lost_disk = self.departure == Some(Departure::Unproved(LOST_DISK));
         let mut counters = vec![
             (SIZES[self.members.len() - 2], 1),
             ("runs followed to the end", self.departure.is_none().into()),
             (
                 "runs that left the rules at a lost disk",
-                left_at(LOST_DISK),
-            ),
-            (
-                "runs that left the rules at a change of members",
-                left_at(NEW_MEMBERS),
+                has_lost_disk.into(),
             ),
             ("evaluations of the axioms", self.axiom_checks),
         ];

@@ -1,14 +1,15 @@
 //! The production machines follow the rules, and falsified runs do not.
 
+use crate::configurations::Configurations;
+use crate::executed::Digest;
 use crate::logs::{EMPTY, Logs};
-use crate::mapping::NEW_MEMBERS;
+use crate::mapping::LOST_DISK;
 use crate::paxos::PaxosMapping;
-use crate::workload::Counter;
 use crate::{Bounds, Departure, Ending, LINKED, Link, Mapping, RaftMapping};
 use quorate_machine::{Effects, Machine, NodeId};
 use quorate_paxos::{self as paxos, Ballot, Proposal};
-use quorate_proof::Refusal;
-use quorate_raft::{Config, Entry, Index, Payload, Raft, Record, Term};
+use quorate_proof::{Interpretation, Refusal};
+use quorate_raft::{Config, Entry, Index, Members, Payload, Raft, Record, Term};
 use quorate_simulator::Plan;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -42,6 +43,62 @@ fn a_search_completes_or_stops_when_asked() {
     }
 }
 
+#[test]
+fn large_steps_reach_a_commit_by_a_second_leader() {
+    for protocol in ["raft", "zab", "multi-paxos"] {
+        let linked = LINKED
+            .iter()
+            .find(|one| one.protocol == protocol)
+            .expect("a link");
+        let mut bounds = linked.large_steps.expect("bounds");
+        // A part of the search that `check` makes is enough to show this.
+        (bounds.crashes, bounds.changes, bounds.timeouts) = (0, 0, 3);
+        let searched = (linked.search)(&bounds, &|| false);
+        assert_eq!(searched.ending, Ending::Complete, "{protocol}");
+        assert!(searched.leaders > 1, "{protocol}: {searched:?}");
+    }
+}
+
+#[test]
+fn raft_follows_the_rules_through_changes_of_members() {
+    let mut changes = 0;
+    for seed in 6..18 {
+        let report = (LINKED[0].simulate)(&Plan::new(seed, 20));
+        assert_eq!(report.failure, None, "seed {seed}");
+        let counters = report
+            .coverage
+            .iter()
+            .filter(|(name, _)| *name == "reconfigure");
+        changes += counters.map(|(_, count)| *count).sum::<u64>();
+    }
+    assert!(changes > 30, "{changes} configurations");
+}
+
+/// The proof assumes only the first assertion. The second shows that the machine counts as the rules do.
+#[test]
+fn majorities_intersect_and_are_those_of_the_machine() {
+    let nodes = [1, 2, 3, 4, 5].map(NodeId);
+    let has = |set: u64, node: NodeId| set >> (node.0 - 1) & 1 == 1;
+    let list = |set| Vec::from_iter(nodes.into_iter().filter(|node| has(set, *node)));
+    let world = Configurations::<u64>::new(&nodes, &nodes);
+    let is_majority = |set, voters| world.holds("majority", &[set, voters]);
+    for (voters, other, set) in (0..1 << 15).map(|all| (all & 31, all >> 5 & 31, all >> 10)) {
+        if is_majority(set, voters) && is_majority(other, voters) {
+            assert_ne!(set & other, 0, "{:?}", list(voters));
+        }
+        let members = Members {
+            outgoing: list(other),
+            ..Members::new(list(voters), Default::default())
+        };
+        let decides = is_majority(set, voters) && (other == 0 || is_majority(set, other));
+        assert_eq!(
+            members.decide(|node| has(set, node)),
+            decides,
+            "{members:?} {set:b}"
+        );
+    }
+}
+
 fn refused_guard(followed: Result<(), Departure>) -> Option<&'static str> {
     match followed {
         Err(Departure::Refused(Refusal::Guard { guard, .. })) => Some(guard),
@@ -61,21 +118,18 @@ fn noop(term: u64) -> Entry<u64> {
 
 #[test]
 fn raft_refuses_a_second_vote_and_then_stops_following() {
-    let mut link = Link::<RaftMapping<Counter>>::new(&NODES);
+    let mut link = Link::<RaftMapping<Digest>>::new(&NODES);
     for (node, candidate) in [(1, 1), (2, 2), (3, 1)] {
         assert_eq!(link.synced(NodeId(node), &vote(1, candidate)), Ok(()));
     }
     let second = link.synced(NodeId(3), &vote(1, 2));
     assert_eq!(refused_guard(second), Some("one vote in a term"));
-    assert_eq!(
-        link.follow(|_| Err(Departure::Unproved(NEW_MEMBERS))),
-        Ok(())
-    );
+    assert_eq!(link.follow(|_| Err(Departure::Unproved(LOST_DISK))), Ok(()));
 }
 
 #[test]
 fn raft_refuses_an_entry_that_no_leader_has_appended() {
-    let mut link = Link::<RaftMapping<Counter>>::new(&NODES);
+    let mut link = Link::<RaftMapping<Digest>>::new(&NODES);
     assert_eq!(link.synced(NodeId(1), &vote(1, 1)), Ok(()));
     let (after, entries) = (Index(0), vec![noop(1)]);
     let stored = link.synced(NodeId(1), &[Record::Append { after, entries }]);
@@ -86,7 +140,7 @@ fn raft_refuses_an_entry_that_no_leader_has_appended() {
 fn raft_refuses_a_leader_without_a_majority() {
     // The machine believes that it is the only member.
     let (id, mut fx) = (NodeId(1), Effects::new());
-    let config = Config::new(id, [id], Counter::default());
+    let config = Config::new(id, [id], Digest::default());
     let mut raft = Raft::start(&config, &Default::default(), &mut fx);
     let (term, granted) = (Term(1), true);
     let message = quorate_raft::Message::Voted { term, granted };
@@ -97,10 +151,13 @@ fn raft_refuses_a_leader_without_a_majority() {
         quorate_machine::Event::Receive { from: id, message },
         &mut fx,
     );
-    let mut link = Link::<RaftMapping<Counter>>::new(&NODES);
+    let mut link = Link::<RaftMapping<Digest>>::new(&NODES);
     assert_eq!(link.synced(id, &vote(1, 1)), Ok(()));
     let led = link.follow(|mapping| mapping.stepped(id, &raft));
-    assert_eq!(refused_guard(led), Some("a quorum has voted"));
+    assert_eq!(
+        refused_guard(led),
+        Some("a majority of the old voters has voted")
+    );
 }
 
 #[test]

@@ -3,14 +3,12 @@
 
 use crate::Mapping;
 use crate::commit::CommitMapping;
+use crate::executed::{Digest, Executed, SESSION, genesis};
 use crate::paxos::PaxosMapping;
-use bytes::BufMut;
 use quorate_commit::{self as commit, Mode, RequestId, TxnId, Vote};
 use quorate_machine::{Machine, NodeId};
 use quorate_paxos as paxos;
-use quorate_replicated::{
-    Command, Config, Consensus, Index, Output, SessionId, Snapshot, SnapshotFormat, StateMachine,
-};
+use quorate_replicated::{Command, Config, Consensus, Index, Output, Snapshot};
 use quorate_simulator::Random;
 use std::marker::PhantomData;
 
@@ -23,11 +21,21 @@ pub(crate) type OutputOf<W> = <MachineOf<W> as Machine>::Output;
 pub(crate) trait Workload: Default {
     type Mapping: Mapping;
 
-    /// The configuration of a node. A simulation passes a generator that has the same state for all nodes.
+    /// The configuration of a node, which is not among the `members` if it joins later. A simulation passes a generator that has the same state for all nodes.
     fn config(id: NodeId, members: &[NodeId], random: Option<Random>) -> ConfigOf<Self>;
 
     /// The request with this number in a search.
     fn plain_request(number: u64, members: &[NodeId]) -> CommandOf<Self>;
+
+    /// The change of members that a search requests from this machine; `None` if the members are fixed.
+    fn plain_change(_: &MachineOf<Self>, _nodes: &[NodeId]) -> Option<CommandOf<Self>> {
+        None
+    }
+
+    /// The number of nodes that have committed an entry as leaders.
+    fn leaders(_: &Self::Mapping) -> usize {
+        0
+    }
 
     /// The request with this number in a simulation, and the node that gets it.
     fn request(
@@ -47,34 +55,13 @@ fn any(members: &[NodeId], random: &mut Random) -> NodeId {
     members[random.below(members.len() as u64) as usize]
 }
 
-/// The replicated state machine: a sum.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Counter(u64);
-
-impl StateMachine for Counter {
-    type Command = u64;
-    type Query = ();
-    type Response = ();
-
-    fn apply(&mut self, _: Index, addend: &u64) {
-        self.0 = self.0.wrapping_add(*addend);
-    }
-
-    fn query(&self, (): &()) {}
-
-    fn snapshots() -> Option<SnapshotFormat<Self>> {
-        Some(SnapshotFormat {
-            save: |counter, out| out.put_u64_le(counter.0),
-            load: |bytes| bytes.try_get_u64_le().ok().map(Counter),
-            save_response: |(), _| {},
-            load_response: |_| Some(()),
-        })
-    }
-}
-
 /// Writes, snapshots, hand-overs and changes of members for a replicated log.
 pub(crate) struct Replicated<P> {
     leader: Option<NodeId>,
+    /// The index of the configuration that was reported last.
+    members_at: Index,
+    /// The share of requests that change the members; drawn with the first request.
+    changes_percent: Option<u64>,
     mapping: PhantomData<P>,
 }
 
@@ -82,6 +69,8 @@ impl<P> Default for Replicated<P> {
     fn default() -> Self {
         Replicated {
             leader: None,
+            members_at: Index(0),
+            changes_percent: None,
             mapping: PhantomData,
         }
     }
@@ -90,11 +79,33 @@ impl<P> Default for Replicated<P> {
 /// The size of a snapshot's parts; small, so that a snapshot has several.
 const PART_BYTES: usize = 32;
 
-impl<P: Mapping<Machine: Consensus<Counter>>> Workload for Replicated<P> {
-    type Mapping = P;
+fn write(sequence: u64, command: u64) -> Command<Digest> {
+    Command::Write {
+        session: SESSION,
+        sequence,
+        command,
+    }
+}
 
-    fn config(id: NodeId, members: &[NodeId], random: Option<Random>) -> Config<Counter> {
-        let mut config = Config::new(id, members.iter().copied(), Counter(0));
+fn change(after: Index, voters: Vec<NodeId>) -> Command<Digest> {
+    Command::ChangeMembers {
+        after,
+        voters,
+        context: bytes::Bytes::new(),
+    }
+}
+
+impl<P: Mapping<Machine: Consensus<Digest>>> Workload for Replicated<P> {
+    type Mapping = Executed<P>;
+
+    fn config(id: NodeId, members: &[NodeId], random: Option<Random>) -> Config<Digest> {
+        let mut config = match members.contains(&id) {
+            true => Config::new(id, members.iter().copied(), Digest::default()),
+            false => Config::joining(id, Digest::default()),
+        };
+        config.genesis = genesis();
+        // A follower then acknowledges old entries apart from the leader's first one, as in Figure 8 of Raft's paper.
+        config.batch_entries = 1;
         (config.pre_vote, config.check_quorum) = (false, false);
         if let Some(mut random) = random {
             let least = random.within(10..=40) as u32;
@@ -108,8 +119,23 @@ impl<P: Mapping<Machine: Consensus<Counter>>> Workload for Replicated<P> {
         config
     }
 
-    fn plain_request(number: u64, _: &[NodeId]) -> Command<Counter> {
-        Command::Open { nonce: number }
+    fn plain_request(number: u64, _: &[NodeId]) -> Command<Digest> {
+        // A search counts its requests down.
+        write(u64::MAX - number, number)
+    }
+
+    /// Removes the last node, or adds it again.
+    fn plain_change(machine: &P::Machine, nodes: &[NodeId]) -> Option<Command<Digest>> {
+        let (after, voters) = match machine.replicated().members() {
+            Some((index, members)) => (*index, members.voters.len()),
+            None => (Index(0), nodes.len()),
+        };
+        let wanted = nodes.len() - usize::from(voters == nodes.len());
+        P::CHANGES_MEMBERS.then(|| change(after, nodes[..wanted].to_vec()))
+    }
+
+    fn leaders(mapping: &Executed<P>) -> usize {
+        mapping.leaders.len()
     }
 
     fn request(
@@ -117,30 +143,29 @@ impl<P: Mapping<Machine: Consensus<Counter>>> Workload for Replicated<P> {
         number: u64,
         members: &[NodeId],
         random: &mut Random,
-    ) -> (NodeId, Command<Counter>) {
+    ) -> (NodeId, Command<Digest>) {
         let leader = self.leader.filter(|_| random.percent(70));
         let node = leader.unwrap_or_else(|| any(members, random));
-        let command = match random.below(1000) {
-            0 if members.len() > 2 => Command::ChangeMembers {
-                after: Index(0),
-                voters: members[1..].to_vec(),
-                context: bytes::Bytes::new(),
-            },
-            0..30 => Command::HandOver { to: None },
-            30..80 => Command::Snapshot,
-            // An entry is replicated whether or not its session exists.
-            _ => Command::Write {
-                session: SessionId(0),
-                sequence: number,
-                command: number,
-            },
+        let draw = || random.pick(&[0, 5, 25]).unwrap_or(0);
+        let changes_percent = *self.changes_percent.get_or_insert_with(draw);
+        let command = match random.below(100) {
+            _ if P::CHANGES_MEMBERS && random.percent(changes_percent) => {
+                let mut voters = members.to_vec();
+                random.shuffle(&mut voters);
+                voters.truncate(random.within(1..=members.len() as u64) as usize);
+                change(self.members_at, voters)
+            }
+            0..3 => Command::HandOver { to: None },
+            3..8 => Command::Snapshot,
+            _ => write(number, number),
         };
         (node, command)
     }
 
-    fn answers(&mut self, _: NodeId, output: &Output<Counter>) -> Vec<Command<Counter>> {
+    fn answers(&mut self, _: NodeId, output: &Output<Digest>) -> Vec<Command<Digest>> {
         match output {
             Output::Became { leader, .. } => self.leader = leader.or(self.leader),
+            Output::Members { index, .. } => self.members_at = *index,
             Output::Copied { at, state } => {
                 let (at, parts) = (*at, state.0.save(PART_BYTES));
                 let snapshot = Snapshot { at, parts };

@@ -1,10 +1,10 @@
 //! The mapping from ZAB's machine to its rules.
 
 use crate::Mapping;
+use crate::executed::Digest;
 use crate::logs::{Applied, EMPTY, Logs};
 use crate::mapping::{Mapped, register};
 use crate::members::value;
-use crate::workload::Counter;
 use quorate_machine::NodeId;
 use quorate_proof::{Execution, Interpretation, Rules};
 use quorate_replicated::{Consensus, Index};
@@ -61,7 +61,7 @@ impl ZabMapping {
     }
 
     /// Follows the transactions that a leader has proposed in memory.
-    fn follow_leader(&mut self, n: u64, zab: &Zab<Counter>) -> Mapped {
+    fn follow_leader(&mut self, n: u64, zab: &Zab<Digest>) -> Mapped {
         let epoch = zab.epochs().accepted.0;
         if !self.rules.has("won", &[n, epoch]) {
             self.complete_discovery(n, epoch)?;
@@ -79,7 +79,9 @@ impl ZabMapping {
     fn deliver(&mut self, n: u64, new: u64) -> Mapped {
         if !self.logs.is_prefix(new, self.committed.0) {
             let has_acked = |m, epoch, log| self.rules.has("acked", &[m, epoch, log]);
-            let (epoch, whole) = self.logs.committed_by(new, has_acked);
+            let has_quorum =
+                |epoch, log| self.logs.members.has_majority(|m| has_acked(m, epoch, log));
+            let (epoch, whole) = self.logs.committed_by(new, has_quorum);
             let quorum = self.logs.members.quorum(|m| has_acked(m, epoch, whole));
             self.take("commit", &[n, epoch, whole, quorum])?;
             self.committed = (whole, epoch);
@@ -90,7 +92,7 @@ impl ZabMapping {
 }
 
 impl Mapping for ZabMapping {
-    type Machine = Zab<Counter>;
+    type Machine = Zab<Digest>;
 
     fn new(members: &[NodeId]) -> Self {
         let logs = Logs::new(members);
@@ -130,7 +132,7 @@ impl Mapping for ZabMapping {
         Ok(())
     }
 
-    fn stepped(&mut self, node: NodeId, zab: &Zab<Counter>) -> Mapped {
+    fn stepped(&mut self, node: NodeId, zab: &Zab<Digest>) -> Mapped {
         if zab
             .leading()
             .is_some_and(|one| one.phase() != Phase::Discovery)

@@ -3,11 +3,12 @@
 //! The rules describe what is on the disks, so a crash is not a step. They omit everything that safety does not depend
 //! on, such as timers, batches and flow control. `quorate-link` checks that the production machines follow them.
 //!
-//! The members are fixed, and no disk is lost.
+//! No disk is lost. Only Raft's members change.
 
 #![warn(missing_docs)]
 
 mod commit;
+mod configurations;
 mod multi_paxos;
 mod paxos;
 mod raft;

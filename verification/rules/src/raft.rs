@@ -1,27 +1,37 @@
-//! Raft with fixed members, and the safety properties of figure 3 of its paper.
+//! Raft with joint consensus, and the safety properties of figure 3 of its paper.
 //!
 //! A node's term, vote and log are those on its disk. A leader also has a log in memory, which followers may store
 //! before the leader's own disk has it.
+//!
+//! Any node may store entries and vote; the configuration decides only whose answers count. The rules therefore include
+//! learners and removed members.
 
+use super::configurations::Configurations;
 use quorate_proof::{Rules, all, equal, exists, implies};
 
 /// The rules of Raft.
 pub fn raft() -> Rules {
     let mut rules = Rules::new();
-    let node = rules.sort("Node");
-    let (quorum, member) = rules.quorums(node);
+    let node = rules.nodes("Node");
     let logs = rules.logs("Term");
     let (zero, empty, last) = (logs.zero, logs.empty, &logs.last);
     let (le, lt, covers) = (&logs.le, &logs.lt, &logs.covers);
     let (prefix, agree, extends) = (&logs.prefix, &logs.agree, &logs.extends);
+    let group = Configurations::declare(&mut rules, node, &logs);
+    let (member, majority) = (&group.member, &group.majority);
+    let (old_voters, new_voters) = (&group.old_voters, &group.new_voters);
+    let (entry, latest, follows) = (&group.entry, &group.latest, &group.follows);
     let [n, m, c] = rules.variables(node, ["n", "m", "c"]);
-    let [q, r] = rules.variables(quorum, ["q", "r"]);
-    let [t, now] = rules.variables(logs.term, ["t", "now"]);
+    let [q, r] = rules.variables(group.set, ["q", "r"]);
+    let [j, k, before] = rules.variables(group.configuration, ["j", "k", "before"]);
+    let [t, u, v, now] = rules.variables(logs.term, ["t", "u", "v", "now"]);
     let [x, y, old, new, whole] = rules.variables(logs.log, ["x", "y", "old", "new", "whole"]);
 
     let term = rules.register("term", [node, logs.term], zero);
     let log = rules.register("log", [node, logs.log], empty);
-    let won = rules.local("won", [node, logs.term, quorum]);
+    // The last argument is the last term of the log with which the node has won.
+    let won = rules.local("won", [node, logs.term, group.set, logs.term]);
+    let began = rules.local("began", [node, logs.term]);
     let leads = rules.local("leads", [node, logs.term, logs.log]);
     let asked = rules.message("asked", [node, logs.term, logs.log]);
     let voted = rules.message("voted", [node, logs.term, node]);
@@ -32,10 +42,18 @@ pub fn raft() -> Rules {
     let committed = rules.anonymous_message("committed", [logs.log]);
     // The first log was applied because the second one is committed.
     let applied = rules.history("applied", [logs.log, logs.log]);
+    // The log is no prefix of the log with which some node has won a term after this one.
+    let skipped = rules.history("skipped", [logs.log, logs.term]);
+    // A later configuration was committed in this term or an earlier one.
+    let replaced = rules.history("replaced", [group.configuration, logs.term]);
 
     let is_later = || term([n, now]) & lt([now, t]);
     let one_more_entry = || extends([new, old]) & equal(last(new), t);
-    let quorum_acked = || all([m], implies(member([m, q]), acked([m, new])));
+    let no_configuration = || !equal(entry(j), new);
+    let all_acked = |log| all([m], implies(member([m, q]), acked([m, log])));
+    let governs = |log| latest([k, log]) & follows([k, before]);
+    let has_committed = |one, log| committed([x]) & prefix([entry(one), x]) & prefix([x, log]);
+    let replaces = |log, one| prefix([entry(one), log]) & !latest([one, log]);
     rules
         .action("advance", [n, now, t])
         .guard("the term rises", is_later())
@@ -58,22 +76,63 @@ pub fn raft() -> Rules {
         )
         .insert(voted([n, t, c]));
     rules
-        .action("win", [n, t, q, old, new])
-        .guard("it keeps the log that it stood with", asked([n, t, old]))
-        .guard("it wins a term once", !won([n, t, r]))
+        .action("win", [n, t, q, old, k, before])
         .guard(
-            "a quorum has voted",
+            "it counts by the latest configuration of its log",
+            asked([n, t, old]) & governs(old),
+        )
+        .guard(
+            "the set has voted",
             implies(member([m, q]), voted([m, t, n])),
         )
+        .guard(
+            "a majority of the old voters has voted",
+            majority([q, old_voters(k)]),
+        )
+        .guard(
+            "a majority of the new voters has voted",
+            majority([q, new_voters(k)]),
+        )
+        .insert(won([n, t, q, last(old)]))
+        .insert_where(skipped([x, u]), lt([u, t]) & !prefix([x, old]));
+    rules
+        .action("lead", [n, t, q, old, new])
+        .guard(
+            "it keeps the log that it won with",
+            won([n, t, q, last(old)]) & asked([n, t, old]),
+        )
+        .guard("it begins a term once", !began([n, t]))
         .guard("it appends one entry of its term", one_more_entry())
-        .insert(won([n, t, q]))
+        .guard("the entry is no configuration", no_configuration())
+        .insert(began([n, t]))
         .insert(leads([n, t, new]))
         .insert(appended([new]));
     rules
         .action("append", [n, t, old, new])
         .guard("it leads with this log", leads([n, t, old]))
         .guard("it appends one entry of its term", one_more_entry())
+        .guard("the entry is no configuration", no_configuration())
         .remove(leads([n, t, x]))
+        .insert(leads([n, t, new]))
+        .insert(appended([new]));
+    rules
+        .action("reconfigure", [n, t, old, new, k, before, x])
+        .guard("it leads with this log", leads([n, t, old]))
+        .guard(
+            "it appends one configuration of its term",
+            one_more_entry() & equal(entry(k), new) & follows([k, before]),
+        )
+        .guard(
+            "the previous configuration is committed",
+            has_committed(before, old),
+        )
+        // Only changes without a joint phase depend on this (Ongaro, raft-dev, 2015).
+        .unneeded_guard("an entry of its term is committed", equal(last(x), t))
+        .guard(
+            "the voters change through a joint configuration",
+            equal(old_voters(k), new_voters(before)),
+        )
+        .remove(leads([n, t, y]))
         .insert(leads([n, t, new]))
         .insert(appended([new]));
     rules
@@ -93,13 +152,22 @@ pub fn raft() -> Rules {
         .guard("its disk has the log", log([n, old]) & prefix([new, old]))
         .guard("the log ends in its term", term([n, last(new)]))
         .insert(acked([n, new]));
+    // A leader counts by the latest configuration of its whole log. Once that is the successor of `k`, it no longer asks
+    // the old voters of `k`, even for earlier entries.
     rules
-        .action("commit", [n, new, q])
+        .action("commit", [n, new, q, k, before, x])
+        .guard("it counts by the entry's configuration", governs(new))
+        .guard("the set has the entry, in the entry's term", all_acked(new))
         .guard(
-            "a quorum has the entry, in the entry's term",
-            quorum_acked(),
+            "a majority of the new voters has the entry",
+            majority([q, new_voters(k)]),
         )
-        .insert(committed([new]));
+        .guard(
+            "a majority of the old voters has the entry, unless the configuration is committed",
+            majority([q, old_voters(k)]) | has_committed(k, new),
+        )
+        .insert(committed([new]))
+        .insert_where(replaced([j, u]), replaces(new, j) & le([last(new), u]));
     rules
         .action("apply", [n, new, whole])
         .guard(
@@ -110,7 +178,7 @@ pub fn raft() -> Rules {
 
     rules.property(
         "election safety: at most one leader in a term",
-        implies(won([n, t, q]) & won([m, t, r]), equal(n, m)),
+        implies(won([n, t, q, u]) & won([m, t, r, v]), equal(n, m)),
     );
     let are_stored = log([n, old]) & prefix([x, old]) & log([m, new]) & prefix([y, new]);
     let same_length = (logs.not_longer)([x, y]) & (logs.not_longer)([y, x]);
@@ -157,14 +225,17 @@ pub fn raft() -> Rules {
         implies(asked([n, t, x]) & asked([n, t, y]), equal(x, y)),
     );
     rules.invariant(
-        "a winner has a quorum",
-        implies(won([n, t, q]) & member([m, q]), voted([m, t, n])),
+        "a winner has its votes, and a log of earlier terms",
+        implies(
+            won([n, t, q, u]),
+            lt([u, t]) & implies(member([m, q]) | equal(m, n), voted([m, t, n])),
+        ),
     );
     rules.invariant(
-        "a leader has won, and its log ends in its term",
+        "a term has one leader, whose log ends in that term",
         implies(
             leads([n, t, x]),
-            appended([x]) & equal(last(x), t) & implies(won([m, t, q]), equal(n, m)),
+            appended([x]) & equal(last(x), t) & implies(leads([m, t, y]), equal(n, m)),
         ),
     );
     rules.invariant(
@@ -178,7 +249,8 @@ pub fn raft() -> Rules {
         "every entry has a leader",
         implies(
             appended([x]),
-            exists([n, q], won([n, last(x), q])) & !equal(last(x), zero),
+            exists([n, q, u], won([n, last(x), q, u]) & began([n, last(x)]))
+                & !equal(last(x), zero),
         ),
     );
     rules.invariant(
@@ -202,32 +274,98 @@ pub fn raft() -> Rules {
             is_made(x) & implies(term([n, now]), le([last(x), now])),
         ),
     );
-    // A member of the quorum has left the last term of `x` without acknowledging it, so the quorum cannot commit `x`.
-    let is_lost = || {
-        let has_left = all([now], implies(term([m, now]), lt([last(x), now])));
-        exists([m], member([m, q]) & has_left & !acked([m, x]))
-    };
+
+    // Only the election of a leader that lacks a log can remove it from a node.
+    let is_skipped = |log| skipped([log, last(log)]);
     rules.invariant(
-        "a node drops only what cannot be committed",
-        implies(acked([n, x]) & log([n, y]), prefix([x, y]) | is_lost()),
+        "a node drops only what a leader has skipped",
+        implies(acked([n, x]) & log([n, y]), prefix([x, y]) | is_skipped(x)),
     );
     rules.invariant(
         "a vote respects what the voter has acknowledged",
         implies(
             voted([n, t, c]) & asked([c, t, y]) & acked([n, x]) & lt([last(x), t]),
-            covers([y, x]) | is_lost(),
+            prefix([x, y]) | is_skipped(x),
         ),
     );
     rules.invariant(
-        "what a later leader lacks cannot be committed",
+        "what a winner lacks is skipped",
+        implies(
+            won([n, t, q, u]) & asked([n, t, y]) & lt([last(x), t]),
+            prefix([x, y]) | is_skipped(x),
+        ),
+    );
+    rules.invariant(
+        "what a later leader lacks is skipped",
         implies(
             appended([y]) & lt([last(x), last(y)]),
-            prefix([x, y]) | is_lost(),
+            prefix([x, y]) | is_skipped(x),
         ),
     );
     rules.invariant(
-        "a committed log has a quorum",
-        implies(committed([new]), exists([q], quorum_acked())),
+        "a skipped log is not empty, and its extensions are skipped",
+        implies(
+            skipped([x, t]),
+            !equal(x, empty) & implies(prefix([x, y]) & le([u, t]), skipped([y, u])),
+        ),
+    );
+    // A member of the set has left the last term of `x` without acknowledging it, so the set cannot commit `x`.
+    let has_left = all([now], implies(term([m, now]), lt([last(x), now])));
+    let is_lost = exists([m], member([m, q]) & has_left & !acked([m, x]));
+    rules.invariant(
+        "a configuration that is neither skipped nor replaced cannot commit a skipped log",
+        implies(
+            is_skipped(x) & majority([q, new_voters(k)]),
+            is_lost | skipped([entry(k), last(x)]) | replaced([k, last(x)]),
+        ),
+    );
+    rules.invariant(
+        "no leader skips a committed log",
+        implies(committed([x]), is_made(x) & !is_skipped(x)),
+    );
+    rules.invariant(
+        "a committed log has a majority of its new voters",
+        implies(
+            committed([x]) & latest([k, x]),
+            exists([q], majority([q, new_voters(k)]) & all_acked(x)),
+        ),
+    );
+
+    // These invariants give the elections and the commits of different configurations a common majority.
+    let is_earlier = has_committed(j, entry(k)) & !equal(x, entry(k));
+    rules.invariant(
+        "a configuration continues a committed one",
+        implies(
+            appended([entry(k)]) & follows([k, j]),
+            equal(old_voters(k), new_voters(j)) & exists([x], is_earlier),
+        ),
+    );
+    rules.invariant(
+        "a winner has a majority of the new voters of each configuration in its log that is not replaced",
+        implies(
+            won([n, t, q, u]) & lt([v, t]) & !skipped([entry(k), v]),
+            majority([q, new_voters(k)]) | replaced([k, u]),
+        ),
+    );
+    rules.invariant(
+        "committing a later configuration replaces the earlier ones",
+        implies(
+            committed([x]) & replaces(x, k) & le([last(x), t]),
+            replaced([k, t]),
+        ),
+    );
+    // The witness depends only on the configuration. One for each term would make the proof undecidable.
+    let is_first =
+        committed([x]) & replaces(x, k) & all([u], implies(replaced([k, u]), le([last(x), u])));
+    rules.invariant(
+        "a majority of a configuration's new voters has acknowledged its first replacement",
+        implies(
+            exists([t], replaced([k, t])),
+            exists(
+                [x, q],
+                is_first & majority([q, new_voters(k)]) & all_acked(x),
+            ),
+        ),
     );
     rules.invariant(
         "applied entries are committed",

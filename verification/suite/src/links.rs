@@ -3,12 +3,16 @@
 use quorate_check::{
     CheckError, Checks, Count, Engine, Evidence, Finding, LinkedSimulation, Run, Settings, Task,
 };
-use quorate_link::{Bounds, Ending, LINKED, Linked, PROPERTY};
+use quorate_link::{Bounds, Ending, LINKED, Linked, PROPERTY, Searched};
 use quorate_model::{Bound, Scope, Stop, Verdict};
 use std::time::Instant;
 
-/// The title of the search that every scope has.
+/// The titles of the searches that every scope has.
 const SMALLER: &str = "the proved rules, with 2 nodes";
+const LARGE_STEPS: &str = "the proved rules, in large steps";
+
+/// A search in large steps must reach this, or its bounds are too small to exercise a change of leader.
+const SECOND_LEADER: &str = "a second leader commits after the first one has";
 
 /// Adds the protocol's rules and the checks against them, if it has rules.
 pub(super) fn add(checks: Checks, scope: Scope) -> Checks {
@@ -22,13 +26,19 @@ pub(super) fn add(checks: Checks, scope: Scope) -> Checks {
         rules: linked.rules,
         run: linked.simulate,
     });
-    let larger = (scope != Scope::Quick).then_some(("the proved rules, with 3 nodes", 1));
-    for (title, size) in [(SMALLER, 0)].into_iter().chain(larger) {
-        let bounds = linked.bounds[size];
+    let larger =
+        (scope != Scope::Quick).then_some(("the proved rules, with 3 nodes", linked.bounds[1]));
+    let large_steps = linked.large_steps.map(|mut bounds| {
+        bounds.steps += u8::from(scope == Scope::Deep);
+        (LARGE_STEPS, bounds)
+    });
+    let searches = [Some((SMALLER, linked.bounds[0])), larger, large_steps];
+    for (title, bounds) in searches.into_iter().flatten() {
         checks = checks.task(Search {
             linked,
             title,
             bounds,
+            needs_second_leader: bounds.has_large_steps,
         });
     }
     checks
@@ -38,16 +48,25 @@ struct Search {
     linked: &'static Linked,
     title: &'static str,
     bounds: Bounds,
+    /// False once the user has set a bound, which may exclude a second leader on purpose.
+    needs_second_leader: bool,
 }
 
-fn named(bounds: &mut Bounds) -> [(&'static str, &mut u8); 5] {
-    [
+fn named(bounds: &mut Bounds) -> Vec<(&'static str, &mut u8)> {
+    let mut named = vec![
         ("nodes", &mut bounds.nodes),
         ("requests", &mut bounds.requests),
         ("timeouts", &mut bounds.timeouts),
         ("crashes", &mut bounds.crashes),
-        ("steps", &mut bounds.steps),
-    ]
+    ];
+    match bounds.has_large_steps {
+        true => named.extend([
+            ("changes", &mut bounds.changes),
+            ("large_steps", &mut bounds.steps),
+        ]),
+        false => named.push(("steps", &mut bounds.steps)),
+    }
+    named
 }
 
 impl Search {
@@ -55,11 +74,30 @@ impl Search {
     fn command(&self) -> String {
         let bounds = self.within().into_iter();
         let bounds = Vec::from_iter(bounds.map(|bound| format!("{}={}", bound.name, bound.limit)));
+        let title = if self.bounds.has_large_steps {
+            LARGE_STEPS
+        } else {
+            SMALLER
+        };
         format!(
-            "quorate-checker check {} --engine safety --configuration '{SMALLER}' --bound {}",
+            "quorate-checker check {} --engine safety --configuration '{title}' --bound {}",
             self.linked.protocol,
             bounds.join(",")
         )
+    }
+
+    fn second_leader(&self, searched: &Searched) -> Option<Finding> {
+        let verdict = match (searched.leaders > 1, &searched.ending) {
+            (true, _) => Verdict::Found,
+            (false, Ending::Complete) => Verdict::NotFound,
+            (false, _) => Verdict::Undecided,
+        };
+        self.needs_second_leader.then(|| Finding {
+            property: SECOND_LEADER.to_owned(),
+            verdict,
+            length: None,
+            evidence: None,
+        })
     }
 }
 
@@ -77,13 +115,16 @@ impl Task for Search {
             name: name.to_owned(),
             limit: (*limit).into(),
         };
-        named(&mut self.bounds.clone()).map(bound).into()
+        Vec::from_iter(named(&mut self.bounds.clone()).into_iter().map(bound))
     }
 
     fn set_bound(&mut self, name: &str, limit: u64) -> bool {
         let is_possible = name != "nodes" || (2..=7).contains(&limit);
         let mut bounds = named(&mut self.bounds).into_iter();
-        is_possible && bounds.any(|(own, field)| own == name && Bound::assign(field, limit))
+        let is_set =
+            is_possible && bounds.any(|(own, field)| own == name && Bound::assign(field, limit));
+        self.needs_second_leader &= !is_set;
+        is_set
     }
 
     fn run(self: Box<Self>, settings: &Settings) -> Result<Run, CheckError> {
@@ -95,6 +136,7 @@ impl Task for Search {
         };
         let searched =
             (self.linked.search)(&self.bounds, &|| settings.is_interrupted() || is_late());
+        let second_leader = self.second_leader(&searched);
         let mut finding = Finding {
             property: PROPERTY.to_owned(),
             verdict: Verdict::Undecided,
@@ -144,7 +186,7 @@ impl Task for Search {
             peak_rss_bytes: None,
             initial_rss_bytes: None,
             stopped,
-            findings: vec![finding],
+            findings: [finding].into_iter().chain(second_leader).collect(),
         })
     }
 }

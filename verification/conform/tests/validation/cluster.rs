@@ -109,6 +109,16 @@ impl<M: RaftLike<State = Sum>> Node<M> {
         self.env = Some(env);
     }
 
+    /// A request for two of the three nodes as voters, or for all of them.
+    fn change_of_members(&self, random: &mut ChaCha8Rng) -> Option<Command<Sum>> {
+        let omitted = random.random_range(0..=3);
+        Some(Command::ChangeMembers {
+            after: self.host.as_ref()?.machine.raft().members_at().0,
+            voters: (1..=3).filter(|id| *id != omitted).map(NodeId).collect(),
+            context: Default::default(),
+        })
+    }
+
     fn crash(&mut self) {
         self.host = None;
         self.env = None;
@@ -159,7 +169,8 @@ pub(crate) struct Run<M: RaftLike> {
     _dir: TempDir,
 }
 
-/// A run of `turns` turns from a seed; `change` the configuration of all.
+/// A run of `turns` turns from a seed. `change` adjusts the configuration of each node. If one of them joins, the
+/// members change at random.
 pub(crate) fn run<M: RaftLike<State = Sum>>(
     seed: u64,
     turns: usize,
@@ -182,6 +193,7 @@ pub(crate) fn run<M: RaftLike<State = Sum>>(
             }
         })
         .collect();
+    let has_joiner = nodes.iter().any(|node| node.config.joins);
     let mut network: Vec<(NodeId, NodeId, M::Message)> = Vec::new();
     for number in 0..turns {
         let slot = random.random_range(0..nodes.len());
@@ -212,6 +224,9 @@ pub(crate) fn run<M: RaftLike<State = Sum>>(
         }
         if random.random_ratio(1, 3) {
             events.push(Event::Command(command(&mut random, number as u64)));
+        }
+        if has_joiner && random.random_ratio(1, 10) {
+            events.extend(node.change_of_members(&mut random).map(Event::Command));
         }
         let batches = random.random_range(0..3);
         node.turn(batches, events);

@@ -99,8 +99,29 @@ fn the_proved_rules_refuse_a_leader_whose_votes_are_on_no_disk() {
         findings.find(|finding| finding.what.starts_with("the proved rules: "))
     });
     let refused = refused.expect("a step is refused");
-    assert!(refused.what.ends_with("`a quorum has voted`"), "{refused}");
+    assert!(refused.what.ends_with("voters has voted`"), "{refused}");
     assert!(refused.line > 0 && !refused.clock.is_empty(), "{refused}");
+}
+
+#[test]
+fn the_proved_rules_follow_changes_of_members_if_all_logs_are_given() {
+    let mut run = run::<Sound>(1, 1_500, |config| {
+        config.joins = config.id.0 == 3;
+        config.members.truncate(if config.joins { 0 } else { 2 });
+    });
+    let leaves = "the run leaves the proved rules at a new voter whose steps are not known";
+    let report = validate(&run, &without_tools());
+    assert!(report.holds() && report.members[2].records > 10, "{report}");
+    let text = report.to_string();
+    assert!(
+        !text.contains(leaves) && text.contains("changes of members"),
+        "{text}"
+    );
+
+    // The remark also shows that the third node has become a voter in this run.
+    run.lives.pop();
+    let text = validate(&run, &without_tools()).to_string();
+    assert!(text.contains(leaves), "{text}");
 }
 
 #[test]
