@@ -174,3 +174,49 @@ fn a_message_is_seen_with_the_disk_that_it_has_waited_for() {
     let runs = run(Checks::new("logs").rules(rules).link(busy, exact));
     assert!(passed(&runs), "{}", Table(&runs));
 }
+
+#[test]
+fn terms_can_be_ballots_and_entries_can_have_any_type() {
+    let ballots = |zero: (u32, NodeId)| {
+        let value = |node: NodeId, log: &[Entry]| -> Value {
+            let entry = |&(round, command): &Entry| ((round, node), Value::of(&[command]));
+            log.iter().map(entry).collect()
+        };
+        Mapping::<Appender>::new()
+            .constant("zero", zero)
+            .fixed("owns", |[node, ballot], _| ballot.parts()[1] == *node)
+            .on_sync(move |link, node, _, log| link.take("append", (node, Any, value(node, log))))
+            .on_output(move |link, node, log| link.take("show", (node, value(node, log), Any)))
+    };
+    let runs = check([1, 2], ballots((0, NodeId(0))));
+    assert!(passed(&runs), "{}", Table(&runs));
+    let runs = check([1, 2], ballots((2, NodeId(0))));
+    assert_broken(
+        &runs[0],
+        AXIOMS_HOLD,
+        "`zero is the lowest term` is false for t = (1, n",
+    );
+}
+
+#[test]
+fn a_function_can_be_replaced() {
+    let falling = mapping().function("last", |log, _| match log.parts().len() {
+        0 => 0,
+        length => 10 - length,
+    });
+    assert_broken(
+        &check([1, 2], falling)[0],
+        FOLLOWS_RULES,
+        "`terms do not fall`",
+    );
+}
+
+#[test]
+fn values_are_equal_and_ordered_whatever_their_rust_types() {
+    assert_eq!(Value::from(3_u8), Value::from(&3_usize));
+    assert_eq!(Value::from(Some("a")), Value::from("a".to_owned()));
+    assert_eq!(Value::from(vec![1, 2]), Value::from(&[1_u64, 2][..]));
+    assert_ne!(Value::from(vec![1, 2]), Value::from((1, 2)));
+    assert!(Value::from(None::<u8>) < Value::from(-1) && Value::from(9) < Value::from(10));
+    assert!(Value::from((1, NodeId(3))) < Value::from((2, NodeId(1))));
+}
