@@ -87,3 +87,17 @@ fn the_last_line_claims_no_more_than_is_proved() {
         "passed: 1 of 1 properties of the rules proved for the nodes that the axioms allow: at most 2 nodes in voter"
     );
 }
+
+#[test]
+fn the_report_says_that_rules_have_no_link() {
+    let checks = Checks::new("voter").rules(|| voter(true).0);
+    let results = checks.rule_sets().map(|(protocol, make, unlinked)| Proved {
+        protocol,
+        unlinked,
+        proof: quorate_proof::Proof::planned(&make()),
+        duration: Duration::ZERO,
+    });
+    let results = Vec::from_iter(results);
+    assert!(text(&results, "z3", false).contains("the rules of voter have no link"));
+    assert!(super::report::json(&results, "z3").contains(r#""linked": false"#));
+}
