@@ -189,7 +189,7 @@ pub struct Checks {
     tour: Option<String>,
     is_optional: bool,
     tasks: Vec<Box<dyn Task>>,
-    assignments: Assignments,
+    pub(crate) assignments: Assignments,
     pub(crate) rules: Vec<LinkedRules>,
 }
 

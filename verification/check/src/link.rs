@@ -26,7 +26,7 @@ use crate::pace::Pace;
 use crate::simulation::SimulationTask;
 use crate::{Checks, Evidence, Finding, Task};
 use quorate_model::monitor::Monitored;
-use quorate_model::{Protocol, Verdict};
+use quorate_model::{Declared, Protocol, Verdict};
 use quorate_proof::Rules;
 use quorate_simulator::Campaign;
 use std::collections::BTreeSet;
@@ -87,7 +87,7 @@ impl LinkedRules {
 impl Checks {
     /// Links the latest [rules](Checks::rules) to the machine of the model that `make` returns. This adds a search and a
     /// simulation with the model's nodes, clients and bounds, which check the [link](crate::link) in place of the
-    /// model's properties.
+    /// model's properties. Those are undecided unless another task checks them.
     ///
     /// The search must take every action, except those that the model [omits](quorate_model::Scenario::omit) as
     /// `"action NAME"`. If all searches omit an action, the simulations must take it.
@@ -124,6 +124,8 @@ impl Checks {
         mapping: Mapping<P::Machine>,
     ) -> Self {
         let (model, rules) = (make(), self.link_latest_rules());
+        self.assignments
+            .declare(model.name(), Declared::of(&model), None);
         let goals = rules.goals(|_| true);
         let follower = Arc::new(Follower::new(
             rules.make,

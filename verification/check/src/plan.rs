@@ -4,7 +4,7 @@
 //! finding, and no finding counts as good if the work that it depends on ended early.
 
 use crate::{CheckError, Engine, Evidence, Finding, Run, Settings, Task};
-use quorate_model::{Bound, Stop, Verdict};
+use quorate_model::{Bound, Declared, Stop, Verdict};
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -142,20 +142,24 @@ type Claim = (Engine, String, bool);
 
 impl Assignments {
     pub(crate) fn add(&mut self, task: &dyn Task) {
-        let declared = task.declared();
+        self.declare(task.part(), task.declared(), Some(task.engine()));
+    }
+
+    /// Records the properties of a configuration. Those for the engine `checker` are checked, and the others need a task.
+    pub(crate) fn declare(&mut self, part: &str, declared: Declared, checker: Option<Engine>) {
         let both = [
             (Engine::Safety, declared.safety),
             (Engine::Liveness, declared.liveness),
         ];
         for (engine, properties) in both {
-            if engine == task.engine() {
+            if Some(engine) == checker {
                 let claims = properties.iter();
                 self.checked
                     .extend(claims.map(|name| claim(engine, name, &declared.must_fail)));
             } else if !properties.is_empty() {
                 let plan = Plan {
                     engine,
-                    part: task.part().to_owned(),
+                    part: part.to_owned(),
                     within: Vec::new(),
                     properties,
                 };

@@ -25,7 +25,7 @@ const CASES_AT_START: usize = 1 << 16;
 /// The combinations of values on which an axiom is evaluated during a run: 16 values for each of three variables.
 const CASES_IN_RUN: usize = 1 << 12;
 /// Until a run has gained this many values, the axioms are evaluated for each new one. Later they are evaluated whenever
-/// the number has doubled.
+/// the number has doubled, and for the first value of a sort.
 const FEW_VALUES: usize = 16;
 /// The number of sets of values that are remembered as checked, at most.
 const CHECKED_MAX: usize = 1 << 20;
@@ -87,10 +87,55 @@ impl Concrete {
             checked: Mutex::default(),
         };
         let mut state = Followed::default();
+        concrete.check_sorts_have_values()?;
         concrete.check_axioms(&state, CASES_AT_START, |_| true)?;
         let world = concrete.world(&state.gained);
         state.facts = Execution::new(&concrete.fixed.rules, &world).into_facts();
         Ok((concrete, state))
+    }
+
+    /// Refuses an axiom that would never be evaluated, because no run can give a value to one of its sorts.
+    fn check_sorts_have_values(&self) -> Result<(), Departure> {
+        let (rules, nothing) = (&self.fixed.rules, Values::new());
+        let parameters = rules.actions.iter().flat_map(|action| &action.parameters);
+        let mut filled = BTreeSet::from_iter(parameters.map(|one| rules.variables[*one].1));
+        filled.extend(self.filled_sorts(&nothing));
+        // Each round follows one more function, from its argument to its result.
+        for _ in &rules.sorts {
+            for symbol in &rules.symbols {
+                if let Kind::Function(result) = symbol.kind
+                    && symbol.arguments.iter().all(|sort| filled.contains(sort))
+                {
+                    filled.insert(result);
+                }
+            }
+        }
+        for (name, axiom) in &rules.axioms {
+            if let Some(sort) = self.sorts_of(axiom).difference(&filled).next() {
+                return Err(Departure::Axiom(format!(
+                    "the axiom `{name}` cannot be evaluated, because no step has a value of the sort `{}`; list some with `Mapping::values`",
+                    rules.sorts[sort.0]
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// The sorts that have a value.
+    fn filled_sorts(&self, gained: &Values) -> BTreeSet<Sort> {
+        let sorts = (0..self.fixed.rules.sorts.len()).map(Sort);
+        sorts
+            .filter(|sort| self.world(gained).numbers(*sort).next().is_some())
+            .collect()
+    }
+
+    /// The sorts of the variables of an axiom.
+    fn sorts_of(&self, axiom: &Tree) -> BTreeSet<Sort> {
+        let (variables, mut sorts) = (&self.fixed.rules.variables, BTreeSet::new());
+        axiom.for_each_leaf(&mut |leaf| {
+            sorts.extend(leaf.bound.iter().map(|one| variables[*one].1))
+        });
+        sorts
     }
 
     fn world<'a>(&'a self, gained: &'a Values) -> World<'a> {
@@ -144,7 +189,7 @@ impl Concrete {
         action: &Action,
         arguments: &[Option<Value>],
     ) -> Result<Vec<Option<u64>>, Departure> {
-        let before = state.gained.len();
+        let (before, filled) = (state.gained.len(), self.filled_sorts(&state.gained));
         let mut numbers = Vec::new();
         for (variable, value) in action.parameters.iter().zip(arguments) {
             let sort = self.fixed.rules.variables[*variable].1;
@@ -157,7 +202,8 @@ impl Concrete {
             })?);
         }
         let after = state.gained.len();
-        if after > before && (before < FEW_VALUES || after.ilog2() > before.ilog2()) {
+        let is_due = || before < FEW_VALUES || after.ilog2() > before.ilog2();
+        if after > before && (is_due() || self.filled_sorts(&state.gained) != filled) {
             let key = fixed_hash(&Vec::from_iter(state.gained.keys()));
             let checked = || self.checked.lock().unwrap_or_else(PoisonError::into_inner);
             if !checked().contains(&key) {
@@ -183,16 +229,10 @@ impl Concrete {
     ) -> Result<(), Departure> {
         let (rules, world) = (&self.fixed.rules, self.world(&state.gained));
         let execution = Execution::resume(rules, BTreeSet::new());
+        let filled = self.filled_sorts(&state.gained);
         for (name, axiom) in &rules.axioms {
-            let mut sorts = BTreeSet::new();
-            axiom.for_each_leaf(&mut |leaf| {
-                sorts.extend(leaf.bound.iter().map(|one| rules.variables[*one].1));
-            });
-            if !wanted(&sorts)
-                || sorts
-                    .iter()
-                    .any(|sort| world.numbers(*sort).next().is_none())
-            {
+            let sorts = self.sorts_of(axiom);
+            if !wanted(&sorts) || !sorts.is_subset(&filled) {
                 continue;
             }
             if let Some(values) = execution.refute(&world, axiom, cases) {

@@ -248,3 +248,54 @@ fn only_rules_without_a_link_get_a_note() {
             .contains("(set 2 of 2) have no link")
     );
 }
+
+#[test]
+fn properties_of_a_model_that_is_only_linked_are_undecided() {
+    let judged = || model(1, None).always("nothing holds", |_| false);
+    let verdicts = |checks| {
+        Vec::from_iter(
+            run(checks)
+                .iter()
+                .filter_map(|run| verdict(run, "nothing holds")),
+        )
+    };
+    assert_eq!(
+        verdicts(election().link(judged, mapping())),
+        [Verdict::Undecided]
+    );
+    assert_eq!(
+        verdicts(election().link_simulation(judged, mapping())),
+        [Verdict::Undecided]
+    );
+    assert_eq!(
+        verdicts(election().link(judged, mapping()).safety(judged())),
+        [Verdict::Violated]
+    );
+}
+
+#[test]
+fn an_axiom_on_a_sort_without_values_is_not_taken_for_true() {
+    let with_keys = || {
+        let mut rules = rules();
+        let key = rules.sort("Key");
+        let [k] = rules.variables(key, ["k"]);
+        let is_stored = rules.fixed("is_stored", [key]);
+        rules.axiom("every key is stored", is_stored([k]));
+        rules
+    };
+    let check = |mapping| {
+        run(Checks::new("keys")
+            .rules(with_keys)
+            .link(|| model(1, None), mapping))
+    };
+    let stored = || mapping().fixed("is_stored", |[key], _| key.number() < 2);
+    for run in check(stored()) {
+        assert_broken(&run, AXIOMS_HOLD, "no step has a value of the sort `Key`");
+    }
+    assert_broken(
+        &check(stored().values("Key", 0..3))[0],
+        AXIOMS_HOLD,
+        "is false for k = 2",
+    );
+    assert!(passed(&check(stored().values("Key", 0..2))));
+}
