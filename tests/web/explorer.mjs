@@ -22,7 +22,8 @@ const browser = await chromium.launch({
 const page = await browser.newPage({ viewport: { width: 1440, height: 900 } });
 const complaints = [];
 page.on("pageerror", (error) => complaints.push(error.message));
-page.on("console", (message) => message.type() === "error" && complaints.push(message.text()));
+const isIcon = (message) => message.location().url.endsWith("/favicon.ico"); // stateright's page has none
+page.on("console", (message) => message.type() === "error" && !isIcon(message) && complaints.push(message.text()));
 const title = (steps) => page.waitForFunction((steps) => document.title.endsWith(`step ${steps}`), steps);
 const choose = (text) => page.locator("#choices").getByRole("button", { name: text }).first().click();
 const node = (name) => page.locator("#nodes tr", { hasText: name }).first();
@@ -44,7 +45,7 @@ assert.deepEqual([groups.length, groups.at(-1)], [5, "Liveness"]);
 await page.getByLabel("Skip syncs").check();
 await choose("n1 timer fires: Election");
 await title(2);
-await node("n1").locator("mark", { hasText: "candidate" }).waitFor();
+await node("n1").locator("mark", { hasText: "voted" }).waitFor();
 await page.locator("#one-back").click();
 await title(0);
 await page.locator("#one-on").click();
