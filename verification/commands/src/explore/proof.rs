@@ -65,22 +65,11 @@ fn serve(
     Ok(())
 }
 
-/// The counterexamples, each with a title of its own, since links name them by it.
 fn runs<'a>(proofs: impl Iterator<Item = (&'a str, &'a Proof)>) -> Vec<RecordedRun> {
-    let mut runs: Vec<RecordedRun> = Vec::new();
+    let mut runs = Vec::new();
     for (protocol, proof) in proofs {
-        for mut run in proof
-            .findings
-            .iter()
-            .filter_map(|finding| run(protocol, finding))
-        {
-            let (title, mut number) = (run.title.clone(), 1);
-            while runs.iter().any(|other| other.title == run.title) {
-                number += 1;
-                run.title = format!("{title} ({number})");
-            }
-            runs.push(run);
-        }
+        let findings = proof.findings.iter();
+        runs.extend(findings.filter_map(|finding| run(protocol, finding)));
     }
     runs
 }

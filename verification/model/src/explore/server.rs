@@ -58,6 +58,7 @@ pub(super) fn serve(
             one.title += " (liveness)";
         }
     }
+    number_equal_titles(&mut configurations);
     let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
     let mut explorer = Explorer {
         name,
@@ -76,6 +77,19 @@ pub(super) fn serve(
         let _ = request.respond(response);
     }
     Ok(())
+}
+
+/// Numbers each title that an earlier configuration has too. The later one could not be selected otherwise.
+fn number_equal_titles(configurations: &mut [Explorable]) {
+    let mut taken = Vec::new();
+    for one in configurations {
+        let (title, mut number) = (one.title.clone(), 1);
+        while taken.contains(&line(&one.title)) {
+            number += 1;
+            one.title = format!("{title} ({number})");
+        }
+        taken.push(line(&one.title));
+    }
 }
 
 struct Explorer<'a> {
