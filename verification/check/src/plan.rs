@@ -45,12 +45,7 @@ impl Plan {
             let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
             CheckError::Worker(text.unwrap_or("without a message").to_owned())
         });
-        let run = self.conclude(run??);
-        // The network of an actor model may duplicate messages whatever the bounds are.
-        Ok(match self.part.contains(crate::actors::MARK) {
-            true => run,
-            false => run.with_excluded_faults(),
-        })
+        Ok(self.conclude(run??).with_excluded_faults())
     }
 
     /// The result of a task that an interrupt has kept from beginning.

@@ -3,9 +3,11 @@
 //! The engine has no configurations of its own. It takes those of the other two searches, so every protocol has it.
 //! The actor model is much slower than Quorate's, so a short search of Quorate's model first tells which are small enough.
 
-use crate::{CheckError, Checks, Engine, Run, Settings, Task};
+use crate::{CheckError, Checks, Engine, Evidence, Run, Settings, Task};
 use quorate_model::actors::ActorNetwork;
-use quorate_model::{Bound, Category, DUPLICATING, ORDERED, Stop, Verdict};
+use quorate_model::{
+    Bound, Category, DUPLICATING, NO_DEADLOCK_WITHOUT_LOSSES, ORDERED, Stop, Verdict,
+};
 
 /// Separates the name of a configuration from that of its network.
 pub(crate) const MARK: &str = " (actors, ";
@@ -23,7 +25,8 @@ pub struct ActorSelection {
     /// The largest configuration, in transitions of Quorate's model; `None` for all.
     pub transitions_max: Option<u64>,
     /// The networks of every safety check. By default each configuration uses the unordered one, those that allow
-    /// duplications also the duplicating one, and the smallest also the ordered one.
+    /// duplications also the duplicating one, and the smallest also the ordered one. A configuration that relies on its
+    /// messages to avoid a deadlock uses only the unordered one.
     pub networks: Vec<ActorNetwork>,
 }
 
@@ -49,6 +52,9 @@ struct Candidate {
     allows_duplicates: bool,
     /// Whether it must be refuted. That may depend on reordering, so it uses only the unordered network.
     must_fail: bool,
+    /// Whether it checks for deadlock without losses. The ordered network loses messages, and on the duplicating one a
+    /// node can answer the same message for ever.
+    relies_on_messages: bool,
     /// The network that the protocol requires, if it is not the unordered one.
     required: Option<ActorNetwork>,
 }
@@ -173,6 +179,7 @@ impl Candidate {
             size: run.count("states").unwrap_or(0),
             allows_duplicates: run.within.iter().any(is_duplications),
             must_fail: verdicts.any(|verdict| verdict == Verdict::Refuted),
+            relies_on_messages: run.finding(NO_DEADLOCK_WITHOUT_LOSSES).is_some(),
             required: required_network(run),
         }
     }
@@ -184,8 +191,10 @@ impl Candidate {
         let mut networks = selection.networks.clone();
         if networks.is_empty() {
             networks.push(ActorNetwork::Unordered);
-            networks.extend(self.allows_duplicates.then_some(ActorNetwork::Duplicating));
-            networks.extend((smallest == Some(self.index)).then_some(ActorNetwork::Ordered));
+            if !self.relies_on_messages {
+                networks.extend(self.allows_duplicates.then_some(ActorNetwork::Duplicating));
+                networks.extend((smallest == Some(self.index)).then_some(ActorNetwork::Ordered));
+            }
         }
         if self.must_fail || self.engine == Engine::Liveness {
             networks.retain(|network| *network == ActorNetwork::Unordered);
@@ -199,6 +208,18 @@ fn required_network(run: &Run) -> Option<ActorNetwork> {
         DUPLICATING => Some(ActorNetwork::Duplicating),
         note => note.starts_with(ORDERED).then_some(ActorNetwork::Ordered),
     })
+}
+
+/// Makes the property undecided, because its verdict on a network that the protocol does not use can be wrong either way.
+fn withdraw_deadlock_without_losses(run: &mut Run) {
+    let mut findings = run.findings.iter_mut();
+    if let Some(finding) = findings.find(|one| one.property == NO_DEADLOCK_WITHOUT_LOSSES) {
+        let reason =
+            "this network loses or repeats messages without limit; use `--network unordered`";
+        finding.verdict = Verdict::Undecided;
+        finding.length = None;
+        finding.evidence = Some(Evidence::Text(reason.to_owned()));
+    }
 }
 
 impl ActorTask {
@@ -245,7 +266,12 @@ impl Task for ActorTask {
         let mut run = self.task.run(settings)?;
         run.part = self.part;
         run.within = Self::applicable(self.network, run.within);
-        if self.network == ActorNetwork::Ordered && required_network(&run).is_none() {
+        let is_foreign =
+            self.network != ActorNetwork::Unordered && required_network(&run).is_none();
+        if is_foreign {
+            withdraw_deadlock_without_losses(&mut run);
+        }
+        if is_foreign && self.network == ActorNetwork::Ordered {
             // Some states can be reached only by reordering or duplicating messages.
             run.findings
                 .retain(|finding| finding.verdict != Verdict::NotFound);

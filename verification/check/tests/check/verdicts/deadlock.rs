@@ -2,9 +2,10 @@
 
 use super::toy::{Config, Input, Message, Model, TICKS, Timer, Toy};
 use super::toy::{checks, expect, expect_violation, model, run};
-use quorate_check::{assumptions, junit, passed, write_report};
+use quorate_check::{ActorSelection, assumptions, junit, passed, write_report};
 use quorate_machine::{Effects, Event, NodeId};
-use quorate_model::Verdict::{Holds, Violated};
+use quorate_model::Verdict::{Holds, Undecided, Violated};
+use quorate_model::actors::ActorNetwork;
 use quorate_model::{Bounds, NO_DEADLOCK, NO_DEADLOCK_WITHOUT_LOSSES, State};
 
 const WAITING: u8 = 1;
@@ -83,6 +84,29 @@ fn nodes_that_wait_for_each_other_are_a_deadlock_without_any_loss() {
         property,
         "has any effect",
     );
+}
+
+#[test]
+fn the_actor_model_decides_deadlock_without_losses_only_on_the_unordered_network() {
+    let on = |design, networks: &[ActorNetwork]| {
+        let source = || checks().safety(asking(design).no_deadlock_without_losses(is_answered));
+        let mut selection = ActorSelection::default();
+        selection.networks = networks.to_vec();
+        run(checks().with_actors(&source, &selection).unwrap().0)
+    };
+    let property = NO_DEADLOCK_WITHOUT_LOSSES;
+    let runs = on(Design::AsksOnce, &[]);
+    assert!(passed(&runs));
+    assert_eq!(
+        assumptions(&runs),
+        "assumed for safety: no node crashes; no message is duplicated\n"
+    );
+    expect(&on(Design::IgnoresWhileWaiting, &[]), property, Violated);
+    for network in [ActorNetwork::Ordered, ActorNetwork::Duplicating] {
+        let runs = on(Design::AsksOnce, &[network]);
+        expect(&runs, property, Undecided);
+        assert!(!assumptions(&runs).contains("no message is duplicated"));
+    }
 }
 
 #[test]
