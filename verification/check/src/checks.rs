@@ -453,6 +453,7 @@ impl Checks {
         runs.extend(self.assignments.unchecked());
         for run in &mut runs {
             run.protocol.clone_from(&self.protocol);
+            crate::link::explain_missing_actions(run);
         }
         runs
     }

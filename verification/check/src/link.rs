@@ -24,7 +24,7 @@ pub use quorate_proof::concrete::Value;
 use self::follower::Follower;
 use crate::pace::Pace;
 use crate::simulation::SimulationTask;
-use crate::{Checks, Evidence, Finding, Task};
+use crate::{Checks, Evidence, Finding, Run, Task};
 use quorate_model::monitor::Monitored;
 use quorate_model::{Declared, Protocol, Verdict};
 use quorate_proof::Rules;
@@ -36,6 +36,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub const FOLLOWS_RULES: &str = "every step follows the proved rules";
 /// The name of the property that the axioms of the rules are true for the values of every run.
 pub const AXIOMS_HOLD: &str = "the axioms hold for the real values";
+/// The beginning of the name of the property that an action is taken.
+const TAKES_ACTION: &str = "the machine takes the action";
 /// The name of the property that keeps a simulation from passing without any step.
 const TAKES_A_STEP: &str = "the machine takes a step of the rules";
 
@@ -79,7 +81,7 @@ impl LinkedRules {
         let rules = (self.make)();
         let actions = rules.actions().enumerate().filter(|one| wanted(one.1));
         // The names of properties are static, and a program has only a few links.
-        let name = |action| &*format!("the machine takes the action `{action}`").leak();
+        let name = |action| &*format!("{TAKES_ACTION} `{action}`").leak();
         actions.map(|(at, action)| (at, name(action))).collect()
     }
 }
@@ -186,6 +188,19 @@ pub(crate) fn is_linked_search(task: &dyn Task) -> bool {
         .safety
         .iter()
         .any(|name| name == AXIOMS_HOLD)
+}
+
+/// Adds the possible causes to each action that a search has not found.
+pub(crate) fn explain_missing_actions(run: &mut Run) {
+    let advice = "does the mapping take this action, and can the clients cause it within the bounds? \
+                  `Scenario::omit(\"action NAME\")` leaves it to another model or to the simulation\n";
+    for finding in &mut run.findings {
+        if finding.verdict == Verdict::NotFound && finding.property.starts_with(TAKES_ACTION) {
+            finding
+                .evidence
+                .get_or_insert_with(|| Evidence::Text(advice.to_owned()));
+        }
+    }
 }
 
 /// The results of a simulation in which no run has failed: the axioms, and the actions that no search has to take.

@@ -128,6 +128,11 @@ fn a_search_without_types_visits_the_same_states() {
 fn an_action_that_is_never_taken_fails_the_check() {
     let runs = run(election().link(|| model(1, None), votes()));
     assert_eq!(verdict(&runs[0], WINS), Some(Verdict::NotFound));
+    let summary = quorate_check::Summary(&runs).to_string();
+    assert!(
+        summary.contains("does the mapping take this action"),
+        "{summary}"
+    );
     let runs = run(election().link_simulation(|| model(1, None), votes()));
     assert_eq!(verdict(&runs[0], WINS), Some(Verdict::NotFound));
     let runs = run(election().link(|| model(1, None), Mapping::new()));
