@@ -390,6 +390,7 @@ impl Plan<'_> {
         let bounds = self.tuning.applied_to(protocol.bounds());
         let system = System::bounded(Arc::clone(protocol), bounds);
         let mut system = system.counting().stopping_at_violation();
+        system.stores_overfull = self.tuning.stores_overfull;
         system.repeated.activities = Arc::<Activities>::clone(&self.limits.activities);
         if self.symmetry {
             system.reduced()

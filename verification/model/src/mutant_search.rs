@@ -15,8 +15,8 @@
 use crate::any::AnyProtocol;
 use crate::check::check_any;
 use crate::{
-    Effect, LivenessCheck, LivenessReport, Options, PropertyReport, Protocol, Report, Scope,
-    Tuning, Verdict,
+    CheckError, Effect, LivenessCheck, LivenessReport, Options, PropertyReport, Protocol, Report,
+    Scope, TraceStep, Tuning, Verdict, What,
 };
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub fn search_mutant_with_liveness<P: Protocol>(
     // Some bugs take a configuration that no quick check has time for.
     let scopes = [scope, Scope::Ci, Scope::Deep].into_iter();
     // One thread and breadth first: the counterexample is a shortest one.
-    let options = Options {
+    let options = || Options {
         threads: 1,
         timeout: Some(TIME_MAX),
         rss_max_bytes: Some(MEMORY_MAX_BYTES),
@@ -72,7 +72,7 @@ pub fn search_mutant_with_liveness<P: Protocol>(
         Some(title) => {
             let named = scopes.flat_map(liveness).find(|one| one.title() == title);
             named.map(|one| {
-                one.check_liveness_covered(options, &tuning)
+                one.check_liveness_covered(options(), &tuning)
                     .map(|found| tell_lassos(&found.report))
             })
         }
@@ -81,7 +81,7 @@ pub fn search_mutant_with_liveness<P: Protocol>(
                 .flat_map(configurations)
                 .find(|one| one.name() == title);
             let named = named.map(|one| AnyProtocol::shared(Arc::new(one)));
-            named.map(|one| check_any(one, options, &tuning).map(|found| tell(&found.report)))
+            named.map(|one| shortest(&one, &options, tuning).map(|report| tell(&report)))
         }
     };
     match checked {
@@ -95,6 +95,24 @@ pub fn search_mutant_with_liveness<P: Protocol>(
             ExitCode::from(2)
         }
     }
+}
+
+/// The report of the ordinary search, with counterexamples that are shortest if each loss counts as a step. Such a length
+/// does not depend on the order in which the search takes equally deep steps.
+fn shortest(
+    protocol: &Arc<AnyProtocol>,
+    options: &dyn Fn() -> Options,
+    mut tuning: Tuning,
+) -> Result<Report, CheckError> {
+    let report = check_any(Arc::clone(protocol), options(), &tuning)?.report;
+    let traces = report.violations().flat_map(|one| &one.trace);
+    let is_loss = |step: &TraceStep| matches!(step.what, What::Lose { .. });
+    let has_losses = traces.flat_map(|trace| &trace.steps).any(is_loss);
+    if tuning.actors.is_some() || !has_losses {
+        return Ok(report);
+    }
+    tuning.stores_overfull = true;
+    Ok(check_any(Arc::clone(protocol), options(), &tuning)?.report)
 }
 
 fn tell_lassos(report: &LivenessReport) {

@@ -92,7 +92,8 @@ pub(crate) struct Generated {
 impl<P: Protocol> System<P> {
     /// The losses that follow a step to `next`, from a state that offers this many actions.
     fn losses_after(&self, next: &mut Draft<'_, P>, actions: usize) -> Option<Losses> {
-        if next.messages.len() <= self.bounds.in_flight || self.protocol.is_ordered() {
+        let is_overfull = next.messages.len() > self.bounds.in_flight;
+        if !is_overfull || self.stores_overfull || self.protocol.is_ordered() {
             return None;
         }
         let sets_max = CHOICES_MAX.min(INDEXES_MAX / actions);

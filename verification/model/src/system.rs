@@ -39,6 +39,8 @@ pub struct System<P: Protocol> {
     stopped: AtomicBool,
     /// Whether a violation ends the search at once.
     pub(crate) stops_at_violation: bool,
+    /// See [`Tuning::stores_overfull`](crate::Tuning::stores_overfull).
+    pub(crate) stores_overfull: bool,
 }
 
 /// The name in reports of the bound that [`Protocol::is_busy`] applies.
@@ -90,6 +92,7 @@ impl<P: Protocol> System<P> {
             mirror: None,
             stopped: AtomicBool::new(false),
             stops_at_violation: false,
+            stores_overfull: false,
         }
     }
 

@@ -12,6 +12,8 @@ pub struct Tuning {
     ignores_symmetry: bool,
     queued: Arc<AtomicUsize>,
     states_max: Option<usize>,
+    /// Whether a safety search stores [overfull states](crate::overflow), so that each loss adds to the length of a path.
+    pub(crate) stores_overfull: bool,
     pub(crate) actors: Option<ActorNetwork>,
     pub(crate) checkpoint: Option<Checkpoint>,
 }
