@@ -51,13 +51,14 @@ static UNTRACKED: AtomicU64 = AtomicU64::new(0);
 
 #[inline]
 pub(crate) fn note(part: Reads) {
-    match NOTED.get() {
-        Some(noted) => NOTED.set(Some(noted | part)),
+    // `LocalKey::set` is not inlined, and this runs for each access to a state.
+    NOTED.with(|cell| match cell.get() {
+        Some(noted) => cell.set(Some(noted | part)),
         None if UNTRACKED.load(Ordering::Relaxed) & 1 == 0 => {
             UNTRACKED.fetch_or(1, Ordering::Relaxed);
         }
         None => {}
-    }
+    });
 }
 
 /// Calls `function`, and returns its result with at least the parts that it has read. Calls can be nested.
@@ -70,7 +71,7 @@ pub fn track<R>(function: impl FnOnce() -> R) -> (R, Reads) {
     let result = function();
     let is_tracked = UNTRACKED.load(Ordering::Relaxed) == before;
     let reads = NOTED.get().filter(|_| is_tracked).unwrap_or(Reads::ALL);
-    NOTED.set(Some(outer | reads));
+    NOTED.with(|cell| cell.set(Some(outer | reads)));
     (result, reads)
 }
 

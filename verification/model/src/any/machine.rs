@@ -5,10 +5,14 @@ use super::damage::{self, Change, Stopped};
 use super::value::WithFunction;
 use crate::Protocol;
 use quorate_machine::{Effects, Event, Machine, NodeId, Value};
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::collections::{HashSet, VecDeque};
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+
+/// Most models have no more distinct timers than this.
+const RECENT_TIMERS: usize = 8;
 
 /// A machine whose types are known only to its [`AnyConfig`].
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -245,7 +249,19 @@ pub(crate) fn clone_difference<T: Value>(value: &T) -> Option<String> {
 
 impl AnyTimer {
     pub(crate) fn new<T: Value>(timer: T) -> Self {
-        Self::kept(AnyValue::new(timer))
+        thread_local! {
+            /// The latest timers of this thread. Finding one here needs no allocation and no lock.
+            static RECENT: RefCell<VecDeque<AnyTimer>> = const { RefCell::new(VecDeque::new()) };
+        }
+        RECENT.with_borrow_mut(|recent| {
+            if let Some(known) = recent.iter().find(|one| one.0.try_get() == Some(&timer)) {
+                return *known;
+            }
+            let kept = Self::kept(AnyValue::new(timer));
+            recent.truncate(RECENT_TIMERS - 1);
+            recent.push_front(kept);
+            kept
+        })
     }
 
     fn kept(timer: AnyValue) -> Self {
