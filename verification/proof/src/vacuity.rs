@@ -13,8 +13,8 @@ use crate::smt::{Step, any_state, assertion, different_sets, distinct};
 use crate::sorts::QUORUM;
 use crate::{Action, Rules, Solver, SolverError, Sort};
 
-/// Axioms that allow this many nodes are taken to allow any number.
-const MANY_NODES: usize = 7;
+/// Axioms that allow this many values of a sort are taken to allow any number.
+const MANY: usize = 7;
 
 /// Whether `script` has a model. The solver finds small models much faster if it is told their size.
 fn has_model(rules: &Rules, solver: &Solver, script: &str) -> Result<bool, SolverError> {
@@ -64,7 +64,8 @@ pub(crate) fn consistent(rules: &Rules, solver: &Solver) -> Option<Objection> {
 
 /// The most nodes that the axioms allow, if they set a limit. Objects unless all sorts can have several values at once.
 ///
-/// A limit on nodes is accepted only if there is a constant for each node, as in a protocol for a primary and a backup.
+/// A limit on nodes or on an ordered sort is accepted only if there is a constant for each value, as in a protocol for
+/// a primary and a backup.
 pub(crate) fn room(rules: &Rules, solver: &Solver) -> Result<Option<usize>, Objection> {
     let allows = |demand: &str| {
         allows(rules, solver, demand).map_err(|error| Objection::undecided(error.to_string()))
@@ -85,21 +86,24 @@ pub(crate) fn room(rules: &Rules, solver: &Solver) -> Result<Option<usize>, Obje
         return refuse("some sort has only one value", &several.concat());
     }
     let mut limits = Vec::new();
-    for sort in rules.acting_sorts() {
+    let acting = rules.acting_sorts();
+    // Two terms are too few, because the lowest one is usually no real term.
+    let is_unlimited = |sort: &Sort| acting.contains(sort) || rules.order(*sort).is_some();
+    for sort in (0..rules.sorts.len()).map(Sort).filter(is_unlimited) {
         let with = |nodes| {
             let mut demands = several.clone();
             demands[sort.0] = distinct(sort, nodes);
             demands.concat()
         };
-        let mut most = MANY_NODES;
+        let mut most = MANY;
         while most > SEVERAL && !allows(&with(most))? {
             most -= 1;
         }
-        if most < MANY_NODES && most > rules.constants(sort) {
+        if most < MANY && most > rules.constants(sort) {
             let limit = format!("the sort {} has at most {most} values", rules.sorts[sort.0]);
             return refuse(&limit, &with(most + 1));
         }
-        limits.push(most);
+        limits.extend(acting.contains(&sort).then_some(most));
     }
     // Other kinds of quorum may be one set on purpose, such as all nodes. So may the majorities of two nodes.
     let majorities = rules.sorts.iter().position(|name| *name == QUORUM);
@@ -110,7 +114,7 @@ pub(crate) fn room(rules: &Rules, solver: &Solver) -> Result<Option<usize>, Obje
     {
         return refuse("all quorums have the same members", &demand);
     }
-    let is_limited = limits.iter().all(|most| *most < MANY_NODES);
+    let is_limited = limits.iter().all(|most| *most < MANY);
     Ok(is_limited.then(|| limits.iter().sum()))
 }
 
@@ -157,7 +161,9 @@ pub(crate) fn needed(rules: &Rules, solver: &Solver, action: &Action) -> Vec<Opt
             false => solver.is_satisfiable(&script),
         };
         expect_model(answer, || {
-            "the proof holds without this guard; declare it by `unneeded_guard`".to_owned()
+            "the proof holds without this guard. If safety should need it, an axiom or another guard is too strong, or \
+             the property is too weak. Otherwise declare it by `unneeded_guard`"
+                .to_owned()
         })
     });
     objections.collect()

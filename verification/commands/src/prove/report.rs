@@ -54,7 +54,8 @@ pub(super) fn text(results: &[Proved], version: &str, has_details: bool) -> Stri
             text += &format!("\n{verdict}: {} ({protocol}, {claim})", finding.name);
             text += &match others {
                 0 => "\n".to_owned(),
-                others => format!(", and {others} more\n"),
+                1 => ", and 1 more claim\n".to_owned(),
+                others => format!(", and {others} more claims\n"),
             };
             let lines = finding.evidence.iter().flat_map(|text| text.lines());
             text.extend(lines.map(|line| format!("  {line}\n")));

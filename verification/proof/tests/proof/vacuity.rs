@@ -50,6 +50,26 @@ fn an_axiom_that_puts_every_node_into_every_quorum_is_named() {
 }
 
 #[test]
+fn an_axiom_that_leaves_one_term_above_zero_is_named() {
+    let mut e = election();
+    let logs = e.rules.logs("Term");
+    let [t, u] = e.rules.variables(logs.term, ["t", "u"]);
+    e.rules.axiom(
+        "next",
+        implies((logs.lt)([logs.zero, t]), (logs.le)([u, t])),
+    );
+    let Some(proof) = proved(&e.rules) else {
+        return;
+    };
+    assert_objection(
+        &proof,
+        Claim::Room,
+        Verdict::Failed,
+        "Term has at most 2 values",
+    );
+}
+
+#[test]
 fn a_limit_on_nodes_is_accepted_only_if_each_node_has_a_name() {
     let mut accident = election();
     let [n, m, c] = accident.nodes;
