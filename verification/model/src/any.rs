@@ -12,7 +12,7 @@ mod state;
 mod value;
 
 pub(crate) use configuration::AnyConfiguration;
-pub(crate) use machine::{AnyMachine, AnyTimer, clone_difference};
+pub(crate) use machine::{AnyMachine, AnyTimer, clone_difference, is_erased_empty};
 pub(crate) use protocol::AnyProtocol;
 pub(crate) use state::typed;
 pub(crate) use value::AnyValue;

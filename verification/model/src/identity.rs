@@ -7,7 +7,7 @@
 //! | both | takes them for one, which is right for a cache. If their debug output differs, the verdict names that assumption, and a second, short search tells them apart by that output. |
 //! | `Clone` | fails the step, because it steps copies where a real node steps the original. |
 
-use crate::any::clone_difference;
+use crate::any::{clone_difference, is_erased_empty};
 use crate::cached::fixed_hash;
 use crate::check::Example;
 use crate::pool::Parts;
@@ -142,7 +142,8 @@ impl<P: Protocol> System<P> {
             let unsynced = node.up().map(|up| &up.unsynced);
             let sent = played.sent.iter().map(|one| text_hash(one));
             let sent = sent.fold(0, u64::wrapping_add);
-            text_hash(&(node.machine(), unsynced, node.durable(), clients, sent))
+            let durable = Some(node.durable()).filter(|durable| !is_erased_empty(*durable));
+            text_hash(&(node.machine(), unsynced, durable, clients, sent))
         };
         if !self.parts.has_lookalikes() && text(&real) != text(shared) {
             self.parts.note_lookalikes();

@@ -247,6 +247,12 @@ pub(crate) fn clone_difference<T: Value>(value: &T) -> Option<String> {
     }
 }
 
+/// Whether `durable` is an empty disk of an [`AnyMachine`], which prints differently with and without its type.
+pub(crate) fn is_erased_empty(durable: &dyn std::any::Any) -> bool {
+    let erased = durable.downcast_ref::<AnyDurable>();
+    erased.is_some_and(|durable| durable.written().is_none())
+}
+
 impl AnyTimer {
     pub(crate) fn new<T: Value>(timer: T) -> Self {
         thread_local! {

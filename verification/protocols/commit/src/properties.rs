@@ -106,7 +106,7 @@ pub(super) fn safety(limits: &Limits) -> Vec<Property<CommitModel>> {
     ];
     all.push(Property::no_deadlock(|state: &Found, _| {
         let mut resources = state.clients().resources();
-        let is_lost = state.nodes().any(quorate_model::Node::is_lost);
+        let is_lost = state.spent().lost_disks > 0;
         // A resource that has voted yes keeps its locks until it learns the decision. A lost disk needs an operator.
         is_lost || resources.all(|(_, _, one)| one.voted != Some(Vote::Yes) || one.told.is_some())
     }));
