@@ -111,8 +111,9 @@ impl Checks {
         let goals = rules.goals(|action| !omitted.contains(action));
         rules.searched().extend(goals.iter().map(|(at, _)| at));
         let follower = Follower::new(rules.make, model.nodes(), mapping.clone(), goals);
-        let search = Monitored::new(title(&model), model, Arc::new(follower));
-        self.safety(search).link_simulation(make, mapping)
+        let name = self.link_title(model.name());
+        let search = Monitored::new(name.clone(), model, Arc::new(follower));
+        self.safety(search).simulate_link(name, make, mapping)
     }
 
     /// [`Checks::link`] without the search, for a model with more nodes or longer scripts than a search can finish.
@@ -121,7 +122,17 @@ impl Checks {
     ///
     /// If there are no rules yet.
     pub fn link_simulation<P: Protocol>(
+        self,
+        make: impl Fn() -> P + Send + Sync + 'static,
+        mapping: Mapping<P::Machine>,
+    ) -> Self {
+        let name = self.link_title(make().name());
+        self.simulate_link(name, make, mapping)
+    }
+
+    fn simulate_link<P: Protocol>(
         mut self,
+        name: String,
         make: impl Fn() -> P + Send + Sync + 'static,
         mapping: Mapping<P::Machine>,
     ) -> Self {
@@ -135,7 +146,7 @@ impl Checks {
             mapping,
             goals.clone(),
         ));
-        let (name, pace) = (title(&model), Pace::default());
+        let pace = Pace::default();
         let task = SimulationTask::new(name.clone(), move |random| {
             let monitored = || Monitored::new(name.clone(), make(), Arc::clone(&follower));
             pace.run(monitored, random)
@@ -145,6 +156,20 @@ impl Checks {
             runs: |runs| runs,
             findings: Box::new(move |campaign| findings(campaign, &goals, &rules.searched())),
         }))
+    }
+
+    /// A name that no other task has, because the explorer and the files of counterexamples know a link only by its name.
+    fn link_title(&self, model: &str) -> String {
+        let plain = match self.rules.len() {
+            0 | 1 => format!("{model}, linked to the rules"),
+            set => format!("{model}, linked to the rules (set {set})"),
+        };
+        let (mut title, mut number) = (plain.clone(), 1);
+        while self.tasks().iter().any(|task| task.part() == title) {
+            number += 1;
+            title = format!("{plain}, link {number}");
+        }
+        title
     }
 
     fn link_latest_rules(&mut self) -> LinkedRules {
@@ -177,10 +202,6 @@ impl Checks {
     pub fn unlinked_notes(&self) -> String {
         self.rule_sets().map(|(_, _, note)| note).collect()
     }
-}
-
-fn title(model: &impl Protocol) -> String {
-    format!("{}, linked to the rules", model.name())
 }
 
 pub(crate) fn is_linked_search(task: &dyn Task) -> bool {

@@ -237,6 +237,19 @@ fn the_actor_model_leaves_linked_searches_out() {
 }
 
 #[test]
+fn each_link_of_a_model_has_its_own_name() {
+    let link = |checks: Checks| checks.link(|| model(1, None), mapping());
+    let checks = link(link(link(election()).rules(rules)));
+    let names = Vec::from_iter(checks.tasks().iter().map(|task| task.part()));
+    let expected = [
+        "election, linked to the rules",
+        "election, linked to the rules (set 2)",
+        "election, linked to the rules (set 2), link 2",
+    ];
+    assert_eq!(names, expected.map(|name| [name; 2]).concat());
+}
+
+#[test]
 fn only_rules_without_a_link_get_a_note() {
     assert_eq!(Checks::new("election").unlinked_notes(), "");
     let note = election().unlinked_notes();

@@ -49,7 +49,7 @@ impl CheckpointArgs {
         if in_memory > 0 {
             eprintln!(
                 "note: --checkpoint and --max-states do not apply to {in_memory} of the searches, which stay in memory and start again in \
-                 every run: those of liveness, of the proved rules and of stateright models"
+                 every run: those of liveness, of the built-in rules and of stateright models"
             );
         }
     }
