@@ -1,5 +1,6 @@
 //! The checks of a protocol, and their settings.
 
+use crate::link::LinkedRules;
 use crate::liveness::LivenessTask;
 use crate::pace::Pace;
 use crate::plan::{Assignments, Plan};
@@ -78,6 +79,12 @@ pub trait Task {
 
     /// The configuration for the explorer, if this is a liveness check.
     fn liveness_explorable(self: Box<Self>) -> Option<Explorable> {
+        None
+    }
+
+    /// The model for the explorer, if this is the safety check of a plain model.
+    #[doc(hidden)]
+    fn plain_explorable(self: Box<Self>) -> Option<Explorable> {
         None
     }
 
@@ -175,15 +182,15 @@ impl Settings {
 /// Everything that is checked of one protocol.
 pub struct Checks {
     protocol: String,
-    earlier_name: Option<String>,
+    earlier_names: Vec<String>,
     /// Earlier and present title of each renamed configuration.
     renamed: Vec<(String, String)>,
     promise: String,
     tour: Option<String>,
     is_optional: bool,
     tasks: Vec<Box<dyn Task>>,
-    assignments: Assignments,
-    rules: Option<fn() -> Rules>,
+    pub(crate) assignments: Assignments,
+    pub(crate) rules: Vec<LinkedRules>,
 }
 
 impl Checks {
@@ -191,14 +198,14 @@ impl Checks {
     pub fn new(protocol: impl Into<String>) -> Self {
         Checks {
             protocol: protocol.into(),
-            earlier_name: None,
+            earlier_names: Vec::new(),
             renamed: Vec::new(),
             promise: String::new(),
             tour: None,
             is_optional: false,
             tasks: Vec::new(),
             assignments: Assignments::default(),
-            rules: None,
+            rules: Vec::new(),
         }
     }
 
@@ -209,10 +216,10 @@ impl Checks {
         self
     }
 
-    /// A name that the protocol had before; commands accept it as well.
+    /// Adds a name that the protocol had before; commands accept it as well.
     #[must_use]
     pub fn earlier_name(mut self, name: impl Into<String>) -> Self {
-        self.earlier_name = Some(name.into());
+        self.earlier_names.push(name.into());
         self
     }
 
@@ -275,29 +282,26 @@ impl Checks {
         checks.simulation(part, move |random| pace.run(&make, random))
     }
 
-    /// Sets the rules that the command `prove` proves. No check reads them, so `check` never needs a solver.
+    /// Adds a set of rules for the command `prove`. [`Checks::link`] tests that the machine follows them, which needs no solver.
     #[must_use]
     pub fn rules(mut self, make: fn() -> Rules) -> Self {
-        self.rules = Some(make);
+        self.rules.push(LinkedRules::new(make));
         self
     }
 
     /// Adds a simulation whose steps are compared with rules.
     #[doc(hidden)]
-    pub fn linked(self, simulation: LinkedSimulation) -> Self {
+    pub fn linked(mut self, simulation: LinkedSimulation) -> Self {
+        if let Some(rules) = self.rules.last_mut() {
+            rules.has_link = true;
+        }
         self.task(SimulationTask::linked(simulation))
     }
 
     /// Whether the protocol has [rules](Checks::rules).
     #[doc(hidden)]
     pub fn has_rules(&self) -> bool {
-        self.rules.is_some()
-    }
-
-    /// See [`Checks::rules`].
-    #[doc(hidden)]
-    pub fn make_rules(&self) -> Option<Rules> {
-        self.rules.map(|make| make())
+        !self.rules.is_empty()
     }
 
     /// Adds a task of any kind.
@@ -323,10 +327,9 @@ impl Checks {
         &self.protocol
     }
 
-    /// Whether `name` is the protocol's name or its earlier name, ignoring ASCII case.
+    /// Whether `name` is the protocol's name or an earlier one, ignoring ASCII case.
     pub fn is_called(&self, name: &str) -> bool {
-        let names = [Some(&self.protocol), self.earlier_name.as_ref()];
-        let mut names = names.into_iter().flatten();
+        let mut names = std::iter::once(&self.protocol).chain(&self.earlier_names);
         names.any(|known| known.eq_ignore_ascii_case(name))
     }
 
@@ -393,6 +396,13 @@ impl Checks {
         tasks.filter_map(|task| task.liveness_explorable())
     }
 
+    /// The plain models of the safety checks, for the explorer.
+    #[doc(hidden)]
+    pub fn plain_explorables(self) -> impl Iterator<Item = Explorable> {
+        let tasks = self.tasks.into_iter();
+        tasks.filter_map(|task| task.plain_explorable())
+    }
+
     /// The results before any task has run, in which every property is undecided.
     pub fn planned(&self) -> Vec<Run> {
         let plans = self.tasks.iter().map(|task| Plan::of(&**task).not_run());
@@ -443,6 +453,7 @@ impl Checks {
         runs.extend(self.assignments.unchecked());
         for run in &mut runs {
             run.protocol.clone_from(&self.protocol);
+            crate::link::explain_missing_actions(run);
         }
         runs
     }

@@ -9,6 +9,7 @@ pub(crate) mod actors;
 mod checkpoint;
 mod designs;
 mod gaps;
+mod inputs;
 mod progress;
 mod replay;
 mod results;
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_check::{
-    Checks, Engine, Run, Settings, Shard, Table, conclusion, junit, passed, undecided,
+    Checks, Engine, Run, Settings, Shard, Table, assumptions, conclusion, junit, passed, undecided,
     write_counterexamples, write_diagrams, write_report,
 };
 use quorate_model::Search;
@@ -228,7 +229,9 @@ impl CheckArgs {
         }
         let interrupt = on_interrupt()?;
         self.write_planned(&all);
-        let results = self.look(all, &interrupt);
+        let unlinked = all.iter().map(Checks::unlinked_notes).collect();
+        let mut results = self.look(all, &interrupt);
+        results.unlinked = unlinked;
         let outcome = self.tell(&results, interrupt.load(Ordering::Relaxed))?;
         match &self.gaps {
             Some(file) if outcome == Outcome::Holds => {
@@ -251,7 +254,8 @@ impl CheckArgs {
         if self.no_symmetry {
             all.iter_mut().for_each(Checks::ignore_symmetry);
         }
-        self.checkpoint.apply(&mut all, self.scope);
+        self.checkpoint
+            .apply(&mut all, self.scope, self.protocol.as_deref());
         Ok(self.shard.unwrap_or_default().select(all))
     }
 
@@ -272,6 +276,8 @@ impl CheckArgs {
     /// Why there is nothing to do.
     fn nothing(&self, protocols: Protocols<'_>) -> Failure {
         let known = self.chosen(protocols).unwrap_or_default();
+        let unlinked = String::from_iter(known.iter().map(Checks::unlinked_notes));
+        eprint!("{unlinked}");
         let known = known.iter().flat_map(Checks::tasks);
         let known: Vec<&str> = known.map(|task| task.part()).collect();
         Failure::Usage(format!(
@@ -434,10 +440,11 @@ impl CheckArgs {
         if !self.tables {
             write!(out, "{}", remarks(runs))?;
         }
+        write!(out, "{}", results.unlinked)?;
         write!(out, "{}", undecided(runs))?;
         write!(out, "{}", checkpoint::notes(runs))?;
         if !runs.is_empty() {
-            writeln!(out, "{}", conclusion(runs))?;
+            writeln!(out, "{}{}", assumptions(runs), conclusion(runs))?;
         }
         if is_interrupted {
             writeln!(out, "interrupted: this is what is known so far")?;

@@ -1,9 +1,12 @@
 //! `prove`: proves the rules of protocols for any number of nodes, with z3.
 
 mod report;
+#[cfg(test)]
+mod tests;
 
 use self::report::Proved;
 use crate::check::write_file;
+use crate::explore::ShowArgs;
 use crate::interrupt::on_interrupt;
 use crate::invocation::program;
 use crate::protocols::{chosen, names};
@@ -42,6 +45,11 @@ pub struct ProveArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = Solver::default().timeout.as_secs(), value_parser = crate::whole_seconds)]
     timeout: u64,
 
+    /// The length of the runs in which every action and premise must be reached. In one round every node may take every
+    /// action once.
+    #[arg(long, value_name = "NUMBER", default_value_t = Solver::default().rounds)]
+    rounds: NonZeroUsize,
+
     /// Solver processes at a time; as many as there are cores by default.
     #[arg(long)]
     threads: Option<NonZeroUsize>,
@@ -53,6 +61,9 @@ pub struct ProveArgs {
     /// Also write the results to this file, as JUnit XML.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
+
+    #[command(flatten)]
+    show: ShowArgs,
 }
 
 fn help() -> String {
@@ -96,8 +107,9 @@ impl ProveArgs {
             let _ = fs::write(file, "");
         }
         let all = self.wanted(protocols())?;
-        let planned = |(protocol, rules): &(String, Rules)| Proved {
+        let planned = |(protocol, rules, unlinked): &(String, Rules, String)| Proved {
             protocol: protocol.clone(),
+            unlinked: unlinked.clone(),
             proof: Proof::planned(rules),
             duration: Duration::ZERO,
         };
@@ -112,7 +124,7 @@ impl ProveArgs {
             Err(_) if solver.interrupt.load(Ordering::Relaxed) => return Ok(Outcome::Interrupted),
             version => version.map_err(|error| Failure::Fault(error.to_string()))?,
         };
-        for ((protocol, rules), result) in all.iter().zip(&mut results) {
+        for ((protocol, rules, _), result) in all.iter().zip(&mut results) {
             let begun = Instant::now();
             let proof = prove(rules, &solver);
             result.proof = proof.map_err(|error| Failure::Fault(format!("{protocol}: {error}")))?;
@@ -122,15 +134,19 @@ impl ProveArgs {
         let text = report::text(&results, &version, self.tables);
         let printed = io::stdout().write_all(text.as_bytes());
         written.and(printed.map_err(Failure::local("printing the result")))?;
-        Ok(match results.iter().all(|one| one.proof.passed()) {
+        let outcome = match results.iter().all(|one| one.proof.passed()) {
             _ if solver.interrupt.load(Ordering::Relaxed) => Outcome::Interrupted,
             true => Outcome::Holds,
             false => Outcome::Refuted,
-        })
+        };
+        let proofs = results
+            .iter()
+            .map(|one| (one.protocol.as_str(), &one.proof));
+        self.show.show(proofs, &solver.interrupt).map(|()| outcome)
     }
 
-    /// The selected protocols with their rules.
-    fn wanted(&self, mut all: Vec<Checks>) -> Result<Vec<(String, Rules)>, Failure> {
+    /// The selected protocols with their rules, and the notes on rules that have no link.
+    fn wanted(&self, mut all: Vec<Checks>) -> Result<Vec<(String, Rules, String)>, Failure> {
         let name = self.protocol.as_deref();
         let is_known = name.is_some_and(|name| all.iter().any(|one| one.is_called(name)));
         all.retain(Checks::has_rules);
@@ -148,14 +164,17 @@ impl ProveArgs {
                 return Err(Failure::Usage(text));
             }
         };
-        let with_rules = |checks: &Checks| Some((checks.name().to_owned(), checks.make_rules()?));
-        Ok(chosen.iter().filter_map(with_rules).collect())
+        let sets = chosen.iter().flat_map(Checks::rule_sets);
+        Ok(sets
+            .map(|(name, make, note)| (name, make(), note))
+            .collect())
     }
 
     fn solver(&self) -> Result<Solver, Failure> {
         let mut solver = Solver::default();
         solver.program.clone_from(&self.solver);
         solver.rlimit = self.rlimit;
+        solver.rounds = self.rounds;
         solver.timeout = Duration::from_secs(self.timeout);
         solver.threads = self.threads.unwrap_or(solver.threads);
         solver.interrupt = on_interrupt()?;

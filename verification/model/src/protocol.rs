@@ -155,6 +155,23 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         true
     }
 
+    /// Whether the engines must call [`Protocol::notify_monitor`].
+    #[doc(hidden)]
+    fn is_monitored(&self) -> bool {
+        false
+    }
+
+    /// Passes an event of `node`, with its disk after the event, to the monitor whose memory is part of `clients`.
+    #[doc(hidden)]
+    fn notify_monitor(
+        &self,
+        _clients: &mut Self::Clients,
+        _node: NodeId,
+        _disk: &<Self::Machine as Machine>::Durable,
+        _event: crate::monitor::Observed<'_, Self::Machine>,
+    ) {
+    }
+
     /// The clients before the first request.
     fn clients(&self) -> Self::Clients;
 
@@ -459,6 +476,7 @@ pub struct Property<P: Protocol> {
     pub(crate) expectation: Expectation,
     condition: Condition<P>,
     pub(crate) premise: Option<Over<P, bool>>,
+    pub(crate) needs_network: bool,
 }
 
 impl<P: Protocol> Property<P> {
@@ -472,6 +490,7 @@ impl<P: Protocol> Property<P> {
             expectation: Expectation::Always,
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
+            needs_network: false,
         }
     }
 
@@ -486,6 +505,7 @@ impl<P: Protocol> Property<P> {
             expectation: Expectation::Always,
             condition: Condition::Reasoned(Box::new(condition)),
             premise: None,
+            needs_network: false,
         }
     }
 
@@ -499,15 +519,19 @@ impl<P: Protocol> Property<P> {
             expectation: Expectation::Sometimes,
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
+            needs_network: false,
         }
     }
 
     /// Restricts the property to the states in which `premise` holds. An invariant whose premise holds in no state is
-    /// undecided.
+    /// undecided. After several calls, all premises must hold.
     #[must_use]
     pub fn given(self, premise: impl Fn(&State<P>, &P) -> bool + Send + Sync + 'static) -> Self {
+        let earlier = self.premise;
         Property {
-            premise: Some(Box::new(premise)),
+            premise: Some(Box::new(move |state, protocol| {
+                earlier.as_ref().is_none_or(|one| one(state, protocol)) && premise(state, protocol)
+            })),
             ..self
         }
     }
@@ -558,7 +582,14 @@ impl<P: Protocol> Property<P> {
                 Condition::Reasoned(over) => Condition::Reasoned(erased(over, protocol)),
             },
             premise: self.premise.map(|over| erased(over, protocol)),
+            needs_network: self.needs_network,
         }
+    }
+
+    /// Whether the property needs all messages and requests in flight, which the states of a simulation do not have.
+    #[doc(hidden)]
+    pub fn needs_network(&self) -> bool {
+        self.needs_network
     }
 
     /// Why the condition is false of a state; `None` if it is true, or if the property gives no reasons.

@@ -1,5 +1,6 @@
-//! Runs the program z3. Each query gets a process of its own, so that no answer depends on an earlier query.
+//! Runs the program z3. Each query gets a process of its own, so that no obligation depends on an earlier one.
 
+use crate::circuit::{Bit, Circuit};
 use std::io::{self, Read, Write};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -13,8 +14,15 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The memory of one z3 process, at most.
 const MEMORY_MAX_MEBIBYTES: u32 = 2048;
-/// The number of random seeds that are tried before a query counts as undecided. The effort varies widely between seeds.
-const SEEDS: u32 = 3;
+/// The options of the attempts at a query, after which it counts as undecided. The effort varies widely between them.
+/// Trying `false` first for every fact keeps the candidate models small, which is several times faster for Raft's rules.
+const ATTEMPTS: [&str; 5] = [
+    "(set-option :auto_config false)\n(set-option :smt.phase_selection 0)",
+    "(set-option :smt.random_seed 0)",
+    "(set-option :auto_config false)\n(set-option :smt.phase_selection 0)\n(set-option :smt.random_seed 1)",
+    "(set-option :smt.random_seed 1)",
+    "(set-option :smt.random_seed 2)",
+];
 
 /// The solver and its limits.
 #[derive(Clone, Debug)]
@@ -29,6 +37,10 @@ pub struct Solver {
     pub rlimit: u32,
     /// The time limit of one query.
     pub timeout: Duration,
+    /// The length of the runs in which actions and premises must be reached. In one round every node may take every
+    /// action once. The search begins with one round and three values of each sort, and adds a value each time it
+    /// doubles the rounds.
+    pub rounds: NonZeroUsize,
     /// A flag that stops all queries.
     pub interrupt: Arc<AtomicBool>,
 }
@@ -40,6 +52,7 @@ impl Default for Solver {
             threads: thread::available_parallelism().unwrap_or(NonZeroUsize::MIN),
             rlimit: 20_000_000,
             timeout: Duration::from_secs(600),
+            rounds: const { NonZeroUsize::new(8).unwrap() },
             interrupt: Arc::default(),
         }
     }
@@ -65,7 +78,7 @@ pub enum SolverError {
     /// The program printed this instead of an answer.
     #[error("the solver's answer is not understood: {0:?}")]
     Unexpected(String),
-    /// The solver gave up with every seed.
+    /// The solver gave up in every attempt.
     #[error("the solver answered `unknown`; raise its limit (--rlimit)")]
     Unknown,
     /// The time limit was reached.
@@ -101,9 +114,9 @@ impl Solver {
         let evaluate = |term: &String| format!("(eval {term} :completion true)\n");
         let evaluations = String::from_iter(terms.iter().map(evaluate));
         let memory = format!("-memory:{MEMORY_MAX_MEBIBYTES}");
-        for seed in 0..SEEDS {
+        for options in ATTEMPTS {
             let input = format!(
-                "(set-option :smt.random_seed {seed})\n(set-option :rlimit {})\n(set-logic UF)\n\
+                "{options}\n(set-option :rlimit {})\n(set-logic UF)\n\
                  {script}(check-sat)\n{evaluations}",
                 self.rlimit
             );
@@ -118,6 +131,34 @@ impl Solver {
             }
         }
         Err(SolverError::Unknown)
+    }
+
+    /// For each goal, whether the circuit has a solution in which it is true; `None` if the solver gave up.
+    pub(crate) fn can_be_true(
+        &self,
+        circuit: &Circuit,
+        goals: &[Bit],
+    ) -> Result<Vec<Option<bool>>, SolverError> {
+        let checks = goals
+            .iter()
+            .map(|goal| format!("(check-sat-assuming ({goal}))\n"));
+        // The limit is set after the circuit is read, because reading counts as work.
+        let input = format!(
+            "(set-logic QF_FD)\n{}(set-option :rlimit {})\n{}",
+            circuit.script(),
+            self.rlimit,
+            String::from_iter(checks)
+        );
+        let output = self.run(&["-in", &format!("-memory:{MEMORY_MAX_MEBIBYTES}")], &input)?;
+        let answers = output.lines().map(|line| match line {
+            "sat" => Some(Some(true)),
+            "unsat" => Some(Some(false)),
+            "unknown" => Some(None),
+            _ => None,
+        });
+        let answers: Option<Vec<_>> = answers.collect();
+        let answers = answers.filter(|answers| answers.len() == goals.len());
+        answers.ok_or_else(|| SolverError::Unexpected(beginning(&output)))
     }
 
     fn is_interrupted(&self) -> bool {

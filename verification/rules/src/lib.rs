@@ -3,12 +3,12 @@
 //! The rules describe what is on the disks, so a crash is not a step. They omit everything that safety does not depend
 //! on, such as timers, batches and flow control. `quorate-link` checks that the production machines follow them.
 //!
-//! The members are fixed, and no disk is lost.
+//! No disk is lost. Only Raft's members change.
 
 #![warn(missing_docs)]
 
 mod commit;
-mod logs;
+mod configurations;
 mod multi_paxos;
 mod paxos;
 mod raft;
@@ -20,10 +20,7 @@ pub use paxos::paxos;
 pub use raft::raft;
 pub use zab::zab;
 
-use quorate_proof::{Expr, Formula, implies};
-
-/// A relation that is passed between functions.
-type Relation<const N: usize> = Box<dyn Fn([Expr; N]) -> Formula>;
+use quorate_proof::{Formula, Relation, implies};
 
 /// Both formulas are true, or both are false.
 fn same(one: Formula, other: Formula) -> Formula {

@@ -1,16 +1,28 @@
 //! stateright's own explorer on the actor model of a protocol.
+//!
+//! stateright's page has no settings: it names the model by its Rust type, and opens before the initial state, with the
+//! steps below all properties. So stateright listens on a port of the loopback interface, and a small server in front of
+//! it replaces the name, adds a script to the page and summarises the initial state. Other answers pass through unchanged.
 
 use super::ActorNetwork;
-use crate::Explorable;
+use super::erased::IN_FULL;
+use crate::explore::{Answer, content};
+use crate::{Explorable, escape};
+use serde_json::{Map, Value};
 use stateright::Model;
-use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
+use tiny_http::{Request, Response, Server};
 
 /// How long stateright may take to begin listening.
 const START_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The script that rearranges stateright's page. It must run before stateright's own.
+const OPEN_ON_STEPS: &str = include_str!("open_on_steps.js");
+const THEIR_SCRIPT: &str = "<script src=\"app.js\">";
 
 /// Serves stateright's explorer for the actor model of `configuration` at `address`, until the process ends.
 ///
@@ -18,16 +30,61 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 ///
 /// # Errors
 ///
-/// If the address cannot be bound, or if stateright's server ends.
+/// If the configuration is a plain model, if the address cannot be bound, or if stateright's server ends.
 pub fn explore_in_stateright(
     configuration: &Explorable,
     network: ActorNetwork,
     address: SocketAddr,
     ready: impl FnOnce(SocketAddr),
 ) -> io::Result<()> {
+    explore_in_stateright_as(
+        configuration.title(),
+        configuration,
+        network,
+        address,
+        ready,
+    )
+}
+
+/// Like [`explore_in_stateright`], for a configuration of the protocol called `name`.
+///
+/// # Errors
+///
+/// As [`explore_in_stateright`].
+pub fn explore_in_stateright_as(
+    name: &str,
+    configuration: &Explorable,
+    network: ActorNetwork,
+    address: SocketAddr,
+    ready: impl FnOnce(SocketAddr),
+) -> io::Result<()> {
+    let listener = TcpListener::bind(address)?;
+    let address = listener.local_addr()?;
+    let stateright = start(configuration, network)?;
+    let title = match configuration.title() {
+        title if title == name => title.to_owned(),
+        title => format!("{name}: {title}"),
+    };
+    let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
+    ready(address);
+    for request in server.incoming_requests() {
+        // stateright's server ends only by a panic, which has printed its reason.
+        let Ok((status, body)) = forward(&request, stateright) else {
+            break;
+        };
+        let response = adapted(request.url(), body, &title).with_status_code(status);
+        // The browser may have closed the connection.
+        let _ = request.respond(response);
+    }
+    Err(io::Error::other("stateright's explorer has stopped"))
+}
+
+/// Starts stateright's server, and returns its address once it accepts connections.
+fn start(configuration: &Explorable, network: ActorNetwork) -> io::Result<SocketAddr> {
+    let model = configuration.actors(network);
+    let model = model.ok_or_else(|| io::Error::other("a plain model has no actor model"))?;
     // stateright panics if it cannot bind an address, and does not report the port that it got.
-    let address = TcpListener::bind(address)?.local_addr()?;
-    let model = configuration.system.actors(network);
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     let server = thread::spawn(move || drop(model.checker().serve(address)));
     let began = Instant::now();
     while let Err(error) = TcpStream::connect(address) {
@@ -36,8 +93,60 @@ pub fn explore_in_stateright(
         }
         thread::sleep(POLL_INTERVAL);
     }
-    ready(address);
-    // The thread ends only by a panic, which has printed its reason.
-    let _ = server.join();
-    Err(io::Error::other("stateright's explorer has stopped"))
+    Ok(address)
+}
+
+/// The status and the body of stateright's answer. None of its routes reads a request's headers or body, and an answer
+/// in HTTP/1.0 is never chunked.
+fn forward(request: &Request, stateright: SocketAddr) -> io::Result<(u16, String)> {
+    let mut stream = TcpStream::connect(stateright)?;
+    let (method, url) = (request.method(), request.url());
+    stream.write_all(format!("{method} {url} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let parts = answer.split_once("\r\n\r\n").and_then(|(head, body)| {
+        let status = head.split(' ').nth(1)?.parse().ok()?;
+        Some((status, body.to_owned()))
+    });
+    parts.ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// stateright's answer for `url`, with the `title` of the configuration.
+fn adapted(url: &str, body: String, title: &str) -> Answer {
+    match url {
+        "/" => {
+            let title = escape(title);
+            let script = format!("<script>{OPEN_ON_STEPS}</script>{THEIR_SCRIPT}");
+            let page = body
+                .replacen(THEIR_SCRIPT, &script, 1)
+                .replacen("Stateright Explorer</a>", &format!("{title}</a>"), 1)
+                .replacen("</title>", &format!(" – {title}</title>"), 1);
+            Response::from_data(page).with_header(content("text/html; charset=utf-8"))
+        }
+        "/.status" => edited(body, "", |status| {
+            status.insert("model".to_owned(), title.into());
+        }),
+        // An initial state has no outcome of a step, and stateright would show all its fields instead.
+        "/.states" => edited(body, "/0", |initial| {
+            let state = initial
+                .get("state")
+                .and_then(Value::as_str)
+                .unwrap_or_default();
+            let lines = state.lines().take_while(|line| !line.contains(IN_FULL));
+            let outcome = Vec::from_iter(lines).join("\n");
+            initial.insert("outcome".to_owned(), outcome.into());
+        }),
+        _ => Response::from_data(body),
+    }
+}
+
+/// The JSON text `body` after a change of the object at `pointer`, if it has one.
+fn edited(body: String, pointer: &str, edit: impl FnOnce(&mut Map<String, Value>)) -> Answer {
+    let Ok(mut json) = serde_json::from_str::<Value>(&body) else {
+        return Response::from_data(body);
+    };
+    if let Some(Value::Object(object)) = json.pointer_mut(pointer) {
+        edit(object);
+    }
+    Response::from_data(json.to_string())
 }

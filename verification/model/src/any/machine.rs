@@ -5,10 +5,14 @@ use super::damage::{self, Change, Stopped};
 use super::value::WithFunction;
 use crate::Protocol;
 use quorate_machine::{Effects, Event, Machine, NodeId, Value};
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::collections::{HashSet, VecDeque};
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+
+/// Most models have no more distinct timers than this.
+const RECENT_TIMERS: usize = 8;
 
 /// A machine whose types are known only to its [`AnyConfig`].
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -229,9 +233,41 @@ impl Hash for AnyDurable {
     }
 }
 
+/// Both values in words, if `value` differs from its clone. For a value without its type, this tests the value inside.
+pub(crate) fn clone_difference<T: Value>(value: &T) -> Option<String> {
+    let any: &dyn std::any::Any = value;
+    let inside = (any.downcast_ref::<AnyValue>())
+        .or_else(|| Some(&any.downcast_ref::<AnyMachine>()?.0))
+        .or_else(|| Some(&any.downcast_ref::<AnyMessage>()?.value))
+        .or_else(|| Some(&any.downcast_ref::<AnyRecord>()?.value))
+        .or_else(|| any.downcast_ref::<AnyDurable>()?.value.as_ref());
+    match inside {
+        Some(inside) => inside.clone_difference(),
+        None => super::value::typed_clone_difference(value),
+    }
+}
+
+/// Whether `durable` is an empty disk of an [`AnyMachine`], which prints differently with and without its type.
+pub(crate) fn is_erased_empty(durable: &dyn std::any::Any) -> bool {
+    let erased = durable.downcast_ref::<AnyDurable>();
+    erased.is_some_and(|durable| durable.written().is_none())
+}
+
 impl AnyTimer {
     pub(crate) fn new<T: Value>(timer: T) -> Self {
-        Self::kept(AnyValue::new(timer))
+        thread_local! {
+            /// The latest timers of this thread. Finding one here needs no allocation and no lock.
+            static RECENT: RefCell<VecDeque<AnyTimer>> = const { RefCell::new(VecDeque::new()) };
+        }
+        RECENT.with_borrow_mut(|recent| {
+            if let Some(known) = recent.iter().find(|one| one.0.try_get() == Some(&timer)) {
+                return *known;
+            }
+            let kept = Self::kept(AnyValue::new(timer));
+            recent.truncate(RECENT_TIMERS - 1);
+            recent.push_front(kept);
+            kept
+        })
     }
 
     fn kept(timer: AnyValue) -> Self {
