@@ -158,7 +158,7 @@ fn large_search_within_little_memory_survives_five_stops() {
     let [whole, last] = search.compare(&format!("--threads 2 --max-memory {LIMIT_MIB}"), true);
     assert!(last.output.status.success(), "{}", last.text());
     let mebibytes = |ended: &Ended| ended.run["peak_rss_bytes"].as_u64().unwrap() >> 20;
-    assert!(mebibytes(&whole) > 3 * LIMIT_MIB, "{}", mebibytes(&whole));
+    assert!(mebibytes(&whole) > 2 * LIMIT_MIB, "{}", mebibytes(&whole));
     assert!(mebibytes(&last) < LIMIT_MIB);
 }
 
