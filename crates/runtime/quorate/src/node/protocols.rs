@@ -5,6 +5,7 @@
 
 use super::{GroupFile, Node, identity};
 use crate::{ConsensusError, GroupError, GroupId, StartError};
+use quorate_machine::Piece;
 use quorate_storage::ReadError;
 use std::collections::BTreeMap;
 use std::fs;
@@ -78,7 +79,8 @@ impl Node {
         let dir = &self.0.options.data;
         let stored = stored(dir, group).map_err(StartError::unreadable)?;
         if stored != name {
-            if self.has_records(group).map_err(StartError::unreadable)? {
+            let is_unbound = stored == RAFT && self.is_reserved(group) && self.has_only_gaps(group);
+            if !is_unbound && self.has_records(group).map_err(StartError::unreadable)? {
                 return Err(ConsensusError::Directory {
                     data: dir.clone(),
                     stored,
@@ -102,6 +104,16 @@ impl Node {
             .path(&self.0.options.data, group)
             .exists();
         Ok(is_restored || is_saved || self.has_records(group)?)
+    }
+
+    /// A restore or a repair can count a group of a set as damaged before that group has ever started on this member.
+    fn has_only_gaps(&self, group: GroupId) -> bool {
+        let log = &self.0.log;
+        let mut refuse_records = |piece| match piece {
+            Piece::Gap => Ok(()),
+            _ => Err("one record is enough".into()),
+        };
+        log.is_damaged(group) && log.pieces(group, &mut refuse_records).is_ok()
     }
 
     fn has_records(&self, group: GroupId) -> Result<bool, ReadError> {
