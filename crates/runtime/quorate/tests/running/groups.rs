@@ -349,3 +349,25 @@ async fn a_group_that_does_not_run_holds_back_only_its_own_bytes() {
     assert_eq!(start(&node, 2).unwrap().query(()).await, Ok(5));
     node.shutdown().await.unwrap();
 }
+
+/// A restore from a damaged member leaves such a mark for each group that it could not copy whole.
+#[simulated(flavor = "current_thread")]
+async fn a_group_that_is_damaged_before_its_first_start_may_use_any_protocol() {
+    let cluster = Cluster::start(3, |node, _| {
+        let first = start(node, 1)?;
+        let tables = GroupSet::start(&first, 100..200, |group| {
+            let (node, id, tuning) = (group.node(), group.id(), Tuning::default());
+            Replica::start_on::<Zab<Sum>>(node, id, tuning, Reads::Confirmed, Sum(0))
+        })?;
+        Ok(Service { first, tables })
+    });
+    let cluster = cluster.await.unwrap();
+    let log = cluster.node(IDS[2]).log().clone();
+    cluster.isolate(IDS[2]);
+    create(&cluster, IDS[0], "a", 5).await;
+    log.set_damaged(GroupId(101)).unwrap();
+    cluster.heal(IDS[2], IDS[0]);
+    cluster.heal(IDS[2], IDS[1]);
+    assert_eq!(read(&cluster, IDS[2], "a").await, Some(5));
+    assert!(!log.is_damaged(GroupId(101)));
+}
