@@ -37,6 +37,11 @@ fn content(bytes: &[u8]) -> Option<&[u8]> {
         .filter(|content| crc32fast::hash(content).to_le_bytes() == *sum)
 }
 
+/// Whether a file that ends with its own checksum can be read, and has the right one.
+pub(super) fn is_intact(path: &Path) -> bool {
+    fs::read(path).is_ok_and(|bytes| content(&bytes).is_some())
+}
+
 /// Replaces the files of `dir` that differ from an intact copy, and returns their names. Does nothing while another process
 /// has the directory.
 pub(super) fn repair(dir: &Path) -> io::Result<Vec<&'static str>> {

@@ -263,7 +263,9 @@ fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<
         false => FORMAT.to_vec(),
     };
     bytes.extend(identity.encode());
-    let log = log_id(dir)?.unwrap_or_default();
+    // A damaged id would make the next start refuse the log, once that start has repaired the id from its copy.
+    let log = log_id(dir)?.filter(|_| super::copies::is_intact(&dir.join(LOG_FILE)));
+    let log = log.unwrap_or_default();
     bytes.extend(Beside { log }.encode_to_vec());
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     super::copies::write_copy(dir, FILE, &bytes)?;
@@ -323,7 +325,9 @@ mod tests {
         let options = options("a", 1, 1, dir.path());
         let fresh = open(&options).unwrap();
         let log = dir.path().join(LOG_FILE);
-        fs::write(&log, "quorate1 its id,crc").unwrap();
+        let id = b"quorate1 its id,";
+        let intact = [&id[..], &crc32fast::hash(id).to_le_bytes()].concat();
+        fs::write(&log, &intact).unwrap();
         let roster = Roster {
             cluster_id: 7,
             seats: [(
@@ -337,6 +341,14 @@ mod tests {
         };
         let stage = Stage::Founded(roster);
         let founded = Identity { stage, ..fresh };
+        fs::write(&log, "quorate1damaged,crc").unwrap();
+        write(dir.path(), &founded).unwrap();
+        fs::write(&log, &intact).unwrap();
+        assert_eq!(
+            open(&options).unwrap(),
+            founded,
+            "a damaged id is not recorded"
+        );
         write(dir.path(), &founded).unwrap();
         assert_eq!(open(&options).unwrap(), founded);
 
