@@ -1,3 +1,5 @@
+//! Tests of the command `prove` and its report.
+
 use super::ProveArgs;
 use super::report::{Proved, text};
 use crate::Outcome;
