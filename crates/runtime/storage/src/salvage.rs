@@ -35,42 +35,58 @@ const SEGMENTS: &str = "segments";
 const NEW_SEGMENTS: &str = "segments.new";
 pub(crate) const OLD_SEGMENTS: &str = "segments.damaged";
 
+/// The new log may be damaged too, by the same disk. One start salvages at most this often.
+const SALVAGES_MAX: u32 = 3;
+
 impl RecordLog {
     /// Like [`RecordLog::open`], but a damaged log is salvaged, and the damage is returned beside it. The groups that have
     /// lost batches are then [damaged](RecordLog::damaged_groups). Salvaging needs free space for a copy of the needed batches.
     ///
     /// # Errors
     ///
-    /// As [`RecordLog::open`]. The log is still refused if its id or all its files are missing.
+    /// As [`RecordLog::open`]. The log is still refused if its id or all its files are missing, or if it is damaged
+    /// again after each of three salvages.
     pub fn open_or_salvage(
         dir: &Path,
         options: Options,
         disk: Disk,
     ) -> Result<(RecordLog, Option<OpenError>), OpenError> {
-        let damage = match RecordLog::open(dir, options.clone(), disk.clone()) {
-            Ok(log) => return Ok((log, None)),
-            Err(error @ OpenError::Damaged { .. }) => error,
-            Err(error) if is_bad_sector(&error) => error,
-            Err(error) => return Err(error),
-        };
-        let directory = Directory::lock(dir)?;
-        let files = scan::segments(&directory.segments())?;
-        let Some(id) = directory.id()?.filter(|_| !files.is_empty()) else {
-            return Err(damage);
-        };
-        let (durable, table) = (end::read(&directory, id)?, Table::read(&directory, id));
-        let new = dir.join(SALVAGE).with_extension("new");
-        let salvaged = survey::survey(&files, id, durable, &table)
-            .and_then(|survey| copy(dir, &new, &files, id, survey, table, &options))
-            .and_then(|()| disk::rename(&new, &dir.join(SALVAGE)));
-        if let Err(error) = salvaged {
-            // The next attempt deletes what is left.
-            let _ = pieces::remove_dir(&new);
-            return Err(OpenError::io("salvaging the damaged log in", dir)(error));
+        let (mut first, mut salvages) = (None, 0);
+        loop {
+            let damage = match RecordLog::open(dir, options.clone(), disk.clone()) {
+                Ok(log) => return Ok((log, first)),
+                Err(error) if salvages == SALVAGES_MAX => return Err(error),
+                Err(error @ OpenError::Damaged { .. }) => error,
+                Err(error) if is_bad_sector(&error) => error,
+                Err(error) => return Err(error),
+            };
+            if !salvage(dir, &options)? {
+                return Err(damage);
+            }
+            first.get_or_insert(damage);
+            salvages += 1;
         }
-        drop(directory);
-        Ok((RecordLog::open(dir, options, disk)?, Some(damage)))
     }
+}
+
+/// Prepares a new log, which the next opening puts in the place of the damaged one. Returns false if nothing is left to copy.
+fn salvage(dir: &Path, options: &Options) -> Result<bool, OpenError> {
+    let directory = Directory::lock(dir)?;
+    let files = scan::segments(&directory.segments())?;
+    let Some(id) = directory.id()?.filter(|_| !files.is_empty()) else {
+        return Ok(false);
+    };
+    let (durable, table) = (end::read(&directory, id)?, Table::read(&directory, id));
+    let new = dir.join(SALVAGE).with_extension("new");
+    let salvaged = survey::survey(&files, id, durable, &table)
+        .and_then(|survey| copy(dir, &new, &files, id, survey, table, options))
+        .and_then(|()| disk::rename(&new, &dir.join(SALVAGE)));
+    if let Err(error) = salvaged {
+        // The next attempt deletes what is left.
+        let _ = pieces::remove_dir(&new);
+        return Err(OpenError::io("salvaging the damaged log in", dir)(error));
+    }
+    Ok(true)
 }
 
 fn is_bad_sector(error: &OpenError) -> bool {
