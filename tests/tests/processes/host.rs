@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
@@ -38,7 +38,7 @@ fn survives_abandoned_calls(address: &str, signal: impl Fn(Signal)) -> bool {
     let mut connection = TcpStream::connect(address).unwrap();
     connection.write_all(&bytes).unwrap();
     signal(Signal::CONT);
-    connection.set_read_timeout(Some(PATIENCE)).unwrap();
+    connection.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     let mut head = [0; 9];
     while connection.read_exact(&mut head).is_ok() && head[3] != GOAWAY {
         if head[3..5] == [PING, 1] {
@@ -57,7 +57,7 @@ fn start_as_service(start: impl FnOnce(&[&str])) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
     let manager = UnixDatagram::bind(&path).unwrap();
-    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    manager.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     let variable = format!("NOTIFY_SOCKET={}", path.display());
     start(&["env", &variable, "prlimit", "--nofile=200:900"]);
     let mut message = [0; 64];

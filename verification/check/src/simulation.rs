@@ -87,7 +87,7 @@ impl SimulationTask {
         }
     }
 
-    /// The same simulation as the test of a link.
+    /// Marks this simulation as the test of `link`.
     pub(crate) fn of_link(self, link: SimulatedLink) -> Self {
         let link = Some(link);
         SimulationTask { link, ..self }

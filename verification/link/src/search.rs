@@ -55,7 +55,7 @@ impl Bounds {
         }
     }
 
-    /// The same bounds for large steps, with a number of changes of members.
+    /// Switches these bounds to large steps, and allows `changes` changes of members.
     pub(crate) const fn in_large_steps(mut self, changes: u8) -> Self {
         (self.changes, self.has_large_steps) = (changes, true);
         self

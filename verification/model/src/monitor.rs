@@ -91,7 +91,7 @@ impl<P: Protocol, W: Monitor<P::Machine>> Monitored<P, W> {
         }
     }
 
-    /// The same state without the monitor.
+    /// Removes the monitor's part from `state`.
     fn own(state: &State<Self>) -> State<P> {
         State {
             nodes: state.nodes.clone(),

@@ -16,7 +16,7 @@ use crate::{Action, Rules, Solver, SolverError, Sort};
 /// Axioms that allow this many values of a sort are taken to allow any number.
 const MANY: usize = 7;
 
-/// Whether `script` has a model. The solver finds small models much faster if it is told their size.
+/// Whether `script` has a model. The solver finds small models much faster when the query states their size.
 fn has_model(rules: &Rules, solver: &Solver, script: &str) -> Result<bool, SolverError> {
     match small_size(solver, rules, script, SEVERAL..=SEVERAL + 1) {
         Some(_) => Ok(true),
