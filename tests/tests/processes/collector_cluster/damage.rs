@@ -210,10 +210,12 @@ async fn bits_in_the_stores_of_two_nodes_and_the_logs_of_one_are_repaired() {
 
 #[simulated]
 async fn a_raft_log_waits_for_its_repair_and_is_restored_only_if_it_cannot_be_opened() {
-    let mut cluster = CollectorCluster::with(3, SECTIONS, "").await;
+    // A zone's name is in entries of Raft. Other parts of the file belong to the ledgers, or are no longer needed.
+    let zone = "the-only-zone";
+    let mut cluster = CollectorCluster::with(3, SECTIONS, &format!("zone = {zone:?}\n")).await;
     flush_disks();
     (0..3).for_each(|node| cluster.nodes[node].kill());
-    flip(&cluster.nodes[0].data(), RAFT_LOG, 40);
+    crate::damage::flip(&cluster.nodes[0].data().join("member"), zone);
     cluster.launch(0);
     let waits = |node: &Collector| matches!(node.get("/readyz"), Ok((503, text)) if text.contains("repairing the Raft log"));
     until("the node says that it waits", || waits(&cluster.nodes[0])).await;
