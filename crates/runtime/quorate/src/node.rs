@@ -22,6 +22,7 @@ mod failure;
 mod fetched;
 mod findings;
 mod identity;
+mod lifecycle;
 mod members;
 mod memory;
 mod options;
@@ -64,6 +65,7 @@ pub use stopped::StoppedMember;
 use crate::replica::Replicas;
 use crate::{GroupId, NodeId};
 use failure::Failure;
+use lifecycle::Lifecycle;
 use memory::Memory;
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, DriverConfig, Filter, Handle};
@@ -78,7 +80,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedMutexGuard, oneshot, watch};
+use tokio::sync::{OwnedRwLockReadGuard, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tonic::service::Routes;
@@ -142,6 +144,8 @@ struct Inner {
     lifecycle: Lifecycle,
     /// See [`Node::remove_group`].
     removed: Mutex<removal::Tombstones>,
+    /// Held while the file of the removed groups is written.
+    writing_removed: Mutex<()>,
     /// See [`Node::reserve_groups`].
     reserved: Mutex<Vec<Range<u64>>>,
     replicas: Replicas,
@@ -190,21 +194,6 @@ struct Groups {
     on_connect: Vec<Box<dyn FnOnce() + Send>>,
     peers: Option<Peers>,
     stopped: bool,
-}
-
-/// A lock for work on the data directory that a shutdown must wait for. It holds whether the shutdown has begun.
-#[derive(Clone, Default)]
-struct Lifecycle(Arc<tokio::sync::Mutex<bool>>);
-
-impl Lifecycle {
-    /// `None` once the shutdown has begun.
-    async fn lock(&self) -> Option<OwnedMutexGuard<bool>> {
-        Some(self.0.clone().lock_owned().await).filter(|has_ended| !**has_ended)
-    }
-
-    async fn end(&self) {
-        *self.0.lock().await = true;
-    }
 }
 
 /// Begins something that takes its time.
@@ -343,6 +332,7 @@ impl Node {
             groups: Mutex::default(),
             lifecycle: Lifecycle::default(),
             removed: Mutex::new(removed),
+            writing_removed: Mutex::default(),
             reserved: Mutex::default(),
             replicas: Replicas::default(),
             pressure: watch::Sender::new(()),
@@ -658,9 +648,9 @@ impl Node {
         &self.0.replicas
     }
 
-    /// Keeps a shutdown and the removal of groups waiting. `None` if the shutdown has begun.
-    pub(crate) async fn lock_lifecycle(&self) -> Option<OwnedMutexGuard<bool>> {
-        self.0.lifecycle.lock().await
+    /// Keeps a shutdown, the scrubbing and the moving of records waiting. `None` if the shutdown has begun.
+    pub(crate) async fn lock_lifecycle(&self) -> Option<OwnedRwLockReadGuard<bool>> {
+        self.0.lifecycle.share().await
     }
 
     fn memory_watch(&self) -> &Arc<Memory> {

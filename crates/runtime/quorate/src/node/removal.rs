@@ -242,6 +242,7 @@ impl Node {
     }
 
     fn write_tombstone(&self, group: GroupId) -> Result<(), RemoveError> {
+        let _writing = self.0.writing_removed.lock();
         let mut removed = self.0.removed.lock().clone();
         removed.insert(group);
         let path = self.0.options.data.join(FILE);

@@ -7,7 +7,7 @@
 
 use super::members::Known;
 use super::relay::Relay;
-use super::{MembersChange, Replica, SubmitError};
+use super::{ChangeError, MembersChange, Replica, SubmitError};
 use crate::{Bytes, GroupId, NodeId, StateMachine, Status, Wire};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,9 @@ use tokio::time::sleep;
 
 /// The time after which a request for a change is repeated: it may have been lost, or there was no leader.
 pub(super) const REPEAT_AFTER: Duration = Duration::from_millis(100);
+
+/// A change waits at least this long for a group whose replica has failed, because a failed start is repeated.
+const FAILED_FOR: Duration = Duration::from_secs(5);
 
 impl<S> Replica<S>
 where
@@ -72,7 +75,7 @@ where
         &self,
         known: &Known,
         change: &MembersChange,
-    ) -> Result<(), SubmitError> {
+    ) -> Result<(), ChangeError> {
         let followers = self.0.following_replicas.lock().clone();
         for mut follower in followers {
             let followed = follower.wait_for(|follower| {
@@ -82,9 +85,32 @@ where
                 };
                 has_followed(follower, known) || removed.any(is_missing)
             });
-            followed.await.map_err(|_| SubmitError::Stopped)?;
+            tokio::select! {
+                biased;
+                followed = followed => drop(followed.map_err(|_| SubmitError::Stopped)?),
+                group = self.failed_follower() => return Err(ChangeError::GroupFailed(group)),
+            }
         }
         Ok(())
+    }
+
+    /// Returns once the replica of a following group has been failing for some time.
+    async fn failed_follower(&self) -> GroupId {
+        let failed = || {
+            self.0
+                .roster
+                .failed_followers
+                .lock()
+                .values()
+                .find_map(|it| *it)
+        };
+        loop {
+            let before = failed();
+            sleep(FAILED_FOR).await;
+            if let Some(group) = failed().filter(|group| before == Some(*group)) {
+                return group;
+            }
+        }
     }
 }
 

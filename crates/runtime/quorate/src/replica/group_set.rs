@@ -2,20 +2,21 @@
 
 mod catalog;
 mod keeper;
+mod local;
 
 use super::members::Known;
 use super::{Replica, RequestError, StartError, Tuning};
 use crate::node::{GroupFile, HELPER_BITS};
 use crate::{GroupId, Node, StateMachine};
 use catalog::{Catalog, Command, Response, Verdict, Voters};
-use keeper::{Keeper, Local};
-use std::collections::BTreeMap;
+use keeper::Keeper;
+use local::{AT_ONCE, Local, Tasks};
 use std::error::Error;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// The longest name of a group.
 const NAME_BYTES_MAX: usize = 1024;
@@ -191,7 +192,8 @@ impl<R: Clone + Send + Sync + 'static> GroupSet<R> {
     /// - The first of `numbers` is the catalog's group. Each created group gets the next one, and none is used twice. A
     ///   later version of your program may raise the end of the range, but must keep its start.
     /// - `start` must start one replica with the group's number. It is called when a group is created, and for each existing
-    ///   group after a restart, once the catalog has a leader. It may block. After an error it is called again every second.
+    ///   group after a restart, once the catalog has a leader. It may block, and is called for up to eight groups at once.
+    ///   After an error it is called again every second.
     ///
     /// # Errors
     ///
@@ -215,25 +217,29 @@ impl<R: Clone + Send + Sync + 'static> GroupSet<R> {
         });
         first.0.roster.add_follower(watched.clone());
         first.0.following_replicas.lock().push(watched);
-        let (sender, local) = watch::channel(Local {
-            version: None,
-            groups: BTreeMap::new(),
-        });
+        let (sender, local) = watch::channel(Local::new());
         let set = GroupSet {
             catalog: catalog.clone(),
             target: target.clone(),
             serial_max: numbers.end - numbers.start - 1,
             local,
         };
-        let keeper = Keeper {
-            catalog,
+        let tasks = Arc::new(Tasks {
+            node: node.clone(),
             numbers,
             start: Arc::new(move |group| start(group).map_err(GroupStartError::new)),
-            local: sender,
-            target,
+            target: target.clone(),
             roster: first.0.roster.clone(),
+            starts: Semaphore::new(AT_ONCE),
+            removals: Semaphore::new(AT_ONCE),
+            local: sender,
+            running: watch::Sender::new(()),
+        });
+        let keeper = Keeper {
+            catalog,
+            target,
             progress,
-            present: BTreeMap::new(),
+            tasks,
         };
         spawn(keeper, id);
         Ok(set)
@@ -282,7 +288,9 @@ impl<R: Clone + Send + Sync + 'static> GroupSet<R> {
     ///
     /// [`GroupSetError::Request`] and [`GroupSetError::Start`].
     pub async fn get(&self, name: &str) -> Result<Option<R>, GroupSetError> {
-        self.reach(&self.catalog.query(()).await?).await?;
+        let response = self.catalog.query(()).await?;
+        self.reach(&response, |local| local.has_settled(name))
+            .await?;
         self.find(name)
     }
 
@@ -292,13 +300,18 @@ impl<R: Clone + Send + Sync + 'static> GroupSet<R> {
         self.find(name).ok().flatten()
     }
 
-    /// The names of all groups in ascending order, as current as [`GroupSet::get`].
+    /// The names of all groups in ascending order, as current as [`GroupSet::get`]. Unlike that call, this one waits until
+    /// this member has started and removed *all* groups, so that [`GroupSet::get_local`] finds them.
     ///
     /// # Errors
     ///
     /// [`GroupSetError::Request`].
     pub async fn names(&self) -> Result<Vec<String>, GroupSetError> {
-        self.reach(&self.catalog.query(()).await?).await?;
+        let has_settled = |local: &Local<R>| {
+            local.removing.is_empty() && local.groups.values().all(|it| it.started.is_some())
+        };
+        self.reach(&self.catalog.query(()).await?, has_settled)
+            .await?;
         Ok(self.local.borrow().groups.keys().cloned().collect())
     }
 
@@ -307,7 +320,8 @@ impl<R: Clone + Send + Sync + 'static> GroupSet<R> {
         match response.verdict() {
             // The change has taken effect, so `Stopped` would be the wrong answer.
             Verdict::Done => {
-                (self.reach(&response).await).or(Err(RequestError::Unknown(None).into()))
+                let reached = self.reach(&response, |local| local.has_settled(name)).await;
+                reached.or(Err(RequestError::Unknown(None).into()))
             }
             Verdict::Exists => Err(GroupSetError::Exists(name.to_owned())),
             Verdict::Missing => Err(GroupSetError::Missing(name.to_owned())),
@@ -316,15 +330,25 @@ impl<R: Clone + Send + Sync + 'static> GroupSet<R> {
         }
     }
 
-    /// Waits until this member has started and removed its groups according to the catalog that gave `response`.
-    async fn reach(&self, response: &Response) -> Result<(), RequestError> {
+    /// Waits until this member has the list of the catalog that gave `response`, and its groups fulfil `condition`.
+    async fn reach(
+        &self,
+        response: &Response,
+        condition: impl Fn(&Local<R>) -> bool,
+    ) -> Result<(), RequestError> {
         let mut local = self.local.clone();
-        let reached = local.wait_for(|local| local.version >= Some(response.version));
+        let reached =
+            local.wait_for(|local| local.version >= Some(response.version) && condition(local));
         reached.await.map(drop).or(Err(RequestError::Stopped))
     }
 
     fn find(&self, name: &str) -> Result<Option<R>, GroupSetError> {
-        let found = self.local.borrow().groups.get(name).cloned();
+        let found = self
+            .local
+            .borrow()
+            .groups
+            .get(name)
+            .and_then(|it| it.started.clone());
         found.transpose().map_err(|source| GroupSetError::Start {
             name: name.to_owned(),
             source,
@@ -345,9 +369,9 @@ fn reserve(node: &Node, numbers: &Range<u64>) -> Result<(), &'static str> {
 
 /// Runs `keeper` until its catalog, the group `id`, stops.
 fn spawn<R: Send + Sync + 'static>(keeper: Keeper<R>, id: GroupId) {
-    let (running, ended) = watch::channel(());
-    let catalog = keeper.catalog.clone();
-    // The task has handles that keep the data directory locked, so a shutdown waits for it.
+    let (catalog, running) = (keeper.catalog.clone(), keeper.tasks.running.clone());
+    let ended = running.subscribe();
+    // The tasks have handles that keep the data directory locked, so a shutdown waits for them.
     catalog.node().after_stop(id, move || {
         let mut ended = ended.clone();
         Box::pin(async move { drop(ended.changed().await) })

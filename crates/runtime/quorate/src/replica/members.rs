@@ -1,7 +1,9 @@
 //! Membership of a replica's group: the members according to its log, and membership changes.
 
 use super::{Relay, Replica, SubmitError, Unsupported};
-use crate::{Bytes, Index, MembershipStatus, NodeId, RoleName, StateMachine, View, Wire, majority};
+use crate::{
+    Bytes, GroupId, Index, MembershipStatus, NodeId, RoleName, StateMachine, View, Wire, majority,
+};
 use quorate_raft::{Command, Members};
 use quorate_transport::{Joiner, Roster, RosterEntry};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +62,13 @@ pub enum ChangeError {
         "a new member does not answer, and the change was given up. Start the new one again, with --join"
     )]
     GivenUp,
+    /// The replica of a group in a [`GroupSet`](crate::GroupSet) has stopped on this member, or cannot be started. So this
+    /// member cannot see whether that group has changed. A change that has begun continues on the other members.
+    #[error(
+        "group {} has failed on this member, so the change cannot be completed here. Repeat it at another leader, or after a \
+         restart of this member", .0.0
+    )]
+    GroupFailed(GroupId),
     /// The protocol of this replica, or of one that follows it, has fixed members.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),

@@ -4,6 +4,7 @@ use super::members::Known;
 use crate::{GroupId, Node, Status};
 use parking_lot::Mutex;
 use quorate_transport::Transport;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -19,6 +20,8 @@ pub(super) struct RosterUpdates {
     pub(super) statuses: Mutex<Vec<(GroupId, StatusOf)>>,
     /// The consensus protocol of each following replica.
     pub(super) follower_protocols: Mutex<Vec<&'static str>>,
+    /// For the catalog of each set, a group that cannot follow because its replica has failed.
+    pub(super) failed_followers: Mutex<BTreeMap<GroupId, Option<GroupId>>>,
 }
 
 type StatusOf = Box<dyn Fn() -> Status + Send>;
@@ -40,6 +43,7 @@ impl RosterUpdates {
             state: Mutex::default(),
             statuses: Mutex::default(),
             follower_protocols: Mutex::default(),
+            failed_followers: Mutex::default(),
         });
         let connecting = updates.clone();
         node.on_connect(move || {

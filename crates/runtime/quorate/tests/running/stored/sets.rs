@@ -2,34 +2,122 @@
 
 use crate::stored::list::{Controls, List};
 use crate::stored::{DEADLINE, GROUP, Replica, short_log};
+use quorate::stored::Ordered;
 use quorate::testing::{Cluster, StartFailure};
-use quorate::{GroupSet, NewGroup, Tuning};
+use quorate::{ChangeError, GroupSet, MembersChange, NewGroup, NodeId, Tuning};
 use quorate_test_macros::simulated;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
-#[simulated(flavor = "current_thread")]
-async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
-    let controls = Arc::new(Controls::default());
-    let shared = controls.clone();
+/// The controls of all stores, and the members at which the start of the group "slow" waits and that of "broken" fails.
+#[derive(Default)]
+struct Faults {
+    stores: Arc<Controls>,
+    slow_start: AtomicU64,
+    failing_start: AtomicU64,
+}
+
+type Member = (quorate::Replica<Ordered>, GroupSet<Replica>);
+
+async fn tenants() -> (Cluster<Member>, Arc<Faults>) {
+    let faults = Arc::new(Faults::default());
+    let shared = faults.clone();
     let start_list = Arc::new(move |group: &NewGroup| {
+        let (me, name) = (group.node().id(), group.name());
+        while name == "slow" && shared.slow_start.load(Relaxed) == u64::from(me.0) {
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        if name == "broken" && shared.failing_start.load(Relaxed) == u64::from(me.0) {
+            return Err("the database is damaged".into());
+        }
         std::fs::create_dir_all(group.dir())?;
-        let store = List::open(&group.dir(), group.node().id(), shared.clone())?;
+        let store = List::open(&group.dir(), me, shared.stores.clone())?;
         let list = Replica::start(group.node(), group.id(), short_log(), store)?;
         Ok::<_, StartFailure>(list)
     });
     let cluster = Cluster::start(3, move |node, _| {
-        let genesis = quorate::stored::Ordered::default();
-        let first = quorate::Replica::start(node, GROUP, Tuning::default(), genesis)?;
+        let first = quorate::Replica::start(node, GROUP, Tuning::default(), Ordered::default())?;
         let start_list = start_list.clone();
-        Ok(GroupSet::start(&first, 10..20, move |it| start_list(it))?)
+        let set = GroupSet::start(&first, 10..20, move |it| start_list(it))?;
+        Ok((first, set))
     });
     let cluster = cluster.await.unwrap();
-    let lists = &cluster[cluster.ids()[0]];
-    let answers = async || lists.names().await.is_ok();
+    let answers = async || cluster[NodeId(1)].1.names().await.is_ok();
     cluster
         .wait_until("the catalog answers", answers)
         .await
         .unwrap();
+    (cluster, faults)
+}
+
+#[simulated(flavor = "current_thread")]
+async fn no_group_waits_for_the_start_or_the_removal_of_another() {
+    let (cluster, faults) = tenants().await;
+    let (busy, lists) = (NodeId(2), &cluster[NodeId(2)].1);
+    let exported = lists.create("exported").await.unwrap();
+    exported.ready(DEADLINE).await.unwrap();
+    lists.create("idle").await.unwrap();
+    faults.stores.blocked_exports.lock().insert(busy);
+    let dir = cluster.dir(busy).join("backup");
+    let backup = tokio::spawn(async move { exported.backup(dir).await.is_ok() });
+    let has_begun = async || !faults.stores.exports.lock().is_empty();
+    cluster
+        .wait_until("the export has begun", has_begun)
+        .await
+        .unwrap();
+    faults.slow_start.store(busy.0.into(), Relaxed);
+    cluster[NodeId(1)].1.remove("exported").await.unwrap();
+    cluster[NodeId(1)].1.create("slow").await.unwrap();
+
+    // The node's upkeep becomes due meanwhile.
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    let others = async {
+        assert!(lists.get("idle").await.unwrap().is_some());
+        let new = lists.create("new").await.unwrap();
+        new.ready(DEADLINE).await.unwrap();
+        lists.remove("idle").await.unwrap();
+    };
+    tokio::time::timeout(DEADLINE, others).await.unwrap();
+    assert!(lists.get_local("slow").is_none() && !backup.is_finished());
+
+    faults.stores.blocked_exports.lock().clear();
+    faults.slow_start.store(0, Relaxed);
+    assert_eq!(lists.names().await.unwrap(), ["new", "slow"]);
+    assert!(lists.get_local("slow").is_some() && backup.await.unwrap());
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_change_of_members_names_the_group_that_has_failed_at_the_leader() {
+    for fails_to_start in [false, true] {
+        let (cluster, faults) = tenants().await;
+        let leader = cluster.leader_of(|it| &it.0).await.unwrap();
+        let (first, lists) = &cluster[leader];
+        let fault = if fails_to_start {
+            &faults.failing_start
+        } else {
+            &faults.stores.failing
+        };
+        fault.store(leader.0.into(), Relaxed);
+        let created = lists.create("broken").await;
+        assert_eq!(created.is_err(), fails_to_start);
+        if let Ok(list) = created {
+            list.stopped().await;
+        }
+        let mut change = MembersChange::default();
+        change.remove.insert(NodeId(leader.0 % 3 + 1));
+        let changed = tokio::time::timeout(DEADLINE, first.change_members(&change)).await;
+        assert_eq!(
+            changed,
+            Ok(Err(ChangeError::GroupFailed(quorate::GroupId(11))))
+        );
+    }
+}
+
+#[simulated(flavor = "current_thread")]
+async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
+    let (cluster, faults) = tenants().await;
+    let (lists, controls) = (&cluster[NodeId(1)].1, faults.stores.clone());
     let without_stores = Arc::strong_count(&controls);
     let list = lists.create("a").await.unwrap();
     list.ready(DEADLINE).await.unwrap();
@@ -39,7 +127,7 @@ async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
     lists.remove("a").await.unwrap();
     assert!(list.apply(8).await.is_err());
     drop(list);
-    for (id, lists) in cluster.running() {
+    for (id, (_, lists)) in cluster.running() {
         assert!(lists.get("a").await.unwrap().is_none());
         assert!(!cluster.node(id).options().data.join("group-11").exists());
     }
