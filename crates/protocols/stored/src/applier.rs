@@ -132,6 +132,11 @@ impl<C: Measured, R: Measured> Applier<C, R> {
         self.backlog_bytes
     }
 
+    /// The index of the last command that waits for the store.
+    pub fn backlog_end(&self) -> Option<Index> {
+        self.queue.back().map(|last| last.index)
+    }
+
     /// The length of the committed entries after the saved marker.
     pub fn log_bytes(&self) -> u64 {
         self.cut.log_bytes()
@@ -145,6 +150,25 @@ impl<C: Measured, R: Measured> Applier<C, R> {
 
     fn has_reached(&self, index: Index) -> bool {
         self.notes.iter().any(|notes| notes.applied() >= index)
+    }
+
+    /// The index of `output`, if the store's notes prove that the store has applied another entry there. The log has then
+    /// lost committed entries, and the member must stop: it would skip the commands that have taken their place.
+    pub fn contradiction(&self, output: &Output<Ordered<C>>) -> Option<Index> {
+        let (index, session) = match output {
+            Output::Applied {
+                index,
+                session,
+                outcome: Outcome::Applied(_),
+                ..
+            } => (*index, Some(*session)),
+            Output::Applied { index, .. } => (*index, None),
+            // A session is named after the entry that has opened it.
+            Output::Opened { session, .. } => (Index(session.0), None),
+            _ => return None,
+        };
+        let notes = self.notes.as_ref()?;
+        notes.contradict(index, session).then_some(index)
     }
 
     /// Takes note of an output of the protocol.

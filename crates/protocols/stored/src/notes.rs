@@ -71,6 +71,34 @@ impl<R: Measured> Notes<R> {
         self.answers.get(&index).map(|answer| &answer.response)
     }
 
+    /// The response to the command at `index`, if `session` has sent that command.
+    pub fn response_to(&self, session: SessionId, index: Index) -> Option<&R> {
+        let answer = self.answers.get(&index)?;
+        (answer.session == session).then_some(&answer.response)
+    }
+
+    /// The index of the last command that the store has applied, unless all answers have expired.
+    pub fn last_command(&self) -> Option<Index> {
+        self.answers.keys().next_back().copied()
+    }
+
+    /// Whether the answers prove that the store has applied another entry at `index` than this one. `session` is that of
+    /// a command which is not a retry, and `None` for any other entry.
+    pub(crate) fn contradict(&self, index: Index, session: Option<SessionId>) -> bool {
+        if index > self.applied {
+            return false;
+        }
+        match (self.answers.get(&index), session) {
+            (Some(answer), _) => Some(answer.session) != session,
+            // Answers expire oldest first. So while an older one is kept, only its own session replaces an answer.
+            (None, Some(session)) => {
+                let has_older = self.answers.range(..index).next().is_some();
+                has_older && self.indices.get(&session).is_none_or(|last| *last < index)
+            }
+            (None, None) => false,
+        }
+    }
+
     /// All answers, oldest first.
     pub fn answers(&self) -> impl Iterator<Item = &Answer<R>> {
         self.answers.values()
@@ -162,6 +190,28 @@ mod tests {
         assert_eq!(batch(notes, &limits, &[(3, 1)]), [1, 3]);
         assert_eq!(notes.response(Index(3)), None);
         assert!(notes.response(Index(4)).is_some());
+    }
+
+    #[test]
+    fn answers_contradict_only_entries_that_the_store_cannot_have_applied() {
+        let limits = Limits {
+            answers: 2,
+            ..Limits::default()
+        };
+        let notes = &mut Notes::new(Index(0), []);
+        let sessions = [9, 1, 2, 2];
+        for session in sessions {
+            batch(notes, &limits, &[(session, 1)]);
+        }
+        let contradict =
+            |index, session: Option<u64>| notes.contradict(Index(index), session.map(SessionId));
+        for (index, session) in (1..).zip(sessions) {
+            assert!(!contradict(index, Some(session)), "{index}");
+        }
+        assert!(!contradict(1, Some(7)), "that answer has expired");
+        assert!(!contradict(5, Some(7)), "the store has not reached it");
+        assert!(contradict(4, Some(1)) && contradict(4, None));
+        assert!(contradict(3, Some(1)) && contradict(3, Some(7)));
     }
 
     #[test]

@@ -317,6 +317,12 @@ impl<M: Ordering> Shell<M> {
     }
 
     fn observe(&mut self, output: &ProtocolOutput, fx: &mut Fx<M>) {
+        // No log loses committed entries here, so a contradiction would stop a healthy member.
+        assert_eq!(
+            self.applier.contradiction(output),
+            None,
+            "the store contradicts the log"
+        );
         self.applier.observe(output);
         match *output {
             ProtocolOutput::Applied {

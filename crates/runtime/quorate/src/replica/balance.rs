@@ -52,7 +52,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Leading for (Relay<S>, Handle<
         let members = (status.role == RoleName::Leader).then(|| shared.members())?;
         let known = members.borrow();
         let preferred = preferred(self.0.group(), &known.members.voters);
-        preferred.filter(|to| *to != status.id && known.is_settled())
+        preferred
+            .filter(|to| *to != status.id && known.is_settled() && !shared.store_lags.is_slow(*to))
     }
 
     fn hand_over(&self, to: NodeId) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {

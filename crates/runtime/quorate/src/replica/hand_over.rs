@@ -13,7 +13,8 @@ where
     /// more, after some milliseconds. Requests are not lost: [`Replica::apply`] and [`Replica::query`] go on at the new
     /// leader.
     ///
-    /// A member whose disk or link has failed the [probes](Node::start_probes) is neither chosen nor accepted.
+    /// A member whose disk or link has failed the [probes](Node::start_probes) is neither chosen nor accepted. One whose
+    /// [store](crate::stored) lags is chosen only if there is no other.
     ///
     /// A node that is [shut down](crate::Node::shutdown) does so first.
     ///
@@ -54,12 +55,18 @@ where
     ) -> Result<(), SubmitError> {
         let voters = self.shared().members().borrow().members.voters.clone();
         let (unfit, mut fit): (Vec<_>, _) = voters.into_iter().partition(|id| node.is_unfit(*id));
+        let peers = node.transport().stats();
+        let is_connected = |id: &NodeId| peers.get(id).is_some_and(|peer| peer.connected);
+        let is_slow = |id: &NodeId| self.shared().store_lags.is_slow(*id);
+        // A member with a slow store is still better than an election.
+        let skips_slow =
+            fit.iter().any(is_slow) && fit.iter().any(|id| is_connected(id) && !is_slow(id));
+        fit.retain(|id| !(skips_slow && is_slow(id)));
         let mut to = to.or_else(|| node.replicas().resting.successor(self.group(), &fit));
-        if !unfit.is_empty() && self.shared().status().role == RoleName::Leader {
+        if (skips_slow || !unfit.is_empty()) && self.shared().status().role == RoleName::Leader {
             let acknowledged = self.engine().look(|machine| (machine.acknowledged)()).await;
             let acknowledged = acknowledged.map_err(|_| SubmitError::Stopped)?;
-            let peers = node.transport().stats();
-            fit.retain(|id| peers.get(id).is_some_and(|peer| peer.connected));
+            fit.retain(is_connected);
             to = to.or_else(|| {
                 fit.into_iter()
                     .max_by_key(|id| (acknowledged.get(id), Reverse(*id)))

@@ -5,6 +5,7 @@
 
 use crate::replica::batches::BatchSubscribers;
 use crate::replica::members::Known;
+use crate::replica::position::StoreLags;
 use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};
@@ -101,6 +102,7 @@ pub(crate) struct Shared<S: StateMachine> {
     pub(super) batches: BatchSubscribers<S>,
     applied: AtomicU64,
     members: watch::Receiver<Known>,
+    pub(super) store_lags: StoreLags,
 }
 
 /// The channel to the subscribers. Its slots take much memory, so the first subscriber creates it.
@@ -222,6 +224,7 @@ impl<S: StateMachine> Outputs<S> {
             batches: BatchSubscribers::new(),
             applied: AtomicU64::new(0),
             members: watched_members,
+            store_lags: StoreLags::default(),
         };
         Outputs {
             shared: Arc::new(shared),

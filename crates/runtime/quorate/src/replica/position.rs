@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use prost::Message;
 use quorate_driver::Closed;
 use quorate_transport::{Inbound, Transport};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -29,6 +30,9 @@ const ASK_SOON: Duration = Duration::from_millis(100);
 /// A member stops after so many consecutive answers that end before its position. A new leader of a user's own protocol
 /// may need a moment to complete its log.
 const ANSWERS_NEEDED: u32 = 10;
+
+/// A member whose store lags by more than this is not chosen as the next leader.
+const STORE_LAG_MAX: Duration = Duration::from_millis(500);
 
 /// The messages that may wait for the task. More are dropped.
 const WAITING_MAX: usize = 64;
@@ -46,6 +50,37 @@ struct Position {
     /// The end of the leader's log.
     #[prost(uint64, optional, tag = "4")]
     last: Option<u64>,
+    /// Whether the asking member's store lags by more than [`STORE_LAG_MAX`].
+    #[prost(bool, tag = "5")]
+    has_slow_store: bool,
+}
+
+/// Returns the lag of this member's store, or `None` if it is up to date.
+type StoreLag = Box<dyn Fn() -> Option<Duration> + Send + Sync>;
+
+/// The lags of a group's [stores](crate::stored). A new leader is of no use until its store has caught up.
+#[derive(Default)]
+pub(crate) struct StoreLags {
+    own: OnceLock<StoreLag>,
+    slow: Mutex<BTreeSet<NodeId>>,
+}
+
+impl StoreLags {
+    pub(super) fn measure_own(&self, lag: StoreLag) {
+        self.own.get_or_init(|| lag);
+    }
+
+    /// Whether the last question of `member` has reported a slow store.
+    pub(super) fn is_slow(&self, member: NodeId) -> bool {
+        self.slow.lock().contains(&member)
+    }
+
+    fn note(&self, member: NodeId, is_slow: bool) {
+        match is_slow {
+            true => self.slow.lock().insert(member),
+            false => self.slow.lock().remove(&member),
+        };
+    }
 }
 
 struct Inbox(mpsc::Sender<(NodeId, Position)>);
@@ -112,6 +147,8 @@ struct Watch<S: StateMachine> {
     distance: Arc<Distance>,
     /// See [`ANSWERS_NEEDED`].
     answers_behind: u32,
+    /// The lag of this member's store at the last question.
+    store_lag: Option<Duration>,
 }
 
 /// Starts watching the replica of `group`. Call it before the node connects.
@@ -134,6 +171,7 @@ pub(super) fn watch<S: StateMachine>(
         start: rand::random(),
         distance: distance.clone(),
         answers_behind: 0,
+        store_lag: None,
     };
     let alarm = node.data_loss_alarm();
     tokio::spawn(async move {
@@ -157,7 +195,7 @@ impl<S: StateMachine> Watch<S> {
             let distance = &self.distance;
             let is_behind = has_leader
                 && (!distance.has_caught_up() || distance.lag(Instant::now()) >= OVERDUE);
-            let is_level = distance.is_level();
+            let is_level = distance.is_level() && self.store_lag.is_none();
             let pause = match is_behind || self.answers_behind > 0 {
                 true => ASK_SOON,
                 false => ASK_EVERY,
@@ -186,7 +224,7 @@ impl<S: StateMachine> Watch<S> {
 
     /// This member's position, with the end of its log if it leads.
     async fn own(&self) -> Result<Position, Closed> {
-        let start = self.start;
+        let (start, has_slow_store) = (self.start, self.store_lag > Some(STORE_LAG_MAX));
         let position = self.engine.look(move |machine| {
             let (Term(term), Index(applied)) = (machine.term, machine.commit);
             Position {
@@ -194,6 +232,7 @@ impl<S: StateMachine> Watch<S> {
                 term,
                 applied,
                 last: machine.is_leader.then_some(machine.last_index.0),
+                has_slow_store,
             }
         });
         position.await
@@ -202,6 +241,7 @@ impl<S: StateMachine> Watch<S> {
     async fn ask(&mut self) -> Result<(), Closed> {
         // A machine that does not answer makes no progress either.
         self.distance.note_question(Instant::now());
+        self.store_lag = self.shared.store_lags.own.get().and_then(|lag| lag());
         let (own, older) = (self.own().await?, self.transport.members_below(VERSION));
         let leader = self.shared.status().leader;
         // A member whose log contradicts the leader's may never come to follow it.
@@ -230,6 +270,7 @@ impl<S: StateMachine> Watch<S> {
     async fn receive(&mut self, from: NodeId, it: Position) -> Result<Option<DataLoss>, Closed> {
         match it.last {
             None => {
+                self.shared.store_lags.note(from, it.has_slow_store);
                 let Position { term, last, .. } = self.own().await?;
                 // The leader of an earlier term may lack what was committed since.
                 if last.is_some() && term >= it.term {

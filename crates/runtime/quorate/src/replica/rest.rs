@@ -6,6 +6,8 @@
 //!   majority of the nodes sends heartbeats. It wakes as soon as one of these no longer holds.
 //! - A follower rests while its leader's node lists the group exactly as the follower knows it. If the list differs, as after
 //!   a restart, the follower's node asks the leader to wake.
+//! - A heartbeat also names the groups that are *down* on its node, because the replica has stopped or its store is stuck.
+//!   Their leaders stay awake.
 //! - If a node falls silent, the followers of its groups resume their timers *as of its last heartbeat*, so they elect
 //!   another leader in the usual time.
 //!
@@ -47,9 +49,14 @@ impl Resting {
     /// failed meanwhile.
     pub(super) fn successor(&self, group: GroupId, voters: &[NodeId]) -> Option<NodeId> {
         let table = self.0.lock();
-        let is_fit = |id: &NodeId| table.is_alive(*id) && table.is_connected(*id);
+        let is_fit = |id: &NodeId| table.is_alive(*id, group) && table.is_connected(*id);
         let alive: Vec<NodeId> = voters.iter().copied().filter(is_fit).collect();
         preferred(group, &alive).filter(|_| table.lists(group))
+    }
+
+    /// Sets whether this node's running replica of `group` takes no part. The group's leader stays awake meanwhile.
+    pub(super) fn set_down(&self, group: GroupId, is_down: bool) {
+        self.0.lock().set_down(group, is_down);
     }
 }
 
@@ -101,6 +108,8 @@ pub(super) fn allow<S: StateMachine>(
         tokio::spawn(send_heartbeats(resting.clone(), node.transport().clone()));
     }
     drop(table);
+    let removing = resting.clone();
+    node.on_removal(group, move || removing.0.lock().remove(group));
     let (rests, watched) = watch::channel(false);
     raft.allow_rest(Policy {
         resting,
@@ -178,7 +187,7 @@ impl Policy {
         if std::mem::replace(&mut self.arrivals, table.arrivals()) != table.arrivals() {
             self.awake_until = now + self.two_quorum_checks;
         }
-        let is_alive = |member| member == self.me || table.is_alive(member);
+        let is_alive = |member| member == self.me || table.is_alive(member, self.group);
         let is_idle = || {
             let has_work = !leader.proposals().is_empty() || leader.reads().next().is_some();
             !has_work && leader.successor().is_none() && members.is_settled()
@@ -192,7 +201,7 @@ impl Policy {
                         of.matched.0 == mark.index
                             && (of.flow == Flow::Stream || of.member == self.me)
                     }
-                    // A connected node without heartbeats runs an older release, or too few groups.
+                    // A connected node that does not count runs an older release or too few groups, or its replica is down.
                     false => !table.is_connected(of.member),
                 })
         };
@@ -210,7 +219,7 @@ impl<S: StateMachine> Rest<Raft<S>> for Policy {
         };
         let is_applied = raft.commit().0 == mark.index;
         let leads = match raft.role() {
-            Role::Leader(leader) if table.is_enabled() => {
+            Role::Leader(leader) if table.is_enabled() && !table.is_down(self.group) => {
                 self.leader_rests(&mut table, (raft, leader), mark, now) && is_applied
             }
             _ => false,
@@ -236,6 +245,6 @@ impl<S: StateMachine> Rest<Raft<S>> for Policy {
 
 impl Drop for Policy {
     fn drop(&mut self) {
-        self.resting.0.lock().remove(self.group);
+        self.resting.0.lock().stop(self.group);
     }
 }

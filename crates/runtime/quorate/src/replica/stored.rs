@@ -10,9 +10,11 @@
 //! | `cut` | submits the commands that cut the log |
 //! | `serve`, `fetch` | the two ends of an image's transfer |
 //! | `origin` | compares the data of the first members |
+//! | `ahead` | stops a store that has commands which the log lacks |
 //! | `hold` | keeps the log for a member that fetches an image |
 //! | `requests` | commands and reads |
 
+mod ahead;
 mod check;
 mod cut;
 mod fetch;
@@ -37,13 +39,13 @@ pub use store::{Batch, Encoded, NoteChange, Store, StoreError};
 
 use crate::testing::Group;
 use crate::{
-    ChangeError, Index, LeadershipEvents, MembersChange, Node, NodeId, NotReady, Replica, Status,
-    SubmitError, Term,
+    ChangeError, Index, LeadershipEvents, MembersChange, Node, NodeId, NotReady, Replica,
+    RequestError, Status, SubmitError, Term,
 };
 use progress::Progress;
 use readers::Readers;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -72,6 +74,8 @@ struct Inner<S: Store> {
     stall_timeout: Duration,
     /// Whether [`StoredReplica::ready`] has succeeded since the start.
     caught_up: AtomicBool,
+    /// The index of the store's last command at the start, until the log is known to reach it; then 0.
+    unchecked_command: AtomicU64,
 }
 
 /// The progress of a member's store.
@@ -148,6 +152,11 @@ impl<S: Store> StoredReplica<S> {
             sleep(READY_POLL).await;
         }
         if !self.0.caught_up.load(Ordering::Relaxed) {
+            match timeout(left().max(READY_POLL), self.check_log()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(RequestError::NotReady(why))) => return Err(why),
+                _ => return self.check_store().and(Err(log.what_is_missing())),
+            }
             let last = self.last_command().await?;
             let reached = timeout(left(), progress.reach(last)).await;
             reached.unwrap_or_else(|_| Err(self.behind(last)))?;
@@ -182,6 +191,7 @@ impl<S: Store> StoredReplica<S> {
         async move {
             let caught_up = || async {
                 replica.log().barrier().await?;
+                replica.check_log().await.map_err(|_| SubmitError::Busy)?;
                 replica.drain().await.map_err(|_| SubmitError::Stopped)
             };
             let events = replica.leadership_events();

@@ -3,9 +3,11 @@
 // A failed `unwrap` in a helper fails the test, as it should.
 #![allow(clippy::unwrap_used)]
 
+mod ahead;
 mod checking;
 mod damage;
 mod images;
+mod leaders;
 mod list;
 mod reports;
 mod requests;

@@ -28,6 +28,9 @@ pub(super) struct Heartbeat {
     /// The groups whose leaders the sender asks to wake.
     #[prost(uint64, repeated, tag = "4")]
     wake: Vec<u64>,
+    /// The groups in which the sender takes no part, although it has started them.
+    #[prost(uint64, repeated, tag = "5")]
+    down: Vec<u64>,
 }
 
 #[derive(prost::Message)]
@@ -46,6 +49,7 @@ struct Peer {
     confirmed: u64,
     /// The groups to name in the next heartbeat.
     wake: BTreeSet<GroupId>,
+    down: BTreeSet<GroupId>,
 }
 
 struct Group {
@@ -66,6 +70,8 @@ pub(super) struct Table {
     /// The resting groups that this node leads.
     list: BTreeMap<GroupId, Mark>,
     version: u64,
+    /// The groups whose replicas on this node have stopped, or have a stuck store.
+    down: BTreeSet<GroupId>,
     peers: BTreeMap<NodeId, Peer>,
     connected: BTreeSet<NodeId>,
     arrivals: u64,
@@ -92,6 +98,31 @@ impl Table {
     pub(super) fn remove(&mut self, group: GroupId) {
         self.lead(group, None);
         self.groups.remove(&group);
+        self.down.remove(&group);
+    }
+
+    /// Notes that the replica of `group` has stopped. It counts as down until the group is [removed](Table::remove).
+    pub(super) fn stop(&mut self, group: GroupId) {
+        self.lead(group, None);
+        if self.groups.remove(&group).is_some() {
+            self.down.insert(group);
+        }
+    }
+
+    /// Sets whether the running replica of `group` takes no part.
+    pub(super) fn set_down(&mut self, group: GroupId, is_down: bool) {
+        let Some(entry) = self.groups.get(&group) else {
+            return;
+        };
+        match is_down {
+            true => self.down.insert(group),
+            false => self.down.remove(&group),
+        };
+        (entry.wake)();
+    }
+
+    pub(super) fn is_down(&self, group: GroupId) -> bool {
+        self.down.contains(&group)
     }
 
     /// Lets groups rest. Returns true if the caller must start sending heartbeats.
@@ -117,8 +148,9 @@ impl Table {
         self.interval
     }
 
-    pub(super) fn is_alive(&self, peer: NodeId) -> bool {
-        self.peers.contains_key(&peer)
+    /// Whether `peer` sends heartbeats, which do not report `group` as down.
+    pub(super) fn is_alive(&self, peer: NodeId, group: GroupId) -> bool {
+        (self.peers.get(&peer)).is_some_and(|peer| !peer.down.contains(&group))
     }
 
     pub(super) fn is_connected(&self, peer: NodeId) -> bool {
@@ -179,6 +211,7 @@ impl Table {
     pub(super) fn heartbeat(&mut self, to: NodeId) -> Heartbeat {
         let mut heartbeat = Heartbeat {
             version: self.version,
+            down: self.down.iter().map(|group| group.0).collect(),
             ..Heartbeat::default()
         };
         // A peer that is silent gets no list, so its followers do not rest under a leader that cannot hear them.
@@ -210,6 +243,7 @@ impl Table {
                 list: BTreeMap::new(),
                 confirmed: 0,
                 wake: BTreeSet::new(),
+                down: BTreeSet::new(),
             }
         });
         if heartbeat.version != peer.version {
@@ -224,7 +258,11 @@ impl Table {
                 peer.wake.extend(peer.list.keys());
             }
         }
-        (peer.heard, peer.confirmed) = (now, heartbeat.confirmed);
+        let down = BTreeSet::from_iter(heartbeat.down.into_iter().map(GroupId));
+        let new = down.difference(&peer.down);
+        new.filter_map(|group| self.groups.get(group))
+            .for_each(|entry| (entry.wake)());
+        (peer.heard, peer.confirmed, peer.down) = (now, heartbeat.confirmed, down);
         self.peers.insert(from, peer);
         for group in heartbeat.wake.into_iter().map(GroupId) {
             if self.list.contains_key(&group)
@@ -365,6 +403,22 @@ mod tests {
             assert!(follower.was_woken());
             assert_eq!(follower.0.listed_until(GROUP, LEADER), Some(now));
             assert_eq!(follower.0.follow(GROUP, Some((LEADER, MARK))), None);
+        }
+    }
+
+    #[test]
+    fn a_follower_that_is_stuck_or_has_stopped_wakes_the_leader_and_no_longer_counts() {
+        let failures: [fn(&mut Table); 2] = [|it| it.set_down(GROUP, true), |it| it.stop(GROUP)];
+        for fail in failures {
+            let now = Instant::now();
+            let (mut leader, mut follower) = resting(now);
+            assert!(leader.0.is_alive(FOLLOWER, GROUP));
+            fail(&mut follower.0);
+            exchange(&mut leader, &mut follower, now);
+            assert!(leader.was_woken() && !leader.0.is_alive(FOLLOWER, GROUP));
+            assert!(leader.0.is_alive(FOLLOWER, GroupId(8)));
+            follower.0.remove(GROUP);
+            assert!(follower.0.heartbeat(LEADER).down.is_empty());
         }
     }
 

@@ -1,9 +1,12 @@
 //! A test of an application's [`Store`], without a cluster.
 
+mod concurrent;
+
 use super::store::transact;
 use super::{Encoded, NoteChange, Store, StoreError, image};
 use crate::testing::files::copy_consistently;
 use crate::{Bytes, Index};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::fs;
@@ -11,6 +14,9 @@ use std::path::{Path, PathBuf};
 
 /// With fewer commands, the batches and the interruptions would hardly differ.
 const COMMANDS_MIN: usize = 4;
+
+/// The number of batches that are applied during an export.
+const OVERLAPS_MIN: usize = 32;
 
 /// The first violation of the contract of [`Store`] that [`check_store`] has found.
 #[derive(thiserror::Error)]
@@ -41,10 +47,11 @@ enum Interruption {
     FailedBatch,
     Transfer,
     ConcurrentExport,
+    ConcurrentRead,
 }
 
 /// Each interruption with its description, and the requirement that a failure most likely violates.
-const INTERRUPTIONS: [(Interruption, &str, &str); 6] = [
+const INTERRUPTIONS: [(Interruption, &str, &str); 7] = [
     (
         Interruption::Nothing,
         "in another store",
@@ -75,6 +82,11 @@ const INTERRUPTIONS: [(Interruption, &str, &str); 6] = [
         "during an export",
         "`export` must copy the data and the notes from one read transaction",
     ),
+    (
+        Interruption::ConcurrentRead,
+        "during a read",
+        "a reader must never see a part of a batch",
+    ),
 ];
 
 /// The requirement that a failure of the first run most likely violates.
@@ -88,7 +100,7 @@ const FIRST_HINT: &str = "`apply` must return a refusal as a response, write eac
 ///
 /// The commands are first applied one by one. Then other stores apply them in batches of several sizes, and must have the
 /// same responses, contents and notes. Between the batches, these stores crash with and without a sync, fail in the
-/// middle of a batch, and are exported and imported, also while a batch is applied.
+/// middle of a batch, and are exported and imported. They are also read and exported while a batch is applied.
 ///
 /// The test cannot cut the power, so it does not notice a [`Store::sync`] that leaves data in the operating system's cache,
 /// and it cannot stop a store between two transactions that should have been one.
@@ -114,11 +126,17 @@ pub fn check_store<S: Store, T: PartialEq + Debug>(
         commands: commands.into_iter().map(|it| Encoded::new(&it)).collect(),
         responses: Vec::new(),
         states: Vec::new(),
+        blocks_readers: Cell::new(false),
     };
     let step = "applying the commands one by one".to_owned();
     test.record().map_err(failed(step, FIRST_HINT))?;
     for (interruption, description, hint) in INTERRUPTIONS {
-        for size in [1, 3, test.commands.len()] {
+        // An export is only likely to overlap a commit, so a short list of commands is repeated.
+        let runs = match interruption {
+            Interruption::ConcurrentExport => OVERLAPS_MIN.div_ceil(test.commands.len()),
+            _ => 1,
+        };
+        for size in std::iter::repeat_n(1, runs).chain([3, test.commands.len()]) {
             let step = format!("applying batches of {size} {description}");
             test.run(interruption, size).map_err(failed(step, hint))?;
         }
@@ -146,6 +164,24 @@ fn notes_after(applied: usize) -> BTreeMap<u64, Vec<u8>> {
         .collect()
 }
 
+/// Applies `commands` to a store that has `applied` others. Calls `end` after the last one, before the store commits.
+fn apply_batch(
+    store: &mut impl Store,
+    commands: &[Encoded],
+    applied: usize,
+    end: impl Fn() -> Result<(), StoreError>,
+) -> Result<Vec<Bytes>, StoreError> {
+    transact(store, |apply| {
+        let (mut notes, mut responses) = (Vec::new(), Vec::new());
+        for (index, command) in (applied as u64 + 1..).zip(commands) {
+            let response = apply(Index(index), command);
+            responses.push(response.map_err(|error| format!("command {index}: {error}"))?);
+            notes.extend(note_changes(index));
+        }
+        end().map(|()| (notes, responses))
+    })
+}
+
 struct Test<'a, S: Store, T> {
     open: &'a dyn Fn(&Path) -> Result<S, StoreError>,
     contents: &'a dyn Fn(&S::Reader) -> Result<T, StoreError>,
@@ -153,6 +189,8 @@ struct Test<'a, S: Store, T> {
     /// The response to each command, and the contents before the first one and after each.
     responses: Vec<Bytes>,
     states: Vec<T>,
+    /// Whether a read has not ended during a batch.
+    blocks_readers: Cell<bool>,
 }
 
 impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
@@ -189,18 +227,11 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         to: usize,
         fails: bool,
     ) -> Result<Vec<Bytes>, StoreError> {
-        transact(store, |apply| {
-            let (mut notes, mut responses) = (Vec::new(), Vec::new());
-            for (index, command) in (from as u64 + 1..).zip(&self.commands[from..to]) {
-                let response = apply(Index(index), command);
-                responses.push(response.map_err(|error| format!("command {index}: {error}"))?);
-                notes.extend(note_changes(index));
-            }
-            match fails {
-                true => Err("a failure that the test has caused".into()),
-                false => Ok((notes, responses)),
-            }
-        })
+        let end = || match fails {
+            true => Err("a failure that the test has caused".into()),
+            false => Ok(()),
+        };
+        apply_batch(store, &self.commands[from..to], from, end)
     }
 
     /// Like [`Test::apply`], and compares the results with the recorded ones.
@@ -315,16 +346,9 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
                     store = self.import(&image, &dir)?.0;
                     self.expect(&mut store, to)?;
                 }
+                Interruption::ConcurrentRead => self.advance_during_read(&mut store, from, to)?,
                 Interruption::ConcurrentExport => {
-                    fs::create_dir(&image)?;
-                    let reader = store.reader()?;
-                    std::thread::scope(|scope| {
-                        let export = scope.spawn(|| S::export(&reader, &image));
-                        self.advance(&mut store, from, to)?;
-                        export
-                            .join()
-                            .unwrap_or_else(|_| Err("the export panicked".into()))
-                    })?;
+                    self.advance_during_export(&mut store, from, to, &image)?;
                     let (_, imported) = self.import(&image, &other)?;
                     if imported != from && imported != to {
                         return Err(format!(

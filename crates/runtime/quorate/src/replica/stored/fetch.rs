@@ -98,7 +98,6 @@ impl<S: Store> Receiver<'_, S> {
                     "the store lacks commands up to entry {needed}, which are no longer in the log, and there is no \
                      other member to copy them from. The store was replaced by an older one, or its sync is not durable"
                 );
-                tracing::error!(node = %node.id(), fault, "the replica stops");
                 return progress.stop(Some(fault));
             }
             let sources = self.sources().await;

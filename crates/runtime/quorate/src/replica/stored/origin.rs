@@ -5,8 +5,12 @@
 
 use super::messages::{Channel, Question, Received, Reply};
 use super::progress::Progress;
-use crate::{NodeId, majority};
+use crate::node::GroupFile;
+use crate::{GroupId, Node, NodeId, majority};
 use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,6 +32,42 @@ pub(super) enum Origin {
     Agreed(u64),
     /// The member will fetch an image.
     Missing,
+}
+
+/// A file that marks a first member which has begun without data, and has not received any since. Such a member has
+/// voted, but has accepted no entry, so it may still begin with a backup.
+pub(super) struct Awaited(PathBuf);
+
+impl Awaited {
+    pub(super) fn of(node: &Node, group: GroupId) -> Self {
+        Awaited(
+            GroupFile::Images
+                .path(&node.options().data, group)
+                .join("awaited"),
+        )
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        self.0.exists()
+    }
+
+    /// Needs no sync: without the file, a backup is only refused.
+    pub(super) fn set(&self) -> io::Result<()> {
+        fs::create_dir_all(self.dir())?;
+        fs::write(&self.0, [])
+    }
+
+    pub(super) fn clear(&self) -> io::Result<()> {
+        if self.is_set() {
+            fs::remove_file(&self.0)?;
+            quorate_process::disk::sync_dir(self.dir())?;
+        }
+        Ok(())
+    }
+
+    fn dir(&self) -> &Path {
+        self.0.parent().unwrap_or(&self.0)
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -41,6 +41,8 @@ pub(super) struct State {
     /// The beginning of the present batch or sync. An import is not timed, because it takes longer with every gigabyte.
     busy_since: Option<Instant>,
     stall_timeout: Duration,
+    /// See [`Progress::lag`].
+    goal: Option<(Index, Instant)>,
     /// The state of this member's attempt to get its data, for error messages.
     pub(super) transfer: String,
     pub(super) fetched_bytes: u64,
@@ -58,6 +60,12 @@ impl State {
             && !self.is_stopping
             && !matches!(self.origin, Origin::Proposed(_))
             && self.stall().is_none()
+    }
+
+    /// See [`Progress::stop`].
+    pub(super) fn stop(&mut self, fault: Option<String>) {
+        self.is_stopping = true;
+        self.fault = self.fault.take().or(fault);
     }
 
     /// The duration of the present batch or sync, if it has exceeded the timeout.
@@ -92,6 +100,7 @@ impl Progress {
             is_silent: false,
             holds: Holds::default(),
             busy_since: None,
+            goal: None,
             stall_timeout,
             transfer: match origin {
                 Origin::Proposed(_) => WAITING.to_owned(),
@@ -168,10 +177,7 @@ impl Progress {
 
     /// Ends the store's thread after its present task. Only the first `fault` is kept.
     pub(super) fn stop(&self, fault: Option<String>) {
-        self.change(|state| {
-            state.is_stopping = true;
-            state.fault = state.fault.take().or(fault);
-        });
+        self.change(|state| state.stop(fault));
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -180,6 +186,26 @@ impl Progress {
 
     pub(super) fn is_stalled(&self) -> bool {
         self.state.lock().stall().is_some()
+    }
+
+    /// The earliest time from now after which the store can count as stuck.
+    pub(super) fn time_to_stall(&self) -> Duration {
+        let state = self.state.lock();
+        let busy = state.busy_since.map(|since| since.elapsed());
+        state.stall_timeout.saturating_sub(busy.unwrap_or_default())
+    }
+
+    /// For how long the store has been trying to reach a command that an earlier call has found waiting. `None` if no
+    /// command waits, and the maximum if the store needs an image.
+    pub(super) fn lag(&self) -> Option<Duration> {
+        let (state, now) = (&mut *self.state.lock(), Instant::now());
+        if state.applier.needed_image().is_some() {
+            return Some(Duration::MAX);
+        }
+        let applied = state.applier.notes().map(Notes::applied);
+        let unreached = state.goal.filter(|(goal, _)| applied < Some(*goal));
+        state.goal = unreached.or_else(|| Some((state.applier.backlog_end()?, now)));
+        state.goal.map(|(_, since)| now - since)
     }
 
     pub(super) fn why_stopped(&self) -> NotReady {

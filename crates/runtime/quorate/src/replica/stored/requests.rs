@@ -33,6 +33,7 @@ impl<S: Store> StoredReplica<S> {
     /// not. To retry it safely, use [`StoredReplica::write`].
     pub async fn apply(&self, command: S::Command) -> Result<S::Response, RequestError> {
         let command = self.encode(&command)?;
+        self.check_log().await?;
         let log = self.log();
         // The session stays lent until its answer is read, because its next command replaces that answer.
         let mut lent = log.0.sessions.lend().map_err(|it| log.explain(it))?;
@@ -44,7 +45,8 @@ impl<S: Store> StoredReplica<S> {
             let mut taken = false;
             match self.commit(session, sequence, &command, &mut taken).await? {
                 Outcome::Applied(index) | Outcome::Repeated(index) => {
-                    return self.response(index).await;
+                    let response = self.kept_response(session, index).await?;
+                    return response.ok_or(RequestError::Unknown(None));
                 }
                 Outcome::Expired if !taken => lent.expired(),
                 _ => return Err(log.explain(SubmitError::Unknown)),
@@ -60,6 +62,7 @@ impl<S: Store> StoredReplica<S> {
     /// See [`RequestError`]. The call may always be repeated.
     pub async fn open_session(&self) -> Result<SessionId, RequestError> {
         self.check_store().map_err(refusal)?;
+        self.check_log().await?;
         let log = self.log();
         let opened = timeout(log.request_timeout(), log.open()).await;
         let opened = opened.unwrap_or(Err(SubmitError::NotLeader { leader: None }));
@@ -87,6 +90,7 @@ impl<S: Store> StoredReplica<S> {
         command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
         let command = self.encode(&command)?;
+        self.check_log().await?;
         let outcome = self.commit(session, sequence, &command, &mut false).await?;
         let (Outcome::Applied(index) | Outcome::Repeated(index)) = outcome else {
             return Ok(match outcome {
@@ -94,7 +98,7 @@ impl<S: Store> StoredReplica<S> {
                 _ => Outcome::Expired,
             });
         };
-        Ok(match (self.kept_response(index).await?, outcome) {
+        Ok(match (self.kept_response(session, index).await?, outcome) {
             (Some(response), Outcome::Applied(_)) => Outcome::Applied(response),
             (Some(response), _) => Outcome::Repeated(response),
             // A retry would find no answer either.
@@ -154,22 +158,25 @@ impl<S: Store> StoredReplica<S> {
         reached.unwrap_or_else(|_| Err(self.behind(index)))
     }
 
-    /// The response to the committed command at `index`; `None` if the notes no longer have it.
-    async fn kept_response(&self, index: Index) -> Result<Option<S::Response>, RequestError> {
+    /// The response to the committed command of `session` at `index`; `None` if the notes no longer have it.
+    async fn kept_response(
+        &self,
+        session: SessionId,
+        index: Index,
+    ) -> Result<Option<S::Response>, RequestError> {
         let reached = self.reach(index).await;
         reached.map_err(|why| RequestError::Unknown(Some(why)))?;
-        let kept = (self.0.progress).look(|applier| applier.notes()?.response(index).cloned());
+        let progress = &self.0.progress;
+        let kept = progress.look(|applier| applier.notes()?.response_to(session, index).cloned());
+        if kept.is_none() && progress.is_stopping() {
+            return Err(RequestError::Unknown(Some(progress.why_stopped())));
+        }
         Ok(kept.and_then(|bytes| {
             let decoded = S::Response::decode(bytes);
             let warn =
                 |error: &_| tracing::warn!(%index, %error, "cannot decode a stored response");
             decoded.inspect_err(warn).ok()
         }))
-    }
-
-    async fn response(&self, index: Index) -> Result<S::Response, RequestError> {
-        let response = self.kept_response(index).await?;
-        response.ok_or(RequestError::Unknown(None))
     }
 
     /// Calls `read` with a reader of this member's store, which reflects every command that was answered before this call,
@@ -183,6 +190,7 @@ impl<S: Store> StoredReplica<S> {
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         self.check_store().map_err(refusal)?;
+        self.check_log().await?;
         let last = self.log().query(()).await?;
         self.reach(last).await.map_err(refusal)?;
         self.read_local(read).await

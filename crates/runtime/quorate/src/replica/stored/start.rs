@@ -3,19 +3,24 @@
 use super::fetch::Receiver;
 use super::messages::Channel;
 use super::notes::{self, Owner};
-use super::origin::Origin;
+use super::origin::{Awaited, Origin};
 use super::progress::{Applier, Progress};
 use super::readers::Readers;
 use super::serve::Source;
 use super::worker::Worker;
-use super::{Inner, Ordered, Store, StoreError, StoreOptions, StoredReplica, cut};
+use super::{Inner, Ordered, Store, StoreError, StoreOptions, StoredReplica, ahead, cut};
 use crate::replica::start::StoreHooks;
 use crate::{Bytes, Consensus, ConsensusError, GroupId, Node, NodeId, Replica, StartError};
 use quorate_driver::DrivenMachine;
 use quorate_raft::{Output, Raft, Request};
 use quorate_stored::Notes;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The interval at which a stuck store is checked.
+const STALL_POLL: Duration = Duration::from_millis(100);
 
 /// Why a [`StoredReplica`] did not start.
 #[derive(Debug, thiserror::Error)]
@@ -96,7 +101,9 @@ impl<S: Store> StoredReplica<S> {
         let name = bound_name(M::NAME);
         let config = Replica::configure::<M>(node, group, tuning, options.reads, genesis, name)?;
         let has_history = node.has_history(group).map_err(StartError::unreadable);
-        let is_first_start = !has_history.map_err(ConsensusError::from)? && !config.joins;
+        let awaited = Awaited::of(node, group);
+        let is_first_start =
+            awaited.is_set() || (!has_history.map_err(ConsensusError::from)? && !config.joins);
         let mut owner = Owner {
             cluster: node.cluster_id(),
             group,
@@ -105,12 +112,19 @@ impl<S: Store> StoredReplica<S> {
         let first_voters = config.members.clone();
         let first_start = is_first_start.then_some(first_voters.len());
         let (origin, notes) = prepare(&mut store, owner, first_start, options.from_backup)?;
-        if let Origin::Agreed(origin) = origin {
-            owner.origin = origin;
-        }
+        let marked = match origin {
+            Origin::Agreed(origin) => {
+                owner.origin = origin;
+                awaited.clear()
+            }
+            Origin::Missing if is_first_start => awaited.set(),
+            _ => Ok(()),
+        };
+        marked.map_err(|error| ConsensusError::from(StartError::unreadable(error)))?;
 
         let readers = Arc::new(Readers::new(options.max_reads));
         readers.publish(Some(store.reader().map_err(StoreStartError::Store)?));
+        let last_command = notes.as_ref().and_then(Notes::last_command);
         let applier = Applier::new(options.limits(), notes);
         let (progress, applied) = Progress::new(applier, origin, options.stall_timeout);
         let progress = Arc::new(progress);
@@ -118,6 +132,7 @@ impl<S: Store> StoredReplica<S> {
         let worker = Worker {
             store,
             owner,
+            awaited,
             applying: None,
             transport: node.transport().clone(),
             progress: progress.clone(),
@@ -134,7 +149,8 @@ impl<S: Store> StoredReplica<S> {
             let _ = thread.join();
         })?;
 
-        let shared = log.0.shared.clone();
+        let (shared, measured) = (log.0.shared.clone(), Arc::downgrade(&progress));
+        (shared.store_lags).measure_own(Box::new(move || measured.upgrade()?.lag()));
         progress.on_congestion(move |is_congested| shared.waiting.set_congested(is_congested));
         let replica = StoredReplica(Arc::new(Inner {
             log,
@@ -143,18 +159,28 @@ impl<S: Store> StoredReplica<S> {
             max_wait: options.max_wait,
             stall_timeout: options.stall_timeout,
             caught_up: AtomicBool::new(false),
+            unchecked_command: AtomicU64::new(last_command.unwrap_or_default().0),
         }));
         replica.spawn_tasks(group, first_voters);
         Ok(replica)
     }
 
-    async fn warn_of_stalls(&self, group: GroupId) {
+    /// Warns of a stuck store, and keeps its group from resting: only the group's own timers notice a silent member.
+    async fn report_stalls(&self, group: GroupId) {
+        let (progress, resting) = (&self.0.progress, &self.node().replicas().resting);
         loop {
-            tokio::time::sleep(self.0.stall_timeout).await;
-            if self.0.progress.is_stalled() {
-                let why = self.0.progress.activity();
-                tracing::warn!(node = %self.id(), %group, why, "the store is stuck, so this member takes no part");
+            sleep(progress.time_to_stall().max(STALL_POLL)).await;
+            if !progress.is_stalled() {
+                continue;
             }
+            let why = progress.activity();
+            tracing::warn!(node = %self.id(), %group, why, "the store is stuck, so this member takes no part");
+            resting.set_down(group, true);
+            while progress.is_stalled() {
+                sleep(STALL_POLL).await;
+            }
+            resting.set_down(group, false);
+            tracing::info!(node = %self.id(), %group, "the store's call has returned");
         }
     }
 
@@ -177,7 +203,7 @@ impl<S: Store> StoredReplica<S> {
                 _ = cut::run(progress, engine, held_back) => {}
                 () = source.run(&channel, questions) => {}
                 () = receiver.run(&first_voters) => {}
-                () = replica.warn_of_stalls(group) => {}
+                () = replica.report_stalls(group) => {}
             }
             engine.shutdown().await;
         });
@@ -210,7 +236,7 @@ fn bound_name(protocol: &str) -> &'static str {
 }
 
 /// Returns the origin of `store`, and its durable notes if it belongs to the group. `first_start` has the number of voters
-/// if this member is one of the first, and has not taken part yet.
+/// if this member is one of the first, and has never had any data.
 fn prepare(
     store: &mut impl Store,
     owner: Owner,
@@ -250,7 +276,10 @@ fn hooks<M: Consensus<Ordered>>(progress: &Arc<Progress>) -> StoreHooks<Ordered,
     StoreHooks {
         observe: Box::new(move |output| {
             let StopOnDrop(progress) = &observed;
-            progress.change(|state| state.applier.observe(&output));
+            progress.change(|state| match state.applier.contradiction(&output) {
+                Some(index) => state.stop(Some(ahead::fault(index))),
+                None => state.applier.observe(&output),
+            });
             match output {
                 Output::Copied { .. }
                 | Output::Saved { .. }

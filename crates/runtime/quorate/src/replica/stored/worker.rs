@@ -1,7 +1,7 @@
 //! The store's thread: it applies batches, syncs and imports, one thing at a time.
 
 use super::notes::{self, Owner};
-use super::origin::Origin;
+use super::origin::{Awaited, Origin};
 use super::progress::{Import, Progress, Task};
 use super::readers::Readers;
 use super::store::transact;
@@ -20,6 +20,7 @@ const BATCH_TIME: Duration = Duration::from_millis(50);
 pub(super) struct Worker<S: Store> {
     pub(super) store: S,
     pub(super) owner: Owner,
+    pub(super) awaited: Awaited,
     /// The command that the store is applying, for the text of a fault.
     pub(super) applying: Option<Index>,
     pub(super) transport: Transport,
@@ -45,10 +46,10 @@ impl<S: Store> Worker<S> {
             .applying
             .map(|Index(at)| format!(" (command at index {at})"));
         let fault = fault.map(|fault| fault + at.as_deref().unwrap_or_default());
-        if let Some(fault) = &fault {
+        self.progress.stop(fault);
+        if let Some(fault) = self.progress.status().fault {
             tracing::error!(node = %self.transport.me(), group = %self.owner.group, fault, "the replica stops");
         }
-        self.progress.stop(fault);
         self.readers.publish(None);
     }
 
@@ -100,6 +101,7 @@ impl<S: Store> Worker<S> {
 
     /// Continues with the durable `notes` that the store now has.
     fn adopt(&mut self, notes: Notes<Bytes>) -> Result<(), StoreError> {
+        self.awaited.clear()?;
         self.progress.change(|state| {
             state.applier.imported(notes);
             state.origin = Origin::Agreed(self.owner.origin);

@@ -3,6 +3,7 @@
 use crate::stored::list::{Controls, List, Mistake, Reader};
 use quorate::NodeId;
 use quorate::stored::check_store;
+use quorate_test_macros::simulated;
 use std::sync::Arc;
 
 fn check(mistake: Option<Mistake>, commands: u64, contents: fn(&Reader) -> Vec<u64>) -> String {
@@ -35,6 +36,17 @@ fn each_mistake_is_found() {
         (Some(Mistake::ImportsIntoMemoryOnly), "with an import"),
     ] {
         let verdict = check(mistake, 5, |reader| reader.state.numbers.clone());
+        assert!(verdict.contains(expected), "{mistake:?}: {verdict}");
+    }
+}
+
+#[simulated]
+fn mistakes_that_need_a_concurrent_batch_are_found() {
+    for (mistake, expected) in [
+        (Mistake::ShowsPartsOfBatches, "during a read"),
+        (Mistake::ExportsInTwoSteps, "during an export"),
+    ] {
+        let verdict = check(Some(mistake), 5, |it| it.latest.lock().numbers.clone());
         assert!(verdict.contains(expected), "{mistake:?}: {verdict}");
     }
 }

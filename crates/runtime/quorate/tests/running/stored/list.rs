@@ -30,6 +30,8 @@ pub(crate) enum Mistake {
     ImportsIntoMemoryOnly,
     AnswersWithTheSizeOfTheBatch,
     IgnoresTheBatch,
+    ShowsPartsOfBatches,
+    ExportsInTwoSteps,
 }
 
 /// The behaviour of all stores of a test, and their counters.
@@ -37,6 +39,8 @@ pub(crate) enum Mistake {
 pub(crate) struct Controls {
     pub(crate) mistake: Option<Mistake>,
     pub(crate) apply_millis: AtomicU64,
+    /// The only member to which `apply_millis` applies; 0 for all.
+    pub(crate) slow: AtomicU64,
     /// The member whose `apply` fails, and the one whose `apply` waits; 0 for none.
     pub(crate) failing: AtomicU64,
     pub(crate) blocked: AtomicU64,
@@ -59,12 +63,16 @@ pub(crate) struct List {
     file: PathBuf,
     member: NodeId,
     pub(crate) state: State,
+    /// The newest state, which only stores with certain mistakes use.
+    pub(crate) latest: Arc<Mutex<State>>,
     controls: Arc<Controls>,
 }
 
 pub(crate) struct Reader {
     member: NodeId,
     pub(crate) state: State,
+    /// The newest state, which only stores with certain mistakes use.
+    pub(crate) latest: Arc<Mutex<State>>,
     controls: Arc<Controls>,
 }
 
@@ -88,6 +96,7 @@ impl List {
         let state = file.exists().then(|| load(&file)).transpose()?;
         Ok(List {
             state: state.unwrap_or_default(),
+            latest: Arc::default(),
             file,
             member,
             controls,
@@ -122,9 +131,14 @@ impl Store for List {
         }
         let mut next = self.state.clone();
         let notes = batch.run(|_, number| {
-            sleep(Duration::from_millis(controls.apply_millis.load(Relaxed)));
+            if [0, me].contains(&controls.slow.load(Relaxed)) {
+                sleep(Duration::from_millis(controls.apply_millis.load(Relaxed)));
+            }
             *controls.applied.lock().entry(self.member).or_default() += 1;
             next.numbers.push(number);
+            if self.makes(Mistake::ShowsPartsOfBatches) {
+                self.latest.lock().clone_from(&next);
+            }
             if self.makes(Mistake::AppliesOutsideTheTransaction) {
                 save(&self.file, &next)?;
             }
@@ -140,6 +154,9 @@ impl Store for List {
                 None => next.notes.remove(&key),
             };
         }
+        if self.makes(Mistake::ExportsInTwoSteps) {
+            self.latest.lock().clone_from(&next);
+        }
         self.state = next;
         Ok(())
     }
@@ -152,9 +169,13 @@ impl Store for List {
     }
 
     fn reader(&mut self) -> Result<Reader, StoreError> {
+        if self.controls.mistake.is_some() {
+            self.latest.lock().clone_from(&self.state);
+        }
         Ok(Reader {
             member: self.member,
             state: self.state.clone(),
+            latest: self.latest.clone(),
             controls: self.controls.clone(),
         })
     }
@@ -172,6 +193,11 @@ impl Store for List {
         let mut state = state.clone();
         if controls.mistake == Some(Mistake::ExportsNoNotes) {
             state.notes.clear();
+        }
+        if controls.mistake == Some(Mistake::ExportsInTwoSteps) {
+            state.numbers.clone_from(&reader.latest.lock().numbers);
+            sleep(Duration::from_millis(20));
+            state.notes.clone_from(&reader.latest.lock().notes);
         }
         save(&dir.join("list"), &state)
     }

@@ -96,6 +96,37 @@ async fn first_members_never_begin_with_different_data() {
 }
 
 #[simulated(flavor = "current_thread")]
+async fn a_backup_may_be_imported_until_the_group_has_data() {
+    let (old, _) = cluster(RAFT, StoreOptions::default()).await;
+    append(&old, FIRST, 7..8).await;
+    let backup = old.dir(FIRST).join("backup");
+    old[FIRST].backup(&backup).await.unwrap();
+    let new = Cluster::start(3, |node, dir| {
+        let mut options = StoreOptions::default();
+        options.from_backup = true;
+        let store = List::open(dir, node.id(), Default::default())?;
+        Ok(RAFT(node, GROUP, options, store)?)
+    });
+    let mut new = new.await.unwrap();
+    // The members vote meanwhile, so their logs are no longer empty.
+    assert!(new[FIRST].ready(Duration::from_secs(8)).await.is_err());
+    for (id, is_accepted) in [(FIRST, true), (NodeId(2), false), (FIRST, false)] {
+        new.stop(id).await.unwrap();
+        let file = new.dir(id).join("list");
+        let own = fs::read(&file);
+        fs::copy(backup.join("list"), &file).unwrap();
+        assert_eq!(new.restart(id).await.is_ok(), is_accepted, "{id}");
+        if !is_accepted {
+            fs::write(file, own.unwrap()).unwrap();
+            new.restart(id).await.unwrap();
+        }
+        for id in new.ids() {
+            assert_eq!(numbers(&new, id).await, [7]);
+        }
+    }
+}
+
+#[simulated(flavor = "current_thread")]
 async fn the_store_of_another_cluster_is_refused_even_without_any_command() {
     let (other, _) = cluster(RAFT, StoreOptions::default()).await;
     let (mut cluster, _) = cluster(RAFT, StoreOptions::default()).await;

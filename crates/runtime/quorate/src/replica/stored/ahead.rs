@@ -1,0 +1,37 @@
+//! Stops a replica whose store has commands that the group's log lacks, as after a rollback of the volumes with the logs.
+//!
+//! Such a store would skip the commands that reuse its indices. Terms are reused too, so they would not reveal that. Instead,
+//! the log must reach the store's last command before the member serves anything, and the applier
+//! [compares](quorate_stored::Applier::contradiction) each skipped entry with the store's answers.
+
+use super::{Store, StoredReplica};
+use crate::{Index, RequestError};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The fault of a store that has applied an entry at `index` which the log does not have.
+pub(super) fn fault(Index(index): Index) -> String {
+    format!(
+        "the store is ahead of the log: it has applied an entry {index} that the group's log does not have. The log was \
+         probably replaced by an older copy. The store may have the only copy of some commands, so keep it. To continue with \
+         its data, begin a new cluster with it and `from_backup`. To give that data up, start this member with an empty store"
+    )
+}
+
+impl<S: Store> StoredReplica<S> {
+    /// Checks once after each start that the group's log reaches the store's last command. Stops the replica otherwise.
+    pub(super) async fn check_log(&self) -> Result<(), RequestError> {
+        let own = Index(self.0.unchecked_command.load(Relaxed));
+        if own == Index(0) {
+            return Ok(());
+        }
+        // The store may know of more than this member's log, but not of more than a linearizable read.
+        if self.last_command().await.is_ok_and(|last| last >= own)
+            || self.log().query(()).await? >= own
+        {
+            self.0.unchecked_command.store(0, Relaxed);
+            return Ok(());
+        }
+        self.0.progress.stop(Some(fault(own)));
+        Err(self.0.progress.why_stopped().into())
+    }
+}
