@@ -1,6 +1,8 @@
 //! SQLite as a replicated store.
 
+mod guard;
 mod sql;
+mod transaction;
 
 pub use sql::{Outcome, Statement};
 
@@ -8,6 +10,7 @@ use quorate::stored::{Batch, Store, StoreError};
 use rusqlite::{Connection, OpenFlags, backup::Backup, backup::StepResult};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use transaction::Transaction;
 
 const FILE: &str = "db.sqlite";
 
@@ -23,13 +26,13 @@ pub struct Reader(PathBuf);
 impl Database {
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         let mut connection = Connection::open(dir.join(FILE))?;
-        connection.authorizer(Some(sql::authorize))?;
+        guard::limit(&mut connection)?;
+        guard::forbid_varying(&mut connection)?;
         // A commit is atomic but not synced: the command is already durable in the log.
         connection.execute_batch(
             "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 16777216;
              CREATE TABLE IF NOT EXISTS quorate_notes (key INTEGER PRIMARY KEY, value BLOB)",
         )?;
-        sql::forbid_varying_functions(&connection)?;
         let dir = dir.to_owned();
         Ok(Database { dir, connection })
     }
@@ -42,8 +45,10 @@ impl Reader {
 
     pub fn query(&self, statement: &Statement) -> Result<Outcome, StoreError> {
         let mut connection = self.connect()?;
-        connection.authorizer(Some(sql::authorize))?;
-        statement.run(&connection)
+        guard::limit(&mut connection)?;
+        // All statements of the request see one state.
+        let transaction = connection.transaction()?;
+        Ok(statement.run(&transaction)?)
     }
 }
 
@@ -59,24 +64,16 @@ impl Store for Database {
     }
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
-        let mut transaction = self.connection.transaction()?;
-        let notes = batch.run(|_index, statement| {
-            // A refused statement changes nothing, and the rest of its batch is still applied.
-            let savepoint = transaction.savepoint()?;
-            let outcome = statement.run(&savepoint)?;
-            if let Outcome::Rows(_) = outcome {
-                savepoint.commit()?;
-            }
-            Ok(outcome)
-        })?;
+        let db = &self.connection;
+        let mut transaction = Transaction::begin(db)?;
+        // A refused request is a response, and the rest of its batch is still applied.
+        let notes = batch.run(|_index, statement| transaction.run(statement))?;
         for (key, value) in notes {
             let key = key as i64;
             match value {
-                Some(value) => {
-                    transaction.execute("REPLACE INTO quorate_notes VALUES (?, ?)", (key, value))?
-                }
-                None => transaction.execute("DELETE FROM quorate_notes WHERE key = ?", [key])?,
-            };
+                Some(value) => db.execute("REPLACE INTO quorate_notes VALUES (?, ?)", (key, value)),
+                None => db.execute("DELETE FROM quorate_notes WHERE key = ?", [key]),
+            }?;
         }
         Ok(transaction.commit()?)
     }
@@ -84,7 +81,7 @@ impl Store for Database {
     fn sync(&mut self) -> Result<(), StoreError> {
         // One synced commit makes all earlier ones durable. A checkpoint would not, if a reader holds it up.
         let commit =
-            "PRAGMA synchronous = FULL; PRAGMA user_version = 0; PRAGMA synchronous = NORMAL";
+            "PRAGMA synchronous = FULL; PRAGMA application_id = 0; PRAGMA synchronous = NORMAL";
         Ok(self.connection.execute_batch(commit)?)
     }
 

@@ -1,22 +1,16 @@
-//! Statements of clients, restricted so that they have the same effect on every member.
+//! The requests of clients, and their results.
 
-use quorate::stored::StoreError;
+use crate::guard::{self, BYTES_MAX, refusal};
 use quorate::{Bytes, BytesMut, Malformed, Wire};
-use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, Error, ErrorCode, functions::FunctionFlags, params_from_iter};
+use rusqlite::{Batch, Connection, Error, ErrorCode, params_from_iter};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::cell::Cell;
 
 const ROWS_MAX: usize = 10_000;
 
-thread_local! {
-    /// Whether this thread runs a client's statement, and not one of the store's own.
-    static IS_CLIENT: Cell<bool> = const { Cell::new(false) };
-}
-
-/// One SQL statement with the values of its parameters.
+/// One or more SQL statements, which are one transaction, and the values of all their parameters in order.
 #[derive(Serialize, Deserialize)]
 pub struct Statement {
     pub sql: String,
@@ -47,46 +41,63 @@ macro_rules! wire_by_json {
 wire_by_json!(Statement, Outcome);
 
 impl Statement {
-    /// A mistake in the statement is an outcome, which all members share. A failure of this member is an error.
-    pub(crate) fn run(&self, connection: &Connection) -> Result<Outcome, StoreError> {
-        // These would undo or fail the whole batch.
-        let sql = self.sql.to_lowercase();
-        if let Some(word) = ["rollback", "deferred"]
-            .iter()
-            .find(|word| sql.contains(*word))
-        {
-            return Ok(Outcome::Error(format!("the word {word} is not allowed")));
+    /// A mistake in the SQL is an outcome, which all members share. A failure of this member is an error.
+    pub(crate) fn run(&self, connection: &Connection) -> rusqlite::Result<Outcome> {
+        match guard::run(connection, || self.rows(connection)) {
+            Err(error) if is_mistake(&error) => Ok(Outcome::Error(error.to_string())),
+            rows => rows.map(Outcome::Rows),
         }
-        IS_CLIENT.set(true);
-        let rows = self.rows(connection);
-        IS_CLIENT.set(false);
-        use ErrorCode::*;
-        rows.or_else(|error| match error.sqlite_error_code() {
-            None
-            | Some(Unknown | ConstraintViolation | TypeMismatch | TooBig | ReadOnly)
-            | Some(AuthorizationForStatementDenied) => Ok(Outcome::Error(error.to_string())),
-            Some(_) => Err(error.into()),
-        })
     }
 
-    fn rows(&self, connection: &Connection) -> rusqlite::Result<Outcome> {
-        let mut statement = connection.prepare(&self.sql)?;
-        let columns = statement.column_count();
-        let params = self.params.iter().map(|param| match param {
+    fn rows(&self, connection: &Connection) -> rusqlite::Result<Vec<Vec<Value>>> {
+        let mut params = self.params.iter().map(|param| match param {
             Value::String(text) => text as &dyn rusqlite::ToSql,
             Value::Bool(flag) => flag,
             other => other,
         });
-        let rows = statement.query_map(params_from_iter(params), |row| {
-            let cells = (0..columns).map(|column| row.get_ref(column).map(to_json));
-            cells.collect()
-        })?;
-        let rows: Vec<_> = rows.take(ROWS_MAX + 1).collect::<Result<_, _>>()?;
-        Ok(match rows.len() > ROWS_MAX {
-            true => Outcome::Error(format!("the result has more than {ROWS_MAX} rows")),
-            false => Outcome::Rows(rows),
-        })
+        let (mut statements, mut all, mut bytes) =
+            (Batch::new(connection, &self.sql), Vec::new(), 0);
+        while let Some(mut statement) = statements.next()? {
+            let (columns, count) = (statement.column_count(), statement.parameter_count());
+            let mut rows = statement.query(params_from_iter(params.by_ref().take(count)))?;
+            while let Some(row) = rows.next()? {
+                let cells: Vec<_> = (0..columns)
+                    .map(|at| row.get_ref(at))
+                    .collect::<Result<_, _>>()?;
+                bytes += cells
+                    .iter()
+                    .map(|cell| cell.as_bytes().map_or(8, <[u8]>::len))
+                    .sum::<usize>();
+                if all.len() == ROWS_MAX || bytes > BYTES_MAX {
+                    return Err(refusal(&format!(
+                        "the result has more than {ROWS_MAX} rows or {BYTES_MAX} bytes"
+                    )));
+                }
+                all.push(cells.into_iter().map(to_json).collect());
+            }
+        }
+        match params.next() {
+            Some(_) => Err(refusal("there are more values than parameters")),
+            None => Ok(all),
+        }
     }
+}
+
+/// Whether the SQL has caused `error`, so that every member gets it.
+pub(crate) fn is_mistake(error: &Error) -> bool {
+    use ErrorCode::*;
+    error.sqlite_error_code().is_none_or(|code| {
+        matches!(
+            code,
+            Unknown
+                | ConstraintViolation
+                | TypeMismatch
+                | TooBig
+                | ReadOnly
+                | AuthorizationForStatementDenied
+                | OperationInterrupted
+        )
+    })
 }
 
 fn to_json(cell: ValueRef<'_>) -> Value {
@@ -97,39 +108,4 @@ fn to_json(cell: ValueRef<'_>) -> Value {
         ValueRef::Text(text) => json!(String::from_utf8_lossy(text)),
         ValueRef::Blob(bytes) => json!(bytes),
     }
-}
-
-/// Refuses access to the notes, and everything that belongs to one connection or to another file.
-pub(crate) fn authorize(
-    AuthContext {
-        action,
-        database_name,
-        ..
-    }: AuthContext<'_>,
-) -> Authorization {
-    use AuthAction::*;
-    match action {
-        _ if !IS_CLIENT.get() => Authorization::Allow,
-        Transaction { .. } | Savepoint { .. } | Pragma { .. } | Attach { .. } | Analyze { .. } => {
-            Authorization::Deny
-        }
-        _ if database_name == Some("temp") || format!("{action:?}").contains("quorate_notes") => {
-            Authorization::Deny
-        }
-        _ => Authorization::Allow,
-    }
-}
-
-/// Replaces the functions that may read a clock, random numbers or the history of the connection.
-pub(crate) fn forbid_varying_functions(connection: &Connection) -> rusqlite::Result<()> {
-    let names = "random randomblob date time datetime julianday unixepoch strftime timediff current_date \
-                 current_time current_timestamp changes total_changes last_insert_rowid";
-    names.split(' ').try_for_each(|name| {
-        let refuse =
-            move || format!("{name}() may differ between members; pass the value as a parameter");
-        let flags = FunctionFlags::SQLITE_UTF8;
-        connection.create_scalar_function(name, -1, flags, move |_| {
-            Err::<i64, _>(Error::UserFunctionError(refuse().into()))
-        })
-    })
 }

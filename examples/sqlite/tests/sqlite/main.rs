@@ -2,4 +2,5 @@
 
 mod power;
 mod processes;
+mod random;
 mod store;

@@ -24,24 +24,110 @@ fn the_database_keeps_the_contract_of_a_store() {
     check_store(Database::open, commands.map(sql), contents).unwrap();
 }
 
-#[tokio::test]
-async fn statements_that_could_differ_between_members_are_refused() {
-    let cluster = Cluster::start(1, |node, dir| {
+pub(crate) async fn cluster(members: u32) -> Cluster<StoredReplica<Database>> {
+    let cluster = Cluster::start(members, |node, dir| {
         let (options, store) = (StoreOptions::default(), Database::open(dir)?);
         Ok(StoredReplica::start(node, GroupId(1), options, store)?)
     });
-    let cluster = cluster.await.unwrap();
+    cluster.await.unwrap()
+}
+
+const ENDLESS: &str =
+    "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n";
+
+#[tokio::test]
+async fn ordinary_sql_is_accepted() {
+    let mut cluster = cluster(1).await;
+    let id = cluster.leader().await.unwrap();
+    for (request, rows) in [
+        (
+            "CREATE TABLE t (a, b DEFAULT deferred, current_balance DEFAULT (date('2020-01-31')))",
+            json!([]),
+        ),
+        (
+            "ALTER TABLE t ADD COLUMN c CHECK (c > 0); ALTER TABLE t RENAME COLUMN a TO x",
+            json!([]),
+        ),
+        (
+            "ALTER TABLE t DROP COLUMN b; ALTER TABLE t RENAME TO u",
+            json!([]),
+        ),
+        (
+            "CREATE INDEX by_day ON u (date(x)); CREATE INDEX gone ON u (c); DROP INDEX gone",
+            json!([]),
+        ),
+        (
+            "INSERT INTO u (x) VALUES ('a deferred rollback') RETURNING current_balance",
+            json!([["2020-01-31"]]),
+        ),
+        (
+            "SELECT strftime('%d', '2020-01-31', '+1 day', 'subsec')",
+            json!([["01"]]),
+        ),
+        (
+            "SELECT name FROM pragma_table_info('u') LIMIT 1",
+            json!([["x"]]),
+        ),
+        (
+            "PRAGMA user_version = 7; SELECT 1; SELECT 2",
+            json!([[1], [2]]),
+        ),
+    ] {
+        let outcome = cluster[id].apply(sql(request)).await.unwrap();
+        assert_eq!(json!(outcome), json!({ "rows": rows }), "{request}");
+    }
+    // A restart syncs the store.
+    cluster.stop(id).await.unwrap();
+    cluster.restart(id).await.unwrap();
+    let mut request = sql("PRAGMA user_version; SELECT ?; SELECT ?");
+    request.params = vec![json!(8), json!(9)];
+    let outcome = cluster[id].read(move |reader| reader.query(&request).unwrap());
+    assert_eq!(
+        json!(outcome.await.unwrap()),
+        json!({"rows": [[7], [8], [9]]})
+    );
+}
+
+#[tokio::test]
+async fn an_endless_request_ends() {
+    let cluster = cluster(1).await;
     let db = &cluster[cluster.leader().await.unwrap()];
-    let create = "CREATE TABLE t (a UNIQUE, b DEFAULT CURRENT_TIMESTAMP)";
+    let written = db.apply(sql(&format!("CREATE TABLE t AS {ENDLESS}"))).await;
+    let read = db.read(|reader| reader.query(&sql(ENDLESS)).unwrap()).await;
+    for outcome in [written.unwrap(), read.unwrap()] {
+        assert!(format!("{outcome:?}").contains("steps"), "{outcome:?}");
+    }
+    assert_eq!(
+        db.apply(sql("CREATE TABLE t (a)")).await.unwrap(),
+        Outcome::Rows(vec![])
+    );
+}
+
+#[tokio::test]
+async fn statements_that_could_differ_between_members_are_refused() {
+    let cluster = cluster(1).await;
+    let db = &cluster[cluster.leader().await.unwrap()];
+    let create =
+        "CREATE TABLE t (a UNIQUE, b); CREATE TABLE full (id INTEGER PRIMARY KEY AUTOINCREMENT);
+                  INSERT INTO full VALUES (9223372036854775807)";
     assert_eq!(db.apply(sql(create)).await.unwrap(), Outcome::Rows(vec![]));
     for refused in [
-        "INSERT INTO t (a) VALUES (1)",
+        "INSERT INTO full VALUES (NULL)",
+        "INSERT INTO t (rowid) VALUES (9223372036854775807)",
+        "CREATE TABLE u (a DEFAULT CURRENT_TIMESTAMP)",
+        "ALTER TABLE t ADD COLUMN c REFERENCES Quorate_Notes (value)",
+        "INSERT INTO t VALUES (date(), 0)",
+        "INSERT INTO t VALUES (date(x'4e6f770078'), 0)",
+        "INSERT INTO t VALUES (time('12:00', 'localtime'), 0)",
+        "INSERT INTO t SELECT count(*), 0 FROM dbstat",
+        "INSERT INTO t SELECT page_count, 0 FROM pragma_page_count",
+        "INSERT INTO t VALUES (zeroblob(20000000), 0)",
         "INSERT INTO t VALUES (random(), 0)",
         "INSERT INTO t VALUES (datetime('now'), 0)",
         "INSERT INTO t VALUES (last_insert_rowid(), 0)",
         "INSERT OR ROLLBACK INTO t VALUES (1, 0), (1, 0)",
         "INSERT OR FAIL INTO t VALUES (1, 0), (1, 0)",
-        "INSERT INTO t VALUES (1, 0); INSERT INTO t VALUES (2, 0)",
+        "INSERT INTO t VALUES (1, 0); INSERT INTO t VALUES (1, 0)",
         "INSERT INTO t VALUES (?, 0)",
         "CREATE TABLE u (a REFERENCES t (a) DEFERRABLE INITIALLY DEFERRED)",
         "CREATE TEMP TABLE u (a)",
