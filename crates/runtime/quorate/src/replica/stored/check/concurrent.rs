@@ -73,14 +73,16 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
         image: &Path,
     ) -> Result<(), StoreError> {
         let (reader, is_committed) = (&store.reader()?, &AtomicBool::new(false));
-        let (exported, durations) = channel();
+        let (beginning, durations) = channel();
         scope(|scope| {
             let exports = scope.spawn(move || {
+                let mut duration = None;
                 for count in 1.. {
                     fs::create_dir(image)?;
+                    duration.map(|last| beginning.send(last)).transpose()?;
                     let began = Instant::now();
                     S::export(reader, image)?;
-                    exported.send(began.elapsed())?;
+                    duration = Some(began.elapsed());
                     if is_committed.load(SeqCst) || count == EXPORTS_MAX {
                         break;
                     }
@@ -88,8 +90,11 @@ impl<S: Store, T: PartialEq + Debug> Test<'_, S, T> {
                 }
                 Ok(())
             });
-            // Each batch begins at another point of an export.
-            sleep(durations.recv().unwrap_or_default().mul_f64(rand::random()));
+            // Each batch begins at another point of the second export. Most are early, because an export reads before it writes.
+            let duration: Duration = durations.recv().unwrap_or_default();
+            if let point @ 0.25.. = rand::random::<f64>() {
+                sleep(duration.mul_f64(point.powi(3)));
+            }
             let applied = self.apply(store, from, to, false);
             is_committed.store(true, SeqCst);
             join(exports).and(applied)
