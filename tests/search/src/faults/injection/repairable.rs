@@ -95,6 +95,10 @@ impl Injection<'_> {
             Aim::Early => rng.usize(0..=length / 3),
             Aim::Late => rng.usize(length * 2 / 3..length),
         };
+        // In a short log, the last write may begin early. If a majority loses its last write, none can tell what that had.
+        if aim == Aim::Early && !is_settled(&dir, &bytes[offset..]) {
+            return self.announce(&format!("{} has no old record", world.name(node)));
+        }
         let start = offset - offset % SECTOR_BYTES;
         let end = length.min(start + SECTOR_BYTES);
         let may_zero = aim == Aim::Anywhere && (is_small || is_settled(&dir, &bytes[end..]));
