@@ -1,19 +1,19 @@
-//! `cargo xtask mutants --link`: counts the mutants that the proved rules detect without any other check.
+//! `cargo xtask mutants --link`: finds the mutants that the proved rules detect without any other check.
 //!
-//! This is a measurement. Many mutants break liveness, reads or another part that the rules do not describe, so a
-//! mutant that survives is no failure.
+//! Many mutants break liveness, reads or another part that the rules do not describe. So a mutant may survive, unless its
+//! header has the flag `link`. The manual's lists show that flag, so it must not be missing either.
 
 use crate::mutants::{Mutant, Scratch};
 use std::collections::BTreeMap;
 use std::process::Command;
 
 /// The protocols that have rules, as in the crate `quorate-link`.
-const PROTOCOLS: [&str; 5] = ["commit", "multi-paxos", "paxos", "raft", "zab"];
+pub(crate) const PROTOCOLS: [&str; 5] = ["commit", "multi-paxos", "paxos", "raft", "zab"];
 
 /// The simulated runs for each mutant: as many as `check --scope ci` makes.
 const RUNS: &str = "100";
 
-/// Tries those of the mutants whose protocols have rules, and prints the results. Returns whether all could be tried.
+/// Tries those of the mutants whose protocols have rules, and prints the results. Returns whether each is as its header states.
 pub(crate) fn run(scratch: &Scratch, mut mutants: Vec<Mutant>) -> Result<bool, String> {
     mutants.retain(|mutant| PROTOCOLS.contains(&mutant.protocol.as_str()));
     if mutants.is_empty() {
@@ -36,22 +36,33 @@ pub(crate) fn run(scratch: &Scratch, mut mutants: Vec<Mutant>) -> Result<bool, S
         counts.insert(&mutant.protocol, (0, 0));
     }
     println!("| protocol | bug | refused step |\n|---|---|---|");
-    let mut are_all_tried = true;
+    let mut are_all_expected = true;
     for mutant in &mutants {
         let looked = scratch.with(mutant, || look(scratch, &mutant.protocol))?;
         if let (Ok(refused), Some((found, tried))) = (&looked, counts.get_mut(&mutant.protocol)) {
             (*found, *tried) = (*found + usize::from(refused.is_some()), *tried + 1);
         }
-        are_all_tried &= looked.is_ok();
+        let is_expected = looked
+            .as_ref()
+            .is_ok_and(|refused| refused.is_some() == mutant.breaks_link);
+        are_all_expected &= is_expected;
         let result = looked.unwrap_or_else(|why| Some(format!("**NOT TRIED**: {why}")));
         let result = result.as_deref().unwrap_or("none");
-        println!("| {} | {} | {result} |", mutant.protocol, mutant.title);
+        let mark = if is_expected {
+            ""
+        } else {
+            "**NOT AS EXPECTED** "
+        };
+        println!(
+            "| {} | {} | {mark}{result} |",
+            mutant.protocol, mutant.title
+        );
     }
     println!();
     for (protocol, (found, tried)) in counts {
         println!("{protocol}: the rules alone detect {found} of {tried}");
     }
-    Ok(are_all_tried)
+    Ok(are_all_expected)
 }
 
 /// Builds and runs the program that looks for a refused step.

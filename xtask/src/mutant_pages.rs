@@ -98,11 +98,21 @@ fn page(root: &Path, protocol: &str, mutants: &[&Mutant]) -> String {
         if let Some(topic) = topic {
             text += &format!("\n## {topic}\n");
         }
-        text += "\n| bug | description | detected by | configuration | steps |\n";
-        text += "|---|---|---|---|--:|\n";
+        text += match has_rules(protocol) {
+            true => {
+                "\n| bug | description | detected by | configuration | steps | link |\n|---|---|---|---|--:|---|\n"
+            }
+            false => {
+                "\n| bug | description | detected by | configuration | steps |\n|---|---|---|---|--:|\n"
+            }
+        };
         text.extend(mutants.into_iter().map(|mutant| row(root, mutant)));
     }
     text
+}
+
+fn has_rules(protocol: &str) -> bool {
+    crate::link_mutants::PROTOCOLS.contains(&protocol)
 }
 
 fn row(root: &Path, mutant: &Mutant) -> String {
@@ -127,7 +137,12 @@ fn row(root: &Path, mutant: &Mutant) -> String {
         &steps.map_or("–".to_owned(), usize::to_string),
     ];
     let cells = cells.map(|cell| cell.replace('|', "\\|"));
-    format!("| {} |\n", cells.join(" | "))
+    let link = match (has_rules(&mutant.protocol), mutant.breaks_link) {
+        (false, _) => "",
+        (true, true) => " detects |",
+        (true, false) => " misses |",
+    };
+    format!("| {} |{link}\n", cells.join(" | "))
 }
 
 #[cfg(test)]

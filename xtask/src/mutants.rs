@@ -43,7 +43,7 @@ const FIELDS: [&str; 7] = [
 ];
 
 /// The header lines that are flags.
-const FLAGS: [&str; 2] = ["quick", "step-property"];
+const FLAGS: [&str; 3] = ["quick", "step-property", "link"];
 
 /// A known bug that a patch inserts.
 pub(crate) struct Mutant {
@@ -60,6 +60,8 @@ pub(crate) struct Mutant {
     is_quick: bool,
     /// Whether the violated property is about a step and not about a state.
     pub(crate) is_step_property: bool,
+    /// Whether the link to the proved rules detects the mutant without any other check.
+    pub(crate) breaks_link: bool,
     pub(crate) patch: PathBuf,
 }
 
@@ -216,6 +218,7 @@ pub(crate) fn parse(file: &Path, text: &str) -> Result<Mutant, String> {
         configuration,
         is_quick: head.lines().any(|line| line == "quick"),
         is_step_property: head.lines().any(|line| line == "step-property"),
+        breaks_link: head.lines().any(|line| line == "link"),
         patch: file.to_owned(),
     })
 }
