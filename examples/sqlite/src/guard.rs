@@ -170,7 +170,7 @@ pub(crate) fn run<T>(
     connection: &Connection,
     sql: impl FnOnce() -> rusqlite::Result<T>,
 ) -> rusqlite::Result<T> {
-    // Only some members must load the schema now, so its instructions may not count.
+    // Load the schema first. Only some members have it cached, so loading it must not count towards the limit.
     connection.execute_batch("SELECT 1 FROM quorate_notes LIMIT 0")?;
     CLIENT.set(Some(Seen::default()));
     let result = sql();

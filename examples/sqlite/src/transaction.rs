@@ -8,7 +8,7 @@ use rusqlite::{Connection, ErrorCode};
 const IN_MEMORY: &str = "PRAGMA cache_spill = OFF; PRAGMA temp_store = MEMORY";
 const ON_DISK: &str = "PRAGMA cache_spill = ON; PRAGMA temp_store = DEFAULT";
 
-/// It is rolled back when it is dropped without a commit.
+/// An open transaction, which is rolled back if it is dropped without a commit.
 pub(crate) struct Transaction<'a> {
     connection: &'a Connection,
     accepted: Vec<Statement>,
@@ -29,7 +29,7 @@ impl<'a> Transaction<'a> {
         let is_full =
             |error: &rusqlite::Error| error.sqlite_error_code() == Some(ErrorCode::DiskFull);
         let outcome = match self.attempt(&statement) {
-            // SQLite has one code for this member's full disk and for a table without free ids. Only the second remains in memory.
+            // SQLite reports a full disk and a table without free ids alike. An attempt that uses no disk tells them apart.
             Err(error) if is_full(&error) && !self.is_in_memory => {
                 self.is_in_memory = true;
                 self.begin_again()?;

@@ -24,7 +24,7 @@ impl<S: Store> StoredReplica<S> {
         if own == Index(0) {
             return Ok(());
         }
-        // The store may know of more than this member's log, but not of more than a linearizable read.
+        // This member's own log may still be catching up. A linearizable read reflects every committed command.
         if self.last_command().await.is_ok_and(|last| last >= own)
             || self.log().query(()).await? >= own
         {

@@ -27,7 +27,8 @@ fn copy(from: &Path, to: &Path) {
     );
 }
 
-/// A stopped cluster that has applied 13 numbers, and whose logs have only the first five. So have the stores that `keeps` refuses.
+/// A stopped cluster that has applied 13 numbers, and whose logs were then rolled back to the first five. A member's store is
+/// rolled back too, unless `keeps` returns true for that member.
 async fn rolled_back(
     members: u32,
     protocol: Protocol,
