@@ -57,6 +57,9 @@ impl World<'_> {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", LAUNCHER]).arg(&self.simulation.program);
         shell.args(&self.simulation.arguments);
+        // The test harness reads the description of the terminal, and the C library reads that of the locale.
+        shell.env_remove("TERM").env_remove("LANGUAGE");
+        shell.env("LC_ALL", "C.UTF-8").env("RUST_TEST_THREADS", "2");
         shell.envs(self.simulation.variables.iter().cloned());
         shell
             .envs([CPU_FEATURES])

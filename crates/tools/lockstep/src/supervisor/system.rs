@@ -2,12 +2,13 @@
 
 use super::calls::{Action, Call, fail};
 use super::exec::SCRATCH_PAGE;
+use super::tracee::Entry;
 use super::world::{Wait, World};
 use super::{MICROSECOND, Result, SECOND, Time};
 use nix::libc;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The time that passes when a thread has used up its readings of the clock.
 const SPIN_TIME: Time = 200 * MICROSECOND;
@@ -24,7 +25,22 @@ const HIDDEN: [&str; 5] = [
     "/sys/devices/system/node",
 ];
 
+/// The directories of `LD_LIBRARY_PATH`, without any that contains the run's own directory `dir`.
+pub(super) fn library_dirs(dir: &Path) -> Vec<PathBuf> {
+    let list = std::env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
+    Vec::from_iter(std::env::split_paths(&list).filter(|it| !dir.starts_with(it)))
+}
+
 impl World<'_> {
+    /// Whether a call looks for a file in `LD_LIBRARY_PATH`. Cargo lists other directories there for each selection of
+    /// packages, so such a call must take no time and draw no random number.
+    pub(super) fn is_library_search(&self, entry: &Entry) -> bool {
+        matches!(entry.number, libc::SYS_openat | libc::SYS_newfstatat) && {
+            let path = self.memory().path(entry.arguments[1]);
+            self.library_dirs.iter().any(|dir| path.starts_with(dir))
+        }
+    }
+
     pub(super) fn read_clock(&mut self, call: &Call) -> Result<Action> {
         let [a, b, ..] = call.entry.arguments;
         let wall = self.clock().read(libc::CLOCK_REALTIME, self.now);

@@ -8,6 +8,7 @@ use super::files::Device;
 use super::network::Network;
 use super::poller::{Poller, Token, Watched};
 use super::processes::Process;
+use super::system::library_dirs;
 use super::trace::Trace;
 use super::tracee::Memory;
 use super::{MICROSECOND, NEVER, Progress, Result, SECOND, Time};
@@ -16,7 +17,7 @@ use fastrand::Rng;
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -111,6 +112,8 @@ pub(super) struct World<'a> {
     pub(super) hosts: Vec<Host>,
     /// The contents of `/etc/hosts`.
     pub(super) names: String,
+    /// The directories of `LD_LIBRARY_PATH`.
+    pub(super) library_dirs: Vec<PathBuf>,
     pub(super) poller: Poller,
     pub(super) network: Network,
     pub(super) disk: Disk,
@@ -139,6 +142,7 @@ impl<'a> World<'a> {
             last_token: 0,
             hosts: vec![Host::default()],
             names: String::new(),
+            library_dirs: library_dirs(dir),
             network: Network::new(poller.clone(), dice.fork()),
             disk: Disk::new(&dir.join("trash"), dice.fork())?,
             poller,
@@ -272,7 +276,11 @@ impl<'a> World<'a> {
             let Some(entry) = self.resume()? else {
                 return Ok(());
             };
+            let is_library_search = self.is_library_search(&entry);
             self.thread().call = Some(Box::new(Call::new(entry)));
+            if is_library_search {
+                continue;
+            }
             self.record(entry.number)?;
             self.now += CALL_TIME;
             if self.is_held_back() || self.dice.u32(..PREEMPT_ONE_IN) == 0 {
