@@ -9,6 +9,7 @@ use crate::rest::Resting;
 use crate::slow_links::Armings;
 use crate::stalls::Stalls;
 use crate::suspension::Suspension;
+use crate::workers::Workers;
 use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
 use quorate_machine::{
@@ -269,9 +270,10 @@ where
     /// Turn after turn, until the driver is stopped.
     pub(crate) async fn run(mut self) {
         let mut sleep = pin!(sleep_until(Instant::now()));
+        let workers = Workers::of_current_runtime();
         while !self.signals.is_stopping() {
             self.stalls.toggle();
-            self.turn();
+            workers.run(|| self.turn());
             self.stalls.toggle();
             let taken = self.turn.now.elapsed();
             if taken >= self.config.tick * STALL_TICKS {
@@ -280,10 +282,10 @@ where
             if taken > LONG_TURN || !self.turn.records.is_empty() {
                 // The tasks that carry the turn's messages may be waiting for this thread. They go before the log's
                 // thread is woken, which may take this core: the peers then sync at the same time as this node.
-                tokio::task::yield_now().await;
+                self.yield_now(&workers).await;
             }
             self.append();
-            self.wait(sleep.as_mut()).await;
+            self.wait(&workers, sleep.as_mut()).await;
         }
         self.network.unregister(self.config.group);
         self.inbox.close();
@@ -295,11 +297,26 @@ where
         tracing::debug!(group = %self.config.group, "stopped");
     }
 
+    /// Lets other tasks run. No other worker can take over a task that has yielded, so a slow turn of the next driver on this
+    /// thread is a stall of this one too.
+    async fn yield_now(&mut self, workers: &Workers) {
+        if !workers.are_several() {
+            return tokio::task::yield_now().await;
+        }
+        let began = Instant::now();
+        self.stalls.toggle();
+        tokio::task::yield_now().await;
+        self.stalls.toggle();
+        if began.elapsed() >= self.config.tick * STALL_TICKS {
+            self.discount_stall();
+        }
+    }
+
     /// Waits until there is something to do, and collects events.
-    async fn wait(&mut self, mut sleep: Pin<&mut Sleep>) {
+    async fn wait(&mut self, workers: &Workers, mut sleep: Pin<&mut Sleep>) {
         if self.host.own().len() > 0 || self.turn.timers.zeros() > 0 {
             // The machine still has to do with itself; let others have the thread before.
-            return tokio::task::yield_now().await;
+            return self.yield_now(workers).await;
         }
         let is_awake = !self.resting.is_resting();
         let timer = self.turn.timers.earliest().filter(|_| is_awake);

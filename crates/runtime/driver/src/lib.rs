@@ -81,6 +81,7 @@ mod suspension;
 
 #[cfg(test)]
 mod tests;
+mod workers;
 
 pub use edge::{DrivenMachine, Filter, Log, LogError, Network};
 pub use event_log::{Fingerprint, Recorder, event_log_node, event_log_other_format, event_logs};
