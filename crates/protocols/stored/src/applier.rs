@@ -85,7 +85,7 @@ pub struct Applier<C: Measured, R> {
     notes: Option<Notes<R>>,
     /// The store reaches this index after a crash.
     durable: Index,
-    /// The marker that the protocol has loaded last. Its outputs continue after this index.
+    /// The queue lacks the commands up to this index: a marker has replaced them, or a discarded store had applied them.
     installed: Index,
     /// The latest marker that a leader has sent, and that this member lacks.
     offered: Option<Index>,
@@ -202,7 +202,7 @@ impl<C: Measured, R: Measured> Applier<C, R> {
                 ..
             } => self.cut.abandon(),
             Output::Installed { at, .. } => {
-                self.installed = at.index;
+                self.installed = self.installed.max(at.index);
                 self.cut = Cut::new();
             }
             _ => {}
@@ -325,6 +325,14 @@ impl<C: Measured, R: Measured> Applier<C, R> {
             self.backlog_bytes -= entry_bytes(&first.command);
             self.queue.pop_front();
         }
+    }
+
+    /// Gives the store's contents up, because they are damaged or wrong. The member then needs an image that reaches both
+    /// the store's index and `at_least`. Call it between two tasks of the store.
+    pub fn discard(&mut self, at_least: Index) {
+        let applied = self.notes.take().map(|notes| notes.applied());
+        self.installed = (self.installed.max(at_least)).max(applied.unwrap_or_default());
+        self.durable = Index(0);
     }
 
     /// Asks for the log to be cut now, as far as possible. The request ends when the protocol refuses it.

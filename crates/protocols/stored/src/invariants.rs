@@ -44,7 +44,8 @@ impl Mark {
 pub fn step(limits: &Limits, before: Mark, after: Mark) -> Result<(), &'static str> {
     let has_appended = after.last > before.last && after.marker == before.marker;
     let is_full = before.backlog_bytes >= limits.backlog_bytes;
-    if after.applied < before.applied {
+    // A discarded store has no index, and serves no read.
+    if after.applied.is_some() && after.applied < before.applied {
         Err(FORWARD)
     } else if has_appended && is_full && before.is_follower && after.is_follower {
         Err(BACKLOG)

@@ -26,6 +26,10 @@ mod cut;
 pub mod invariants;
 mod notes;
 mod ordered;
+#[doc(hidden)]
+pub mod origin;
+#[doc(hidden)]
+pub mod rejection;
 
 pub use applier::{Applier, Batch, Committed, Limits, Work};
 pub use notes::{Answer, Notes, Update};

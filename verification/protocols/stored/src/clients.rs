@@ -33,6 +33,7 @@ pub struct Clients {
     pub(crate) fetches: u8,
     forgotten_offers: u8,
     lost_stores: u8,
+    discards: u8,
     pub(crate) reached: Vec<Situation>,
     /// The first property that an output has violated.
     pub(crate) violated: Option<Violated>,
@@ -65,6 +66,7 @@ impl Clients {
             fetches: 0,
             forgotten_offers: 0,
             lost_stores: 0,
+            discards: 0,
             reached: Vec::new(),
             violated: None,
         }
@@ -116,6 +118,7 @@ impl Clients {
         let commands = [
             (can_cut && self.cuts < limits.cuts).then_some(Command::Cut),
             may_forget.then_some(Command::ForgetOffer),
+            (self.discards < limits.discards).then_some(Command::Discard),
             offer.map(|(from, message)| Command::RepeatOffer { from, message }),
         ];
         commands.into_iter().flatten()
@@ -131,6 +134,7 @@ impl Clients {
                 return;
             }
             Command::Cut => return self.cuts += 1,
+            Command::Discard => return self.discards += 1,
             Command::ForgetOffer => return self.forgotten_offers += 1,
             Command::RepeatOffer { .. } => return self.offers[node] = None,
             Command::OpenSession(_) => return,

@@ -28,6 +28,8 @@ pub enum Command<P> {
     Cut,
     /// Call `Applier::forget_offer`.
     ForgetOffer,
+    /// Call `Applier::discard`, as after damage.
+    Discard,
     /// Deliver a dropped marker again. A leader repeats it after ten heartbeats, which would multiply the states.
     RepeatOffer { from: NodeId, message: P },
 }

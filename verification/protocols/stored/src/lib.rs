@@ -23,7 +23,11 @@ mod limits;
 mod liveness;
 mod member;
 mod model;
+#[cfg(test)]
+mod origins;
 mod properties;
+#[cfg(test)]
+mod rejections;
 mod scopes;
 #[cfg(feature = "entry")]
 pub mod simulation;

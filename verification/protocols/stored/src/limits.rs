@@ -125,6 +125,8 @@ pub(crate) struct Limits {
     pub(crate) lost_disks: u8,
     /// Starts with an empty store or with the initial one, and with the log intact.
     pub(crate) lost_stores: u8,
+    /// Calls of `Applier::discard`.
+    pub(crate) discards: u8,
     pub(crate) in_flight: usize,
     pub(crate) unsynced: usize,
     pub(crate) applier: quorate_stored::Limits,
@@ -152,6 +154,7 @@ impl Limits {
             duplications: 0,
             lost_disks: 0,
             lost_stores: 0,
+            discards: 0,
             in_flight: 2,
             unsynced: 1,
             applier: quorate_stored::Limits::default(),
@@ -189,6 +192,7 @@ impl Limits {
                 ("forgotten offers", self.forgotten_offers.into()),
                 ("lost disks", self.lost_disks.into()),
                 ("lost stores", self.lost_stores.into()),
+                ("discarded stores", self.discards.into()),
             ],
         }
     }
@@ -208,6 +212,7 @@ impl Limits {
             "forgotten offers" => Bound::assign(&mut self.forgotten_offers, limit),
             "lost disks" => Bound::assign(&mut self.lost_disks, limit),
             "lost stores" => Bound::assign(&mut self.lost_stores, limit),
+            "discarded stores" => Bound::assign(&mut self.discards, limit),
             _ => false,
         }
     }

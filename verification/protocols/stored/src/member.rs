@@ -251,6 +251,10 @@ impl<M: Ordering> Shell<M> {
             }
             Command::Cut => return self.applier.hurry_cut(),
             Command::ForgetOffer => return self.applier.forget_offer(),
+            Command::Discard => {
+                (self.store, self.work) = (None, None);
+                return self.applier.discard(Index(0));
+            }
             Command::RepeatOffer { from, message } => {
                 return self.on_protocol_message(config, from, message, fx);
             }

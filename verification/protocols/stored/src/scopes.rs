@@ -178,6 +178,11 @@ fn ci() -> Vec<(&'static str, Limits)> {
         lost_stores: 1,
         ..behind(Initial::CUT)
     };
+    let damaged_store = Limits {
+        scripts: vec![vec![Write(1), Write(2), Write(3)]],
+        discards: 1,
+        ..behind(Initial::CUT)
+    };
     let new_member = Limits {
         fetches: 2,
         forgotten_offers: 1,
@@ -199,6 +204,7 @@ fn ci() -> Vec<(&'static str, Limits)> {
         ("a restart and a cut", restart_and_cut()),
         ("two clients write and read", two_readers),
         ("a lost store", lost_store),
+        ("a damaged store", damaged_store),
         ("a lost disk", lost_disk()),
         ("a member without notes", new_member),
         ("an image, a duplicate and a crash", every_fault),
