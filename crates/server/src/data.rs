@@ -2,23 +2,28 @@
 //!
 //! Readiness, the status, metrics, membership changes and backups go through this table, and name no service.
 
+pub(crate) mod image;
 mod machines;
 mod records;
+mod stores;
 
 pub(crate) use machines::{AddedMachine, KeyValueStore};
 pub(crate) use records::service;
+pub(crate) use stores::AddedStore;
 
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate::checksums::Checksums;
+use quorate::stored::StoreStatus;
 use quorate::{Comparison, Finding, MembersListener, Node, NodeId, Replica, Severity};
 use quorate_access::Access;
 use quorate_client::{Backup, DataStatus, StatusDetails};
 use quorate_kv::Map;
 use quorate_kv::spaces::Spaces;
 use tonic::Status;
+use tonic::codegen::BoxStream;
 
 use crate::Metrics;
 use crate::findings::Findings;
@@ -77,6 +82,18 @@ pub trait Data: Send + Sync + 'static {
     /// effect. Other errors end the restore.
     async fn import(&self, _record: Bytes) -> Result<(), Status> {
         Err(no_records())
+    }
+
+    /// The records of [`Backup::Image`].
+    #[doc(hidden)]
+    async fn export_image(&self) -> Result<BoxStream<Bytes>, Status> {
+        Err(no_records())
+    }
+
+    /// The progress of this data's store, if it has one.
+    #[doc(hidden)]
+    fn store_status(&self) -> Option<StoreStatus> {
+        None
     }
 }
 
@@ -272,5 +289,10 @@ impl DataTable {
         let rounds = compared().map(|it| ([name(it)], it.comparisons.unwrap_or(0)));
         let help = "Comparisons of this member's copy with other copies";
         metrics.counters("quorate_data_comparisons", help, rounds);
+
+        let rows = self.rows.read();
+        let stores =
+            (rows.iter()).filter_map(|(name, data)| Some((name.clone(), data.store_status()?)));
+        stores::metrics(&Vec::from_iter(stores), metrics);
     }
 }

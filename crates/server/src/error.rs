@@ -65,6 +65,15 @@ pub enum Error {
     /// The service with this name has stopped, for example because its state machine panicked.
     #[error("the service \"{0}\" has stopped because of a fault")]
     ServiceStopped(String),
+    /// A [store](crate::Server::replicate_stored) has failed.
+    #[error("the store \"{name}\" has stopped: {fault}")]
+    #[non_exhaustive]
+    StoreFailed {
+        /// The name of the store.
+        name: String,
+        /// The cause, with the index of the command if one has failed.
+        fault: String,
+    },
     /// The client port has failed.
     #[error("clients can no longer connect: {0}")]
     ClientPort(String),

@@ -2,7 +2,7 @@
 //!
 //! A [`Server`] is what `quorate node` runs: the key-value store with locks and sagas, the registers, transactions and the
 //! feed, behind one client port with TLS, gRPC health and reflection, and a port for `/metrics`, `/healthz` and
-//! `/readyz`. Your own state machines and services run beside them, and share the member's disk, connections,
+//! `/readyz`. Your own state machines, [stores](Server::replicate_stored) and services run beside them, and share the member's disk, connections,
 //! membership and monitoring.
 //!
 //! ```no_run
@@ -51,6 +51,7 @@ mod run;
 mod server;
 mod service;
 mod spaces;
+mod stores;
 mod transaction_views;
 
 pub use built_in::{FEED, KV, REGISTERS, TRANSACTIONS};

@@ -5,7 +5,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::{FoundingError, MembershipStatus, Node, serve_clients_by};
+use quorate::node::serve_clients_with;
+use quorate::{FoundingError, MembershipStatus, Node};
 use quorate_access::Access;
 use quorate_coordination::saga::{End, RunResult, Worker};
 use quorate_process::signals::Signals;
@@ -115,6 +116,7 @@ impl Server {
         }
         self.connect();
 
+        let data = self.data.clone();
         let monitoring = Monitoring::new(self.kv, self.services, self.data, self.certificates);
         let monitoring = Arc::new(monitoring);
         // These tasks end when this function returns, so metrics are served during the shutdown too.
@@ -124,10 +126,11 @@ impl Server {
             background.spawn(http::serve(port, None, routes));
         }
         let (stop_clients, clients_stopped) = oneshot::channel::<()>();
-        let mut client_port = tokio::spawn(serve_clients_by(
+        let mut client_port = tokio::spawn(serve_clients_with(
             Routes::from(routes),
             self.client_port,
             self.client_tls,
+            self.accepts_http1,
             async { clients_stopped.await.unwrap_or_default() },
         ));
         let (stop_worker, worker_stopped) = oneshot::channel::<()>();
@@ -150,7 +153,11 @@ impl Server {
                 refusal => Err(Error::Refused(refusal)),
             },
             Some(name) = stopped_services.join_next() => {
-                Err(Error::ServiceStopped(name.unwrap_or_else(|panic| panic.to_string())))
+                let name = name.unwrap_or_else(|panic| panic.to_string());
+                Err(match data.find(&name).and_then(|(_, data)| data.store_status()?.fault) {
+                    Some(fault) => Error::StoreFailed { name, fault },
+                    None => Error::ServiceStopped(name),
+                })
             }
             ended = &mut client_port => Err(Error::ClientPort(format!("{ended:?}"))),
             never = health.follow(&monitoring.findings) => match never {},

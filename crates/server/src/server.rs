@@ -59,6 +59,7 @@ pub struct Server {
     pub(crate) data: DataTable,
     pub(crate) client_port: TcpListener,
     pub(crate) client_tls: Option<Tls>,
+    pub(crate) accepts_http1: bool,
     pub(crate) monitoring_port: Option<TcpListener>,
     /// The certificates that the member presents, each with the name of its port.
     pub(crate) certificates: Vec<(&'static str, Tls)>,
@@ -205,6 +206,7 @@ impl Server {
             data,
             client_port,
             client_tls,
+            accepts_http1: false,
             monitoring_port,
             certificates,
             access,
@@ -264,13 +266,7 @@ impl Server {
         M: Consensus<S> + DrivenMachine,
         S: StateMachine<Command: Wire, Query: Wire>,
     {
-        // The highest bit marks the requests that replicas forward to their leader.
-        if group < FIRST_USER_GROUP || group.0 >> 63 == 1 {
-            return Err(Error::ReservedGroup(group));
-        }
-        if self.node().has_lost(group) {
-            return Err(self.not_restored(group));
-        }
+        self.check_group(group)?;
         let (tuning, reads) = (self.config.raft.clone(), self.config.reads);
         let for_backups = AddedMachine::genesis_for_backups(&genesis);
         let replica = Replica::start_on::<M>(self.node(), group, tuning, reads, genesis);
@@ -284,6 +280,24 @@ impl Server {
         };
         self.add(Service::of_replica(name, &replica).data(data_name, data));
         Ok(replica)
+    }
+
+    /// Checks that a program may start `group`.
+    pub(crate) fn check_group(&self, group: GroupId) -> Result<(), Error> {
+        // The highest bit marks the requests that replicas forward to their leader.
+        if group < FIRST_USER_GROUP || group.0 >> 63 == 1 {
+            return Err(Error::ReservedGroup(group));
+        }
+        match self.node().has_lost(group) {
+            true => Err(self.not_restored(group)),
+            false => Ok(()),
+        }
+    }
+
+    /// Lets the client port also speak HTTP/1.1 without TLS, for clients of your [routes](Service::http) that cannot be
+    /// made to begin with HTTP/2.
+    pub fn accept_http1(&mut self) {
+        self.accepts_http1 = true;
     }
 
     /// Registers a service of your own.

@@ -107,7 +107,8 @@ impl Service {
         self
     }
 
-    /// Serves HTTP routes on the client port, with its TLS and its connection limit. That port speaks only HTTP/2.
+    /// Serves HTTP routes on the client port, with its TLS and its connection limit. That port speaks only HTTP/2,
+    /// unless you call [`Server::accept_http1`](crate::Server::accept_http1).
     ///
     /// # Panics
     ///
@@ -201,7 +202,7 @@ where
         sleep(Duration::from_secs(1)).await;
         if replica.is_in_minority() && replica.status().role == RoleName::Leader {
             // The next round tries again. With a protocol that cannot hand over, the operator must stop this member.
-            let _ = replica.try_hand_over(None).await;
+            let _ = replica.as_leader().hand_over(None).await;
         }
     }
 }

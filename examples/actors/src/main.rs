@@ -2,7 +2,8 @@
 
 use clap::{Parser, Subcommand};
 use high_water::{CLIENT, Msg, SERVERS, Server, model, servers_with};
-use quorate::{ActorConfig, ActorScenario, Bounds, Checks, ClientMessage, FromActor};
+use quorate::checking::{ActorScenario, Bounds, Checks};
+use quorate::protocol::{ActorConfig, ClientMessage, FromActor};
 use quorate::{GroupId, Node, NodeId, NodeOptions};
 use std::error::Error;
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum Task {
     #[command(flatten)]
-    Checker(quorate::commands::Command),
+    Checker(quorate::checking::commands::Command),
     /// Run server 1, 2 or 3. It takes `read`, or a number to raise to, from standard input.
     Node {
         #[arg(value_parser = clap::value_parser!(u32).range(1..=3))]

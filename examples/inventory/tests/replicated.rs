@@ -1,7 +1,7 @@
 //! The inventory on three members, in every order of messages, disk syncs and elections within small bounds.
 
 use inventory::{Command, Goods, Inventory};
-use quorate::{ReplicaScenario, check_in_test};
+use quorate::checking::{ReplicaScenario, check_in_test};
 
 /// A customer orders again, with the same number, because no answer has come.
 fn order_again() -> ReplicaScenario<Inventory> {

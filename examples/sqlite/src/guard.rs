@@ -1,5 +1,6 @@
 //! Refuses SQL that could have different effects on different members, never end, or make the store's own work fail.
 
+use rusqlite::config::DbConfig;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::types::{Value, ValueRef};
@@ -41,6 +42,8 @@ fn note<T>(change: impl FnOnce(&mut Seen) -> T) -> Option<T> {
 /// Installs the guards that reads need.
 pub(crate) fn limit(connection: &mut Connection) -> rusqlite::Result<()> {
     connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, BYTES_MAX as i32)?;
+    // Otherwise an unknown "name" is a string, and a later column with that name silently breaks the indices that have it.
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DDL, false)?;
     connection.authorizer(Some(|it: AuthContext<'_>| {
         note(|seen| authorize(it, seen)).unwrap_or(Authorization::Allow)
     }))?;

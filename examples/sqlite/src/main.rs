@@ -5,105 +5,142 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use clap::Parser;
-use quorate::stored::{StoreError, StoreOptions, StoredReplica};
-use quorate::{GroupId, MembersChange, Network, Node, NodeId, NodeOptions, SessionId};
+use quorate::replica::{Outcome as Attempt, SessionId};
+use quorate::stored::{Damaged, StoreError, StoreOptions, StoredReplica};
+use quorate::{GroupId, Index, RequestError};
+use quorate_server::{Config, Right, Server, Service, Start};
 use replicated_sqlite::{Database, Outcome, Statement};
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
+
+const GROUP: GroupId = GroupId(100);
 
 #[derive(Parser)]
 struct Args {
-    /// This member's number, from 1.
-    id: u32,
-    /// The addresses at which members 1, 2, ... reach each other.
+    /// This member's number, from 1, for a trial without a configuration file.
+    #[arg(required_unless_present = "config")]
+    id: Option<u32>,
+    /// A member's configuration, as for `quorate node`: with TLS, access rules and metrics.
+    #[arg(long, conflicts_with_all = ["id", "peers", "http", "data"])]
+    config: Option<PathBuf>,
+    /// The addresses at which members 1, 2, ... reach each other. Each serves its clients 1000 ports higher.
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
     )]
-    peers: Vec<String>,
-    /// The address for clients [default: port 8000 + ID on loopback].
+    peers: Vec<SocketAddr>,
+    /// Another address at which this member listens for clients.
     #[arg(long)]
-    http: Option<String>,
+    http: Option<SocketAddr>,
     /// The directory for the log and the database [default: sqlite-data/ID].
     #[arg(long)]
     data: Option<String>,
-    /// Ask a running cluster to add this member.
+    /// `join` waits for `quorate member add`, and `restore` recovers a lost data directory from the other members.
     #[arg(long)]
-    join: bool,
-    /// Recover a lost data directory from the other members.
+    start: Option<Start>,
+    /// Begin a new cluster with a file of `quorate backup save`, or a directory of `--salvage`.
     #[arg(long)]
-    restore: bool,
+    backup: Option<PathBuf>,
+    /// Write the database of this stopped member into a new directory, with all commands of its log, and exit.
+    #[arg(long)]
+    salvage: Option<PathBuf>,
+    /// Skip the command at this index, which has stopped every member. A salvage takes several.
+    #[arg(long)]
+    reject: Vec<u64>,
     /// The log keeps between one and two times this length.
     #[arg(long, default_value_t = 16)]
     log_mib: u32,
 }
 
+impl Args {
+    fn config(&self) -> Result<Config, quorate_server::Error> {
+        let Some(id) = self.id else {
+            return Config::read(self.config.clone().unwrap_or_default());
+        };
+        let data = self.data.clone().unwrap_or(format!("sqlite-data/{id}"));
+        let mut text = format!("cluster = 'sqlite'\nid = {id}\ndata = {data:?}\n");
+        text.extend(self.http.map(|it| format!("listen_client = '{it}'\n")));
+        for (id, peer) in (1..).zip(&self.peers) {
+            let client = SocketAddr::new(peer.ip(), peer.port().wrapping_add(1000));
+            text += &format!("members.{id} = {{ peer = '{peer}', client = '{client}' }}\n");
+        }
+        text.parse()
+    }
+}
+
 type Db = State<StoredReplica<Database>>;
-type Answer<T> = Result<(StatusCode, Json<T>), (StatusCode, String)>;
+type Answer<T> = Result<T, (StatusCode, String)>;
 
 #[tokio::main]
 async fn main() {
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .init();
-    if let Err(error) = serve(Args::parse()).await {
+    if let Err(error) = run(Args::parse()).await {
         eprintln!("{error}");
         std::process::exit(1);
     }
 }
 
-async fn serve(args: Args) -> Result<(), StoreError> {
-    let data = args.data.unwrap_or(format!("sqlite-data/{}", args.id));
-    let members = (1..).map(NodeId).zip(args.peers);
-    let options = NodeOptions::new("sqlite", NodeId(args.id), members, &data);
-    let mut network = Network::new();
-    network.joins = args.join;
-    let node = match args.restore {
-        true => Node::restore(options).await?,
-        false => Node::open_in(options, network).await?,
-    };
+async fn run(args: Args) -> Result<(), StoreError> {
+    let (config, reject) = (
+        args.config()?,
+        Vec::from_iter(args.reject.into_iter().map(Index)),
+    );
+    if let Some(backup) = args.salvage {
+        let mut salvage = config.salvage(GROUP);
+        salvage.reject = reject;
+        println!("{:?}", salvage.run(Database::open, backup)?);
+        return Ok(());
+    }
     let mut options = StoreOptions::default();
     options.log_bytes = u64::from(args.log_mib) << 20;
     options.log_bytes_max = 4 * options.log_bytes;
-    let db = StoredReplica::start(&node, GroupId(1), options, Database::open(data.as_ref())?)?;
-    node.connect();
+    (options.backup, options.reject) = (args.backup, reject.last().copied());
 
+    let mut server = Server::open_with(config, args.start.unwrap_or_default()).await?;
+    let db = server.replicate_stored(GROUP, "sqlite", options, Database::open)?;
     let routes = Router::new()
         .route("/execute", post(execute))
         .route("/query", post(query))
-        .route("/sessions", post(open_session))
+        .route("/sessions", post(new_session))
         .route("/sessions/{session}/{sequence}", put(execute_once))
-        .route("/members/{id}", put(add_member).delete(remove_member))
         .route("/ready", get(ready))
-        .with_state(db.clone());
-    let http = args.http.unwrap_or(format!("127.0.0.1:{}", 8000 + args.id));
-    let listener = tokio::net::TcpListener::bind(http).await?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        served = axum::serve(listener, routes) => served?,
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminate.recv() => {}
-        () = db.stopped() => return Err(db.store_status().fault.unwrap_or("the replica has stopped".into()).into()),
-    }
-    Ok(node.shutdown().await?)
+        .with_state(db);
+    server.add(
+        Service::new("sql")
+            .http(routes)
+            .requires(Right::service("sqlite")),
+    );
+    server.accept_http1();
+    Ok(server.run().await?)
 }
 
-async fn execute(State(db): Db, Json(statement): Json<Statement>) -> Answer<Outcome> {
+async fn execute(
+    State(db): Db,
+    Json(statement): Json<Statement>,
+) -> Answer<(StatusCode, Json<Outcome>)> {
     db.node().check_space().map_err(unavailable)?;
-    answer(db.apply(statement).await.map_err(unavailable)?)
+    Ok(answer(db.apply(statement).await.map_err(failed)?))
 }
 
-async fn query(State(db): Db, Json(statement): Json<Statement>) -> Answer<Outcome> {
-    let read = db.read(move |reader| reader.query(&statement)).await;
-    answer(read.map_err(unavailable)?.map_err(unavailable)?)
+async fn query(
+    State(db): Db,
+    Json(statement): Json<Statement>,
+) -> Answer<(StatusCode, Json<Outcome>)> {
+    let read = db.query(move |reader| reader.query(&statement)).await;
+    read.map_err(failed)?.map(answer).map_err(|error| {
+        error
+            .downcast_ref::<Damaged>()
+            .inspect(|it| db.report_damage(it));
+        unavailable(error)
+    })
 }
 
-async fn open_session(State(db): Db) -> Answer<SessionId> {
-    Ok((
-        StatusCode::OK,
-        Json(db.open_session().await.map_err(unavailable)?),
-    ))
+async fn new_session(State(db): Db) -> Answer<Json<SessionId>> {
+    db.new_session().await.map(Json).map_err(failed)
 }
 
 /// May be repeated at any member: the statement runs once, and every attempt gets the same answer.
@@ -111,65 +148,37 @@ async fn execute_once(
     State(db): Db,
     Path((session, sequence)): Path<(SessionId, u64)>,
     Json(statement): Json<Statement>,
-) -> Answer<Outcome> {
+) -> Answer<(StatusCode, Json<Outcome>)> {
     db.node().check_space().map_err(unavailable)?;
     match db
-        .write(session, sequence, statement)
+        .apply_in(session, sequence, statement)
         .await
-        .map_err(unavailable)?
+        .map_err(failed)?
     {
-        quorate::Outcome::Applied(outcome) | quorate::Outcome::Repeated(outcome) => answer(outcome),
+        Attempt::Applied(outcome) | Attempt::Repeated(outcome) => Ok(answer(outcome)),
         other => Err((StatusCode::GONE, format!("{other:?}"))),
     }
 }
 
-async fn add_member(State(db): Db, Path(id): Path<u32>) -> Answer<Vec<NodeId>> {
-    let mut change = MembersChange::default();
-    change.add.extend(
-        db.node()
-            .joiners()
-            .into_iter()
-            .filter(|joiner| joiner.member.0 == id),
-    );
-    if change.add.is_empty() && !db.node().members().contains_key(&NodeId(id)) {
-        return Err(unavailable(format!("member {id} has not asked to join")));
-    }
-    Ok((
-        StatusCode::OK,
-        Json(
-            db.log()
-                .change_members(&change)
-                .await
-                .map_err(unavailable)?,
-        ),
-    ))
-}
-
-async fn remove_member(State(db): Db, Path(id): Path<u32>) -> Answer<Vec<NodeId>> {
-    let mut change = MembersChange::default();
-    change.remove.insert(NodeId(id));
-    Ok((
-        StatusCode::OK,
-        Json(
-            db.log()
-                .change_members(&change)
-                .await
-                .map_err(unavailable)?,
-        ),
-    ))
-}
-
-async fn ready(State(db): Db) -> Result<String, (StatusCode, String)> {
+async fn ready(State(db): Db) -> Answer<String> {
     db.ready(Duration::from_secs(1))
         .await
         .map_err(unavailable)?;
     Ok(format!("{:?}\n{:?}\n", db.status(), db.store_status()))
 }
 
-fn answer(outcome: Outcome) -> Answer<Outcome> {
+fn answer(outcome: Outcome) -> (StatusCode, Json<Outcome>) {
     match outcome {
-        Outcome::Rows(_) => Ok((StatusCode::OK, Json(outcome))),
-        Outcome::Error(_) => Ok((StatusCode::BAD_REQUEST, Json(outcome))),
+        Outcome::Rows(_) => (StatusCode::OK, Json(outcome)),
+        Outcome::Error(_) => (StatusCode::BAD_REQUEST, Json(outcome)),
+    }
+}
+
+/// Only after status 504 may a statement have taken effect.
+fn failed(error: RequestError) -> (StatusCode, String) {
+    match error.may_take_effect() {
+        true => (StatusCode::GATEWAY_TIMEOUT, error.to_string()),
+        false => unavailable(error),
     }
 }
 

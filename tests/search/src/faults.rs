@@ -98,7 +98,7 @@ const OFF_BY_DEFAULT: &[(Kind, &[&str])] = &[
     (Kind::LastingCut, &["collectors"]),
     // A group stays ready on a disk that is nearly full.
     (Kind::LastingFullDisk, &["collectors", "groups"]),
-    // A resting group does not notice that a store hangs or has failed.
+    // These have passed one hour of search, which is too little for a check that every change must pass.
     (Kind::StuckStore, &[]),
     (Kind::FailingStore, &[]),
 ];

@@ -1,6 +1,7 @@
 //! The deployment `groups`: three members that embed a set of stored groups, as a service with tenants does.
 //!
-//! A seed draws the number of groups, the length of their logs, and whether the leaders are balanced. Each group stores a
+//! A seed draws the number of groups, the length of their logs, and whether the leaders are balanced, and whether the faults
+//! of stores spare some groups. Each group stores a
 //! list, to which the clients append.
 
 mod history;
@@ -44,6 +45,8 @@ struct Groups {
     tenants: usize,
     log_bytes: u64,
     balances_leaders: bool,
+    /// See [`Switches::are_partial`].
+    spares_stores: bool,
     /// The groups that exist, and that nobody has asked to remove.
     histories: Mutex<BTreeMap<String, History>>,
     /// The source of the numbers in the lists, and of the names of groups.
@@ -57,12 +60,13 @@ pub(crate) fn create(world: &'static World, rng: &mut Rng) -> Box<dyn Deployment
         tenants: if rng.bool() { 1 } else { 6 },
         log_bytes: [1 << 10, 8 << 10, 1 << 20][rng.usize(0..3)],
         balances_leaders: rng.bool(),
+        spares_stores: rng.bool(),
         histories: Mutex::new([(FIRST.to_owned(), History::default())].into()),
         next: AtomicU64::new(1),
     };
     world.note(&format!(
-        "{} groups in the set, log_bytes {}, balanced leaders: {}",
-        groups.tenants, groups.log_bytes, groups.balances_leaders
+        "{} groups in the set, log_bytes {}, balanced leaders: {}, some stores spared: {}",
+        groups.tenants, groups.log_bytes, groups.balances_leaders, groups.spares_stores
     ));
     for number in 1..=MEMBERS {
         let node = world.add_node(&format!("n{number}"));
@@ -77,6 +81,7 @@ impl Groups {
         Switches {
             stuck: file.with_extension("stuck"),
             failing: file.with_extension("failing"),
+            are_partial: self.spares_stores,
         }
     }
 
@@ -353,7 +358,7 @@ impl Deployment for Groups {
     /// Under other faults than those of stores, a healthy majority may be too slow or out of reach.
     fn audit(&self, _rng: &mut Rng) {
         let is_healthy = |node: &Node| {
-            let Switches { stuck, failing } = self.switches(*node);
+            let Switches { stuck, failing, .. } = self.switches(*node);
             !stuck.exists() && !failing.exists()
         };
         let healthy = Vec::from_iter((0..MEMBERS).filter(is_healthy));
@@ -372,6 +377,15 @@ impl Deployment for Groups {
             self.names()
                 .iter()
                 .for_each(|group| self.require_service(group, &healthy));
+        }
+        // No group waits for the store of another one, even at the same member.
+        for node in (0..MEMBERS).filter(|node| !healthy.contains(node)) {
+            let statuses = self.statuses(node).unwrap_or_default();
+            for (group, _) in statuses.iter().filter(|(_, it)| it.is_spared) {
+                self.require_service(group, &[node]);
+                self.world
+                    .count("operations", "append beside an impaired store");
+            }
         }
     }
 

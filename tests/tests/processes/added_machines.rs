@@ -185,7 +185,7 @@ async fn a_leader_whose_copy_differs_hands_over() {
     let leader = || program.shelves[2].status().leader;
     eventually("member 3 leads", || async {
         let present = &program.shelves[leader()?.0 as usize - 1];
-        let _ = present.hand_over(Some(NodeId(3))).await;
+        let _ = present.as_leader().hand_over(Some(NodeId(3))).await;
         leader().filter(|id| id.0 == 3)
     })
     .await;

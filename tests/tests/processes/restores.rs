@@ -329,7 +329,9 @@ async fn a_member_is_not_restored_while_the_membership_changes() {
     eventually("the log has the change", || async {
         for replica in &replicas {
             // The call ends only when the follower has settled.
-            let _ = tokio::time::timeout(DEADLINE / 500, replica.change_members(&change)).await;
+            let _ =
+                tokio::time::timeout(DEADLINE / 500, replica.as_leader().change_members(&change))
+                    .await;
         }
         let has_changed = |it: &Replica<Map>| it.node().members().len() == 3;
         replicas[..3].iter().all(has_changed).then_some(())

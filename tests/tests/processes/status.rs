@@ -97,7 +97,7 @@ async fn a_voter_that_another_replica_has_removed_is_reported() {
     };
     eventually("the other replica removes member 3", || async {
         for replica in &others {
-            if replica.change_members(&change).await.is_ok() {
+            if replica.as_leader().change_members(&change).await.is_ok() {
                 return Some(());
             }
         }

@@ -12,25 +12,33 @@
 
 #![warn(missing_docs)]
 
-pub use quorate_actors as actors;
-pub use quorate_actors::{ActorConfig, ClientMessage, FromActor};
-pub use quorate_check::link;
-pub use quorate_check::{
-    CheckError, Checks, Engine, Evidence, Finding, Markdown, Run, Settings, SimulatedModel, Table,
-    Task, check_in_test, check_in_test_within, check_model_in_test, junit, passed, write_diagrams,
-    write_report,
-};
-pub use quorate_commands as commands;
-pub use quorate_commands::command_line;
-pub use quorate_machine as machine;
-pub use quorate_machine::{Effects, Event, GroupId, Machine, NodeId, majority};
-pub use quorate_model as model;
-pub use quorate_model::actors::ActorScenario;
-pub use quorate_model::{
-    Bounds, ClientView, Counterexample, Fairness, History, ModelScenario, Options, Pattern,
-    Property, Protocol, Report, Request, Scenario, Scope, Search, Seen, State, Symmetry, Verdict,
-    check, explore,
-};
-pub use quorate_proof as proof;
-pub use quorate_simulator as simulator;
+/// The model checker, the simulator, the prover, and their command line.
+pub mod checking {
+    pub use quorate_check::link;
+    pub use quorate_check::{
+        CheckError, Checks, Engine, Evidence, Finding, Markdown, Run, Settings, SimulatedModel,
+        Table, Task, check_in_test, check_in_test_within, check_model_in_test, junit, passed,
+        write_diagrams, write_report,
+    };
+    pub use quorate_commands::{self as commands, command_line};
+    pub use quorate_model::actors::ActorScenario;
+    pub use quorate_model::{
+        self as model, Bounds, ClientView, Counterexample, Fairness, History, ModelScenario,
+        Options, Pattern, Property, Protocol, Report, Request, Scenario, Scope, Search, Seen,
+        State, Symmetry, Verdict, check, explore,
+    };
+    pub use quorate_proof as proof;
+    pub use quorate_simulator as simulator;
+}
+
+/// The parts of a protocol.
+pub mod protocol {
+    pub use quorate_actors::{self as actors, ActorConfig, ClientMessage, FromActor};
+    pub use quorate_machine::{self as machine, Effects, Event, Machine, majority};
+}
+
+pub use quorate_machine::{GroupId, NodeId};
 pub use quorate_wire::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
+// Earlier releases had all names at the root. These paths keep working.
+#[doc(hidden)]
+pub use {checking::*, protocol::*};

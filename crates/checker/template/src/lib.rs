@@ -3,7 +3,9 @@
 //! [`MaxRegister`] is the protocol: one deterministic state machine, which every node runs. [`checks`] says what
 //! clients ask and what must hold, whatever crashes, is lost or comes late. Change both until they are yours.
 
-use quorate::{Bounds, Checks, Effects, Event, Machine, NodeId, Scenario, Scope, State};
+use quorate::NodeId;
+use quorate::checking::{Bounds, Checks, Scenario, Scope, State};
+use quorate::protocol::{Effects, Event, Machine};
 
 /// The memory of a node. A crash erases it; what has been persisted is still there afterwards.
 ///

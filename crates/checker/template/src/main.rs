@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    quorate::command_line(my_protocol::checks)
+    quorate::checking::command_line(my_protocol::checks)
 }

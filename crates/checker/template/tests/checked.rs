@@ -5,5 +5,5 @@
 
 #[test]
 fn what_is_acknowledged_is_kept() {
-    quorate::check_in_test(|| my_protocol::two_nodes(1));
+    quorate::checking::check_in_test(|| my_protocol::two_nodes(1));
 }

@@ -35,7 +35,8 @@ state machines if they support backups. It does not contain the transaction stor
 
 `restore` writes into a running cluster, usually a new one; stop its clients first. An interrupted restore continues when it is
 run again, and sagas wait until it is complete. If the cluster has other data than the file, nothing is written and the exit
-status is 1. Files of `quorate kv snapshot save` are accepted too.
+status is 1. Files of `quorate kv snapshot save` are accepted too. A program's store on disk cannot be written into a running cluster:
+start the members of a new cluster with the file, and then run `restore` for the rest.
 
 Examples:
   quorate backup save monday
@@ -163,6 +164,9 @@ impl BackupArgs {
                 "; keys written: {}, deleted: {}",
                 done.written, done.deleted
             );
+            if !done.skipped.is_empty() {
+                line += &format!("; not restored: {}", done.skipped.len());
+            }
             object["written"] = done.written.into();
             object["deleted"] = done.deleted.into();
             object["skipped"] = done.skipped.iter().map(ToString::to_string).collect();
@@ -250,6 +254,12 @@ pub(super) async fn restore(
         .apply(file, &|done, all| show(&bar, done, all))
         .await;
     bar.finish_and_clear();
+    if let Err(error @ BackupError::Differs(Conflict::Store(_))) = &restored {
+        eprintln!(
+            "quorate: {error}. --replace would restore everything else, and leave the store as it is"
+        );
+        return Ok(None);
+    }
     if let Err(error @ BackupError::Differs(conflict)) = &restored {
         let first = match conflict {
             Conflict::Unreached(..) => "start them",

@@ -129,7 +129,7 @@ async fn add_members(server: &Server) {
             }
             let mut change = MembersChange::default();
             change.add.push(joiner);
-            if let Err(error) = server.replica.log().change_members(&change).await {
+            if let Err(error) = server.replica.as_leader().change_members(&change).await {
                 tracing::warn!(%error, "cannot add member {id:x} now");
                 sleep(server.config.election_timeout).await;
             }

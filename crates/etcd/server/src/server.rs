@@ -214,15 +214,15 @@ impl Server {
     ) -> Reply<T> {
         let read = |reader: &Reader| read(&View::open(reader)?);
         let result = match is_linearizable {
-            true => self.replica.read(read).await,
-            false => self.replica.read_local(read).await,
+            true => self.replica.query(read).await,
+            false => self.replica.query_local(read).await,
         };
         result.map_err(unavailable)?.map_err(status_of)
     }
 
     /// The length of the store's files, and at least that of the history, part of which may still be in the journal.
     pub(crate) async fn database_bytes(&self) -> Reply<u64> {
-        let files = self.replica.read_local(Reader::file_bytes).await;
+        let files = self.replica.query_local(Reader::file_bytes).await;
         // etcdctl divides by this number.
         Ok(files
             .map_err(unavailable)?
@@ -234,7 +234,7 @@ impl Server {
         // The tree keeps whatever the latest reader can see. A command without an effect replaces that reader.
         for step in [Reader::defragment, Reader::flush] {
             self.apply(Kind::Sweep(Sweep::default())).await?;
-            let result = self.replica.read_local(step).await;
+            let result = self.replica.query_local(step).await;
             result.map_err(unavailable)?.map_err(status_of)?;
         }
         Ok(())

@@ -161,10 +161,10 @@ fn keys_survive_a_power_failure_after_the_log_was_cut() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let read = |reader: &Reader| contents(reader).unwrap();
-        let before = cluster[id].read(read).await.unwrap();
+        let before = cluster[id].query(read).await.unwrap();
         cluster.lose_power(id).await.unwrap();
         cluster.restart(id).await.unwrap();
         cluster[id].ready(Duration::from_secs(10)).await.unwrap();
-        assert_eq!(cluster[id].read(read).await.unwrap(), before);
+        assert_eq!(cluster[id].query(read).await.unwrap(), before);
     });
 }

@@ -100,6 +100,8 @@ pub enum Backup {
     /// A backup uses the calls of the built-in service, which earlier releases have too.
     #[doc(hidden)]
     BuiltIn = 2,
+    /// A backup has the image of a store. The first members of a new cluster begin with it, and a restore only checks that.
+    Image = 3,
 }
 
 impl StatusDetails {

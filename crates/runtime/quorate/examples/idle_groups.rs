@@ -5,8 +5,9 @@
 
 #![allow(clippy::print_stdout)]
 
+use quorate::replica::RoleName;
 use quorate::testing::Cluster;
-use quorate::{GroupId, Index, NodeId, Replica, RoleName, StateMachine, Tuning};
+use quorate::{GroupId, Index, NodeId, Replica, StateMachine, Tuning};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;

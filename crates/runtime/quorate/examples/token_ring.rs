@@ -9,7 +9,9 @@
 //! [`Ring`] is the machine, [`three_nodes`] defines client requests and properties. That is all: every state is
 //! checked, every fair behaviour, and long runs under faults in virtual time.
 
-use quorate::{Bounds, Checks, Effects, Event, Machine, NodeId, Scenario};
+use quorate::NodeId;
+use quorate::checking::{Bounds, Checks, Scenario};
+use quorate::protocol::{Effects, Event, Machine};
 use std::process::ExitCode;
 
 /// The token's number grows by one each time it is passed on; node `number % nodes` has it.
@@ -153,7 +155,7 @@ fn three_nodes(forgetful: bool) -> Scenario<Ring> {
 }
 
 fn main() -> ExitCode {
-    quorate::command_line(|_scope| {
+    quorate::checking::command_line(|_scope| {
         let right = Checks::new("token-ring").protocol(|| three_nodes(false));
         let wrong = Checks::new("forgetful").protocol(|| three_nodes(true));
         [right, wrong.optional()]

@@ -28,7 +28,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The bits that distinguish these messages from those of the group whose data is compared.
@@ -95,6 +95,16 @@ pub trait Compared: Send + Sync + 'static {
     /// The current position of the coordinator's copy.
     fn position(&self) -> impl Future<Output = Option<Bytes>> + Send;
 
+    /// A number that changes whenever the data may have changed although its position has not.
+    fn revision(&self) -> u64 {
+        0
+    }
+
+    /// The member whose copy this one has received, until a comparison has confirmed that copy.
+    fn copied_from(&self) -> Option<NodeId> {
+        None
+    }
+
     /// The checksums at `position`, and the processor time that they took. `None` if the position cannot be reached.
     fn checksums(
         &self,
@@ -138,6 +148,9 @@ struct Computed {
     /// The members that the sender knows to be in the minority. One that has restarted learns it again from this.
     #[prost(uint32, repeated, tag = "4")]
     minority: Vec<u32>,
+    /// See [`Compared::copied_from`]. Such a copy has the faults of its source, so it counts for no majority.
+    #[prost(uint32, optional, tag = "5")]
+    copied_from: Option<u32>,
 }
 
 /// The results of the comparisons of one group's data. Cheap to clone.
@@ -148,6 +161,7 @@ struct Shared {
     me: NodeId,
     group: GroupId,
     is_in_minority: AtomicBool,
+    enters_minority: Notify,
     state: Mutex<State>,
 }
 
@@ -160,6 +174,10 @@ struct State {
     rounds: u64,
     /// The latest round that `rounds` counts.
     counted: Option<u64>,
+    /// The checksums that have arrived from other members.
+    answers: u64,
+    /// The difference that was logged last.
+    logged: Option<String>,
 }
 
 impl Checksums {
@@ -170,6 +188,7 @@ impl Checksums {
             me: transport.me(),
             group,
             is_in_minority: AtomicBool::new(false),
+            enters_minority: Notify::new(),
             state: Mutex::default(),
         }));
         let (sender, inbox) = mpsc::channel(WAITING_MAX);
@@ -198,11 +217,50 @@ impl Checksums {
         self.0.is_in_minority.load(Ordering::Relaxed)
     }
 
+    /// Waits until this member is in the minority. Only one task may wait.
+    pub(crate) async fn until_in_minority(&self) {
+        while !self.is_in_minority() {
+            self.0.enters_minority.notified().await;
+        }
+    }
+
+    /// The number of checksums that have arrived from other members.
+    pub(crate) fn answers(&self) -> u64 {
+        self.0.state.lock().answers
+    }
+
+    /// Whether this member's received copy has matched, in its latest round, either all members or one that is neither its
+    /// source nor a received copy itself.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        let state = self.0.state.lock();
+        let Some((round, own)) = state.latest.get(&self.0.me) else {
+            return false;
+        };
+        let mut equal = (state.latest.iter()).filter(|(_, (of, theirs))| {
+            of == round && (theirs.scheme, &theirs.sums) == (own.scheme, &own.sums)
+        });
+        let is_unanimous = equal.clone().count() == state.members.len();
+        own.copied_from.is_some()
+            && (is_unanimous
+                || equal.any(|(id, (_, theirs))| {
+                    theirs.copied_from.is_none() && Some(id.0) != own.copied_from
+                }))
+    }
+
+    /// Forgets the findings about this member, whose copy has been replaced.
+    pub(crate) fn forget_own(&self) {
+        let state = &mut *self.0.state.lock();
+        state.latest.remove(&self.0.me);
+        state.findings.forget(self.0.me);
+        self.0.is_in_minority.store(false, Ordering::Relaxed);
+    }
+
     /// Compares the checksums of `from` with those that have arrived for the same round.
     fn record(&self, from: NodeId, round: u64, computed: Computed) {
         let Shared { me, group, .. } = *self.0;
         let state = &mut *self.0.state.lock();
         let (scheme, before) = (computed.scheme, state.findings.summary(&state.members, 0));
+        state.answers += u64::from(from != me);
         state.latest.insert(from, (round, computed));
         state.latest.retain(|id, _| state.members.contains(id));
         let decode = |sum: &u64| u32::try_from(*sum).ok();
@@ -219,17 +277,27 @@ impl Checksums {
                 state.findings.confirm(me, own, theirs);
             }
         }
-        state.findings.judge(&sums, state.members.len());
+        let has_vote = |id| state.latest[&id].1.copied_from.is_none();
+        state.findings.judge(&sums, state.members.len(), has_vote);
         if sums.len() > 1 && sums.contains_key(&me) && state.counted.replace(round) != Some(round) {
             state.rounds += 1;
         }
         let after = state.findings.summary(&state.members, 0);
         let is_in_minority = after.minority.contains(&me);
         (self.0.is_in_minority).store(is_in_minority, Ordering::Relaxed);
-        match after.describe() {
-            _ if after == before => {}
-            Some(difference) => tracing::error!(%group, "{difference}"),
-            None => tracing::info!(%group, "the copies of all members are equal again"),
+        if is_in_minority {
+            self.0.enters_minority.notify_one();
+        }
+        // The next checksum of the round often decides a dispute.
+        let is_early =
+            after.disputed.len() > before.disputed.len() && sums.len() < state.members.len();
+        let difference = after.describe();
+        if !is_early && difference != state.logged {
+            match &difference {
+                Some(difference) => tracing::error!(%group, "{difference}"),
+                None => tracing::info!(%group, "the copies of all members are equal again"),
+            }
+            state.logged = difference;
         }
     }
 
@@ -273,8 +341,8 @@ pub struct Rounds {
     transport: Transport,
     inbox: mpsc::Receiver<(NodeId, Message)>,
     scheme: u32,
-    /// The latest position and its checksums, so that an idle member reads nothing.
-    cached: Option<(Bytes, Sums)>,
+    /// The latest position and revision with their checksums, so that an idle member reads nothing.
+    cached: Option<((Bytes, u64), Sums)>,
     last_work: Duration,
     idle: Idle,
 }
@@ -361,18 +429,20 @@ impl Rounds {
     ) -> Option<()> {
         let mut pause = Duration::ZERO;
         // A member may since have received the parts that it could not compare.
-        let is_cached = |(at, sums): &(Bytes, Sums)| *at == position && !sums.contains(&None);
+        let key = (position.clone(), data.revision());
+        let is_cached = |(at, sums): &(_, Sums)| *at == key && !sums.contains(&None);
         if !self.cached.as_ref().is_some_and(is_cached) {
-            let (sums, work) = data.checksums(prepared, position.clone()).await?;
+            let (sums, work) = data.checksums(prepared, position).await?;
             tracing::debug!(group = %self.checksums.0.group, ?work, "checksums computed");
             // A single long measurement can come from a process that was suspended.
             pause = PAUSE_PER_WORK * work.min(std::mem::replace(&mut self.last_work, work));
-            self.cached = Some((position, sums));
+            self.cached = Some((key, sums));
         }
         let sums = self.cached.iter().flat_map(|(_, sums)| sums);
         let computed = Computed {
             scheme: self.scheme,
             sums: Vec::from_iter(sums.map(|sum| sum.map_or(1 << u32::BITS, u64::from))),
+            copied_from: data.copied_from().map(|id| id.0),
             pause_ms: pause.min(PAUSE_MAX).as_millis() as u64,
             minority: Vec::from_iter(self.checksums.comparison().minority.iter().map(|id| id.0)),
         };

@@ -1,76 +1,80 @@
 //! Quorate: distributed protocols that are model-checked and then run unchanged.
 //!
-//! # A state machine of your own
+//! | To | Begin at |
+//! |---|---|
+//! | replicate a state of your own, in memory or [on disk](stored) | [`replica`], and the [`node`] that it runs on |
+//! | write and run a protocol of your own | [`protocol`] |
+//! | model-check a protocol, a state machine or a stateright actor | `checking`, with the feature `check` |
+//! | test a service on a cluster, with crashes and power failures | [`testing`] |
 //!
-//! [`Replica`] keeps a [`StateMachine`] the same on every member of a cluster: you write what a command does to the
-//! state, Quorate provides consensus (Raft, or [another protocol](Replica::start_on)), the disk and the network. `examples/inventory` is a whole service on it,
-//! explained in `docs/library/embedding.md`. For a state on disk, see [`stored`].
-//!
-//! # A protocol of your own
-//!
-//! A [`Machine`] is the protocol: one deterministic step function. [`check()`] explores every order of its
-//! messages, timers, syncs and crashes within bounds, [`explore`] walks through them in a browser, and a
-//! [`Node`] runs the same machine in a real cluster, beside others if you like: its groups share one disk
-//! and one network. `docs/library/tutorial.md` builds one in an hour.
-//!
-//! # A stateright actor
-//!
-//! [`FromActor`] turns an existing stateright actor into a machine: see `docs/verification/stateright.md`.
+//! The names on this page are enough for a first service: implement [`StateMachine`], open a [`Node`], and start a
+//! [`Replica`]. `docs/library/embedding.md` builds one. The crate `quorate-server` adds a configuration file, TLS, metrics,
+//! health checks and backups.
 
 #![warn(missing_docs)]
 
+#[cfg(feature = "check")]
+pub mod checking;
 #[doc(hidden)]
 pub mod checksums;
 mod compat;
 pub mod node;
 mod pending;
 pub mod process;
+pub mod protocol;
 pub mod replica;
 #[cfg(feature = "check")]
 mod scenario;
 pub mod stored;
 pub mod testing;
 
-#[cfg(feature = "actors")]
-pub use quorate_actors as actors;
-pub use quorate_driver as driver;
-pub use quorate_machine as machine;
-pub use quorate_raft as raft;
-pub use quorate_replicated as replicated;
-pub use quorate_storage as storage;
-pub use quorate_swim as swim;
-pub use quorate_transport as transport;
-pub use quorate_views as views;
+pub use node::{Node, NodeOptions};
+pub use quorate_machine::{GroupId, NodeId};
+pub use quorate_raft::{Index, SnapshotFormat, StateMachine};
+pub use quorate_transport::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
+pub use replica::{Replica, RequestError, Tuning};
 
-#[cfg(feature = "actors")]
-pub use actors::{ActorConfig, ClientMessage, FromActor};
-pub use checksums::Comparison;
+// Earlier releases had all names at the root. These paths keep working.
 #[cfg(feature = "check")]
 #[allow(deprecated)]
+#[doc(hidden)]
 pub use compat::Described;
 #[allow(deprecated)]
+#[doc(hidden)]
 pub use compat::Standing;
-pub use machine::{Effects, Event, GroupId, Machine, NodeId, majority};
-pub use node::{
-    DataLoss, DiskFull, Finding, FoundingError, GroupError, Member, MembershipStatus, MemoryFull,
-    MemoryUse, Network, NoRoom, Node, NodeError, NodeOptions, PeerState, RemoveError, RestoreError,
-    Running, Severity, serve_clients, serve_clients_by,
+#[doc(hidden)]
+pub use {
+    checksums::Comparison,
+    node::{
+        DataLoss, DiskFull, Finding, FoundingError, GroupError, Member, MembershipStatus,
+        MemoryFull, MemoryUse, Network, NoRoom, NodeError, PeerState, RemoveError, RestoreError,
+        Running, Severity, serve_clients, serve_clients_by,
+    },
+    pending::{Entered, Pending, Rejected},
+    quorate_driver as driver, quorate_machine as machine,
+    quorate_machine::{Effects, Event, Machine, majority},
+    quorate_raft as raft,
+    quorate_raft::{Consensus, Outcome, RoleName, SessionId, Term},
+    quorate_replicated as replicated, quorate_storage as storage, quorate_swim as swim,
+    quorate_transport as transport, quorate_views as views,
+    quorate_views::View,
+    replica::{
+        Change, ChangeError, Changes, ConsensusError, GroupSet, GroupSetError, GroupStartError,
+        HandOverError, Lagged, LeadershipEvent, LeadershipEvents, MembersChange, MembersListener,
+        NewGroup, NotObservable, NotReady, Observer, ObserverAccess, ObserverError,
+        ObserverOptions, ObserverStartError, ObserverStatus, Reads, SalvageError, StartError,
+        Status, SubmitError, Unsupported, WriteError,
+    },
 };
-pub use pending::{Entered, Pending, Rejected};
-// The verification engines. A production build without the feature does not compile them.
+#[cfg(feature = "actors")]
+#[doc(hidden)]
+pub use {
+    quorate_actors as actors,
+    quorate_actors::{ActorConfig, ClientMessage, FromActor},
+};
 #[cfg(feature = "check")]
-pub use quorate_lite::*;
-pub use raft::{
-    Consensus, Index, Outcome, RoleName, SessionId, SnapshotFormat, StateMachine, Term,
+#[doc(hidden)]
+pub use {
+    quorate_lite::*,
+    scenario::{Answer, Answers, Callers, ReplicaScenario},
 };
-pub use replica::{
-    Change, ChangeError, Changes, ConsensusError, GroupSet, GroupSetError, GroupStartError,
-    HandOverError, Lagged, LeadershipEvent, LeadershipEvents, MembersChange, MembersListener,
-    NewGroup, NotObservable, NotReady, Observer, ObserverAccess, ObserverError, ObserverOptions,
-    ObserverStartError, ObserverStatus, Reads, Replica, RequestError, SalvageError, StartError,
-    Status, SubmitError, Tuning, Unsupported, WriteError,
-};
-#[cfg(feature = "check")]
-pub use scenario::{Answer, Answers, Callers, ReplicaScenario};
-pub use transport::{Bytes, BytesMut, Malformed, Wire, wire_by_serde};
-pub use views::View;

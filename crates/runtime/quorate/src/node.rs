@@ -32,6 +32,7 @@ mod recall;
 mod removal;
 mod repair;
 mod reserved;
+mod restart;
 mod restore;
 mod running;
 mod space;
@@ -40,6 +41,8 @@ mod upkeep;
 
 #[allow(deprecated)]
 pub use crate::compat::{Applicant, Standing};
+#[doc(hidden)]
+pub use clients::serve_clients_with;
 pub use clients::{serve_clients, serve_clients_by};
 pub use damage::DamageStats;
 pub use data_loss::DataLoss;

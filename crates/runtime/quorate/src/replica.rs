@@ -66,12 +66,20 @@
 //! A command whose leader fails is given to the next one, and is still applied only once: the replicated state
 //! remembers the latest command of each *session*, and its answer. [`Replica::apply`] has sessions of its own.
 //!
-//! A service whose clients find the leader themselves opens a [session](Replica::open_session) for each of them, and
-//! saves the hop through another member. [`Replica::try_write`] and [`Replica::read`] are answered by the leader alone, the
-//! others refuse with [`SubmitError::NotLeader`] and name it. A write whose answer is lost ([`SubmitError::Unknown`]:
-//! the leader changed, the node stopped) is written again with the *same* session and sequence, to whichever member
-//! leads, until it is answered. A session has one write outstanding at a time; open as many as there are concurrent
-//! writers. The least recently used one expires when there are too many: a retry then ends as [`Outcome::Expired`].
+//! A client that must be able to retry after any error, also at another member, gets a [session](Replica::new_session) of its
+//! own, and numbers its commands with [`Replica::apply_in`]. A session has one command outstanding at a time; open as many as
+//! there are concurrent writers. The least recently used one expires when there are too many.
+//!
+//! # Kinds of replica
+//!
+//! | | state in memory | state [on disk](crate::stored) |
+//! |---|---|---|
+//! | votes | [`Replica`] | [`StoredReplica`] |
+//! | never votes | [`Observer`] | [`StoredObserver`] |
+//!
+//! All four have the same verbs: `apply`, `new_session` and `apply_in` for commands, `query` for linearizable reads, and
+//! `query_local` for reads that may be stale. [`RequestError`] covers their errors. [`AsLeader`] has the calls that only a
+//! leader accepts, and [`node`](crate::node) the member that replicas run on.
 //!
 //! # What is bounded
 //!
@@ -116,46 +124,31 @@
 //! }
 //! ```
 
-mod anywhere;
-mod balance;
-mod batches;
-mod compared;
-mod data_loss;
 mod engine;
 mod error;
-mod first_election;
-mod follow;
-mod follow_replica;
-mod group_set;
-mod hand_over;
-mod health;
+mod groups;
+mod integrity;
 mod leadership;
 mod members;
 mod observer;
 mod options;
-mod origin;
 mod outputs;
-mod position;
-mod promises;
 mod ready;
-mod relay;
-mod rest;
-mod roster;
-mod salvage;
-mod sessions;
+mod requests;
 mod snapshots;
 mod start;
 pub(crate) mod stored;
 
-#[doc(hidden)]
-pub use batches::ChangeBatches;
 pub use error::{
     ConsensusError, HandOverError, Lagged, RequestError, StartError, SubmitError, Unsupported,
     WriteError,
 };
-pub use follow::MembersListener;
-pub use group_set::{GroupSet, GroupSetError, GroupStartError, NewGroup};
+pub(crate) use groups::Replicas;
+pub use groups::group_set::{GroupSet, GroupSetError, GroupStartError, NewGroup};
+pub(crate) use groups::rest::Idle;
+pub use integrity::salvage::SalvageError;
 pub use leadership::{LeadershipEvent, LeadershipEvents};
+pub use members::follow::MembersListener;
 pub use members::{ChangeError, MembersChange};
 pub use observer::{
     NotObservable, Observer, ObserverAccess, ObserverError, ObserverOptions, ObserverStartError,
@@ -164,20 +157,24 @@ pub use observer::{
 pub use options::{Reads, Tuning};
 pub use outputs::{Change, Changes, Status};
 pub use ready::NotReady;
-pub(crate) use rest::Idle;
-pub use salvage::SalvageError;
+#[doc(hidden)]
+pub use requests::batches::ChangeBatches;
+pub use requests::leader::AsLeader;
+pub use stored::{StoredObserver, StoredReplica};
 
-use crate::checksums::{Checksums, Comparison};
-use crate::{BytesMut, Index, Node, NodeId, Outcome, SessionId, StateMachine, Wire};
-use anywhere::Query;
+pub use crate::checksums::Comparison;
+pub use quorate_raft::{Consensus, Outcome, RoleName, SessionId, Term};
+
+use crate::checksums::Checksums;
+use crate::{BytesMut, Index, Node, NodeId, StateMachine, Wire};
 use engine::EngineHandle;
 use members::Known;
-use outputs::{Answer, Shared};
+use members::roster::RosterUpdates;
+use outputs::Shared;
 use parking_lot::Mutex;
-use quorate_raft::Command;
-use relay::Relay;
-use roster::RosterUpdates;
-use sessions::Sessions;
+use requests::anywhere::Query;
+use requests::relay::Relay;
+use requests::sessions::Sessions;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -197,14 +194,6 @@ fn length<C: Wire, S: StateMachine<Command = C>>(command: &C) -> usize {
     let mut encoded = BytesMut::new();
     command.encode(&mut encoded);
     encoded.len()
-}
-
-/// The state that all replicas of a node share.
-#[derive(Default)]
-pub(crate) struct Replicas {
-    plans: origin::Plans,
-    resting: Arc<rest::Resting>,
-    balance: balance::Balance,
 }
 
 /// One member's replica of a state machine. Cheap to clone; the clones are one replica.
@@ -228,9 +217,10 @@ struct Inner<S: StateMachine> {
     queries: mpsc::Sender<Query<S>>,
     /// Whether [`Replica::ready`] has succeeded since the start.
     caught_up: AtomicBool,
-    position: Arc<position::Distance>,
-    test_entry: Mutex<Option<health::TestEntry>>,
+    position: Arc<integrity::position::Distance>,
+    test_entry: Mutex<Option<integrity::health::TestEntry>>,
     checksums: Checksums,
+    idle: Idle,
     election_timeout: Duration,
     max_sessions: usize,
     /// The warning that sessions are about to expire.
@@ -238,7 +228,7 @@ struct Inner<S: StateMachine> {
     /// See [`Replica::share_members_with`].
     followers: Mutex<Vec<watch::Receiver<u64>>>,
     /// The members of each replica that [follows](Replica::follow_members_of) this one, once the roster reflects them.
-    following_replicas: Mutex<Vec<watch::Receiver<Known>>>,
+    following_replicas: Mutex<Vec<(crate::GroupId, watch::Receiver<Known>)>>,
     roster: Arc<RosterUpdates>,
 }
 
@@ -246,109 +236,7 @@ impl<S> Replica<S>
 where
     S: StateMachine<Command: Wire, Query: Wire>,
 {
-    /// Opens a session for [`Replica::try_write`]. Only the leader accepts this call.
-    ///
-    /// # Errors
-    ///
-    /// See [`SubmitError`]. A session whose opening ended as unknown stays unused and expires in time.
-    pub async fn open_session(&self) -> Result<SessionId, SubmitError> {
-        let nonce = self.0.shared.number();
-        match self.submit(Command::Open { nonce }, 0).await? {
-            Answer::Opened(session) => {
-                self.warn_of_many_sessions().await;
-                Ok(session)
-            }
-            _ => Err(SubmitError::Unknown),
-        }
-    }
-
-    /// Counting waits for room in the driver's inbox, so a request that may be refused as busy must not count first.
-    async fn warn_of_many_sessions(&self) {
-        let (warning, most) = (&self.0.many_sessions, self.0.max_sessions);
-        if !warning.is_completed() && self.sessions().await.is_ok_and(|open| open > most * 9 / 10) {
-            warning.call_once(|| {
-                tracing::warn!(
-                    "nine tenths of {most} sessions are open, and beyond them the least recently used expire: raise \
-                     max_sessions if so many clients write at the same time"
-                );
-            });
-        }
-    }
-
-    /// Applies `command` once, and returns when a majority has it on disk and this member has applied it. Only the leader
-    /// takes it; [`Replica::apply`] may be called on any member.
-    ///
-    /// `sequence` is greater than that of the session's earlier commands, and the same when the same
-    /// command is tried again.
-    ///
-    /// # Errors
-    ///
-    /// See [`WriteError`].
-    pub async fn try_write(
-        &self,
-        session: SessionId,
-        sequence: u64,
-        command: S::Command,
-    ) -> Result<Outcome<S::Response>, WriteError> {
-        Ok(self.begin_write(session, sequence, command)?.await?)
-    }
-
-    /// [`Replica::try_write`] in two steps: submits the command at once, and returns a small future for its outcome.
-    ///
-    /// # Errors
-    ///
-    /// See [`WriteError`].
-    #[doc(hidden)]
-    pub fn begin_write(
-        &self,
-        session: SessionId,
-        sequence: u64,
-        command: S::Command,
-    ) -> Result<impl Future<Output = Result<Outcome<S::Response>, SubmitError>> + use<S>, WriteError>
-    {
-        let (bytes, most) = (length::<_, S>(&command), self.command_bytes_max());
-        if bytes > most {
-            return Err(WriteError::TooLong { bytes, most });
-        }
-        let command = Command::Write {
-            session,
-            sequence,
-            command,
-        };
-        let answer = self.0.relay.request(command, bytes)?;
-        Ok(async move {
-            match answer.await.unwrap_or(Err(SubmitError::Unknown))? {
-                Answer::Written(outcome) => Ok(outcome),
-                _ => Err(SubmitError::Unknown),
-            }
-        })
-    }
-
-    /// Answers `query` from a state that reflects every write that was answered before this call. Only the leader
-    /// answers; [`Replica::query`] may be called on any member.
-    ///
-    /// # Errors
-    ///
-    /// See [`SubmitError`].
-    pub async fn read(&self, query: S::Query) -> Result<S::Response, SubmitError> {
-        Ok(self.read_at(query).await?.0)
-    }
-
-    /// As [`Replica::read`], with the index of the last command that the answer reflects: it reflects all up to there,
-    /// and none after it.
-    ///
-    /// # Errors
-    ///
-    /// See [`SubmitError`].
-    pub async fn read_at(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
-        let id = self.0.shared.number();
-        match self.submit(Command::Read { id, query }, 0).await? {
-            Answer::Read(response, applied) => Ok((response, applied)),
-            _ => Err(SubmitError::Unknown),
-        }
-    }
-
-    /// A copy of this member's state, and the index of the last command that it reflects. After a [`Replica::read`] here
+    /// A copy of this member's state, and the index of the last command that it reflects. After a [`Replica::query`] here
     /// it reflects at least what the read did. Cheap if cloning the state is: the replica waits meanwhile.
     ///
     /// # Errors
@@ -400,15 +288,6 @@ where
     /// The longest command that members can tell each other of.
     fn command_bytes_max(&self) -> usize {
         self.node().transport().limits().message_bytes - MESSAGE_OVERHEAD_BYTES
-    }
-
-    async fn submit(&self, command: Command<S>, bytes: usize) -> Result<Answer<S>, SubmitError> {
-        match self.0.relay.request(command, bytes)?.await {
-            Ok(answer) => answer,
-            // Leadership was lost, the same request came again and waits in this one's place, or the node
-            // has stopped.
-            Err(_) => Err(SubmitError::Unknown),
-        }
     }
 }
 

@@ -31,7 +31,8 @@ const FIRST_SESSION: u64 = 1_000_000;
 /// `check --tables` prints, has every step of Raft as well.
 ///
 /// ```
-/// use quorate::{Index, Options, ReplicaScenario, StateMachine, check};
+/// use quorate::checking::{Options, ReplicaScenario, check};
+/// use quorate::{Index, StateMachine};
 ///
 /// #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 /// struct Sum(u64);
@@ -145,7 +146,8 @@ impl<S: StateMachine> ReplicaScenario<S> {
     /// would see.
     ///
     /// ```
-    /// use quorate::{Index, Options, ReplicaScenario, StateMachine, check};
+    /// use quorate::checking::{Options, ReplicaScenario, check};
+    /// use quorate::{Index, StateMachine};
     ///
     /// /// A seat, and who has it.
     /// #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -7,11 +7,16 @@
 //! - Each batch is one transaction, which also stores the applied index and the answers. So a restart applies only the
 //!   commands that the store lacks, and a retried command gets its first answer, also after a restart or a transfer.
 //! - A member that is far behind fetches an *image*: files that another member has exported.
-//! - Reads are linearizable at any member, and run on tokio's blocking threads.
+//! - Reads are linearizable at any member, and run on tokio's blocking threads. A [`StoredObserver`] is a read replica.
+//! - A store that is [`Damaged`], or whose [checksum](Store::checksum) differs from the others, is replaced by an image.
+//! - [`Salvage`] and [`StoreOptions::reject`] are the ways out after a lost majority, and after a command that fails everywhere.
+//!
+//! `Server::replicate_stored` of the crate `quorate-server` adds a configuration file, TLS, a status, metrics and backups.
 //!
 //! `examples/sqlite` is a replicated SQLite, explained in `docs/library/stored.md`.
 
 pub use crate::replica::stored::{
-    Batch, CheckStoreError, Encoded, NoteChange, Ordered, Store, StoreError, StoreOptions,
-    StoreStartError, StoreStatus, StoredReplica, check_store,
+    Batch, CheckStoreError, Checksum, Damaged, Encoded, NoteChange, Ordered, Salvage, Salvaged,
+    Store, StoreError, StoreOptions, StoreStartError, StoreStatus, StoredObserver, StoredReplica,
+    check_store,
 };

@@ -299,6 +299,18 @@ impl<T: Send + 'static> Cluster<T> {
         Ok(())
     }
 
+    /// Crashes a member if it runs, and erases the [directory of its service](Cluster::dir), but not the node's log. This
+    /// is the loss of a store that has a volume of its own.
+    ///
+    /// # Errors
+    ///
+    /// If the files cannot be copied or deleted.
+    pub async fn lose_service_dir(&mut self, id: NodeId) -> Result<(), ClusterError> {
+        self.crash(id).await?;
+        std::fs::remove_dir_all(self.dir(id))?;
+        Ok(std::fs::create_dir(self.dir(id))?)
+    }
+
     /// Starts a node with the next unused id, which asks to join the cluster.
     async fn start_joiner(&mut self) -> Result<NodeId, ClusterError> {
         let id = NodeId(self.members.keys().last().map_or(1, |last| last.0 + 1));

@@ -48,7 +48,9 @@ pub(crate) async fn serve(
     }
     let service = shared.observers.lock().get(&group).cloned();
     let (Some(service), Some(members)) = (service, &shared.members) else {
-        return refuse(format!("it does not allow observers of {group}"));
+        return refuse(format!(
+            "it does not allow observers of {group}, or does not run that group"
+        ));
     };
     let own = certificates.as_ref().and_then(|chain| chain.first());
     let is_named = |name: &String| own.is_some_and(|own| check_name(own, name).is_ok());

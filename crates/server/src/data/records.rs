@@ -10,6 +10,7 @@ use quorate_admin::proto::{
     NAME_BYTES_MAX, RECORD_BYTES_MAX,
 };
 use quorate_client::{Backup, elsewhere};
+use tokio_stream::StreamExt;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
@@ -34,7 +35,9 @@ impl RecordsService {
     /// The data of this name, if this member counts as a copy of it.
     fn find(&self, name: &str) -> Result<Arc<dyn Data>, Status> {
         let row = self.table.find(name);
-        let Some(row) = row.filter(|(_, data)| data.backup() == Backup::Records) else {
+        let Some(row) =
+            row.filter(|(_, data)| matches!(data.backup(), Backup::Records | Backup::Image))
+        else {
             let why = format!("this member has no data {name:?} that is saved as records");
             return Err(Status::not_found(why));
         };
@@ -52,7 +55,19 @@ impl Records for RecordsService {
         request: Request<ExportRequest>,
     ) -> Result<Response<Self::ExportStream>, Status> {
         let name = request.into_inner().name;
-        let export = self.find(&name)?.export().await?;
+        let data = self.find(&name)?;
+        if data.backup() == Backup::Image && name.len() <= NAME_BYTES_MAX {
+            let is_initial = false;
+            let records = data.export_image().await?;
+            let responses = records.map(move |record| {
+                Ok(ExportResponse {
+                    record: record?,
+                    is_initial,
+                })
+            });
+            return Ok(Response::new(Box::pin(responses)));
+        }
+        let export = data.export().await?;
         let longest = export.records.iter().map(|record| record.len()).max();
         let empty = || Status::failed_precondition("there is no record that resets the state");
         for (what, bytes, most) in [

@@ -16,6 +16,7 @@ mod spaces;
 mod target;
 
 pub use file::inspect;
+pub use records::records_of;
 pub use restore::{Restore, Restored};
 pub use save::{Groups, Source, save, save_what_is_left};
 pub use target::is_standard_output;
@@ -150,6 +151,12 @@ pub enum Conflict {
     /// No member that answers can import the file's data of this name.
     #[error("the file has {}, and the members' program does not restore data of that name", printable(.0.as_bytes()))]
     UnknownData(String),
+    /// The store of this name has not begun with the file's image of it.
+    #[error(
+        "the store {} has not begun with this file, and a running cluster cannot import it: start all members \
+         with the file and with new data directories", printable(.0.as_bytes())
+    )]
+    Store(String),
 }
 
 fn list(members: &[u32]) -> String {

@@ -2,7 +2,9 @@
 
 #![allow(clippy::print_stdout, reason = "an example")]
 
-use quorate::{GroupId, Member, Node, NodeId, NodeOptions, Reads, Tuning, serve_clients};
+use quorate::node::{Member, serve_clients};
+use quorate::replica::Reads;
+use quorate::{GroupId, Node, NodeId, NodeOptions, Tuning};
 use quorate_kv::Client;
 use std::error::Error;
 use std::time::Duration;

@@ -22,6 +22,7 @@ use crate::{ANY_MEMBER, EXPIRING, MESSAGE_BYTES_MAX, NOT_HELD, TOKEN, proto};
 use bytes::{Bytes, BytesMut};
 use leases::Leases;
 pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
+use quorate::replica::HandOverError;
 use quorate::{Change, Index, NodeId, Replica, RoleName, SessionId, SubmitError};
 use quorate_claims::LeaseId;
 use quorate_client::{cluster_id, elsewhere};
@@ -89,7 +90,7 @@ impl KvService {
         self.check_agrees()?;
         let read = match any_member {
             true => self.replica.read_here(query).await,
-            false => self.replica.read_at(query).await,
+            false => self.replica.as_leader().read_at(query).await,
         };
         let (answer, index) = read.map_err(|error| self.refusal(error))?;
         let answer = unless_refused(answer)?;
@@ -246,7 +247,7 @@ impl Kv for KvService {
         &self,
         request: Request<proto::OpenSessionRequest>,
     ) -> Result<Response<proto::OpenSessionResponse>, Status> {
-        let opened = self.replica.open_session().await;
+        let opened = self.replica.as_leader().open_session().await;
         let SessionId(session) = opened.map_err(|error| self.refusal(error))?;
         let client = request.extensions().get();
         self.own_session(client, session).await?;
@@ -372,14 +373,16 @@ impl Kv for KvService {
         // Asked again after it is done, it must not go on to a third member.
         if from == self.replica.id().0 && to != from {
             let to = (to > 0).then_some(NodeId(to));
-            match self.replica.hand_over(to).await {
-                Ok(()) | Err(SubmitError::NotLeader { .. }) => {}
-                // Not "exhausted", which clients take for a moment's matter and try again.
-                Err(SubmitError::Busy) => {
+            match self.replica.as_leader().hand_over(to).await {
+                Ok(()) | Err(HandOverError::Submit(SubmitError::NotLeader { .. })) => {}
+                Err(HandOverError::Submit(error)) if error != SubmitError::Busy => {
+                    return Err(self.refusal(error));
+                }
+                // Clients would repeat the call after `RESOURCE_EXHAUSTED`.
+                Err(_) => {
                     let why = "no other member could take over in time";
                     return Err(Status::failed_precondition(why));
                 }
-                Err(error) => return Err(self.refusal(error)),
             }
         }
         let max_wait = self.replica.election_timeout();

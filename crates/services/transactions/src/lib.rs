@@ -36,7 +36,8 @@
 //!   the previous value, and the transaction that locks the key, until it has fetched the decision again.
 //!
 //! ```
-//! use quorate::{GroupId, Member, Node, NodeId, NodeOptions, serve_clients};
+//! use quorate::node::{Member, serve_clients};
+//! use quorate::{GroupId, Node, NodeId, NodeOptions};
 //! use quorate_transactions::{
 //!     Client, ClientOptions, Groups, Mode, Operation, Outcome, Share, Store, Transactions, TransactionsService,
 //! };

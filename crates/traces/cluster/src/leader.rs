@@ -98,7 +98,12 @@ pub(crate) async fn step_down_if_slow(shared: Arc<Shared>) {
         let fast = Vec::from_iter(shared.replica.voters().into_iter().filter(is_fast));
         // The candidates take turns, because one that lags behind cannot take over.
         if let Some(successor) = fast.get(round % fast.len().max(1))
-            && shared.replica.hand_over(Some(*successor)).await.is_ok()
+            && shared
+                .replica
+                .as_leader()
+                .hand_over(Some(*successor))
+                .await
+                .is_ok()
         {
             tracing::warn!("the disk is slow, so this node has stepped down as the leader");
         }
@@ -138,7 +143,12 @@ pub(crate) async fn change_members(shared: Arc<Shared>) {
         if change == MembersChange::default() {
             continue;
         }
-        let error = shared.replica.change_members(&change).await.err();
+        let error = shared
+            .replica
+            .as_leader()
+            .change_members(&change)
+            .await
+            .err();
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
             tracing::warn!(%error, "cannot change the members of the Raft group; trying again");
         }

@@ -1,5 +1,7 @@
 //! Tests of the store alone, of power failures, and of members as processes.
 
+mod members;
+mod operations;
 mod power;
 mod processes;
 mod random;

@@ -41,7 +41,7 @@ fn rows_survive_power_failures() {
             for (_, db) in cluster.running() {
                 db.ready(Duration::from_secs(10)).await?;
                 let count =
-                    db.read(|reader| reader.query(&sql("SELECT count(*) FROM guests")).ok());
+                    db.query(|reader| reader.query(&sql("SELECT count(*) FROM guests")).ok());
                 assert_eq!(count.await?, Some(Outcome::Rows(vec![vec![json!(rows)]])));
             }
         }

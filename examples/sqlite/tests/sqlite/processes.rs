@@ -2,161 +2,25 @@
 //!
 //! `QUORATE_TEST_MIB` sets the size of the database, and `QUORATE_TEST_SEED` the choice of members.
 
+use crate::members::{MEMORY_KIB, Members, call, retry};
 use bytes::Bytes;
-use http::{Method, Request};
-use quorate_http_client::HttpClient;
-use quorate_tests::process::{Process, free_addresses};
+use http::Method;
+use quorate_admin::MembershipChange;
 use quorate_tests::wait::{DEADLINE, eventually};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
-use tempfile::TempDir;
+use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-const MEMORY_KIB: u64 = 256 << 10;
 const ROW_BYTES: u64 = 64 << 10;
 const WRITERS: u64 = 8;
 
 fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
-}
-
-/// The body of a successful answer.
-async fn call(address: &str, method: Method, path: &str, body: Bytes) -> Option<Bytes> {
-    let request = Request::builder()
-        .method(method)
-        .uri(format!("http://{address}{path}"));
-    let request = request
-        .header("content-type", "application/json")
-        .body(body);
-    let answer = HttpClient::new(DEADLINE).send(request.ok()?).await.ok()?;
-    answer.status.is_success().then_some(answer.body)
-}
-
-/// Sends a request to one member after the other, until one succeeds.
-async fn retry(addresses: &[String], method: Method, path: &str, body: Value) -> Value {
-    let (body, began) = (Bytes::from(body.to_string()), Instant::now());
-    for address in addresses.iter().cycle() {
-        if let Some(answer) = call(address, method.clone(), path, body.clone()).await {
-            return serde_json::from_slice(&answer).unwrap();
-        }
-        assert!(
-            began.elapsed() < 5 * DEADLINE,
-            "{method} {path} keeps failing"
-        );
-        sleep(Duration::from_millis(20)).await;
-    }
-    unreachable!("there are addresses")
-}
-
-struct Members {
-    processes: BTreeMap<usize, Process>,
-    dir: TempDir,
-    peers: Vec<String>,
-    http: Vec<String>,
-    log_mib: u64,
-    peak_kib: u64,
-}
-
-impl Members {
-    fn start(&mut self, id: usize, how: Option<&str>) {
-        let dir = self.dir.path();
-        let script = format!("ulimit -d {MEMORY_KIB} && echo $$ > pid{id} && exec \"$@\"");
-        let mut command = Command::new("sh");
-        command.current_dir(dir).args(["-c", &script, "sh"]);
-        command.args([env!("CARGO_BIN_EXE_replicated-sqlite"), &id.to_string()]);
-        command.args(["--peers", &self.peers[..id.max(3)].join(",")]);
-        command.args([
-            "--http",
-            &self.http[id - 1],
-            "--log-mib",
-            &self.log_mib.to_string(),
-        ]);
-        // Thread stacks count for the limit, so their number must not depend on the machine.
-        command.env("TOKIO_WORKER_THREADS", "2").args(how);
-        let process = Process::start(&mut command, &dir.join(format!("{id}.log")));
-        self.processes.insert(id, process);
-    }
-
-    /// A number from a member's file in `/proc`.
-    fn counter(&self, id: usize, file: &str, name: &str) -> Option<u64> {
-        let pid = fs::read_to_string(self.dir.path().join(format!("pid{id}"))).ok()?;
-        let text = fs::read_to_string(format!("/proc/{}/{file}", pid.trim())).ok()?;
-        let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-        line.split_whitespace().next()?.parse().ok()
-    }
-
-    fn kill(&mut self, id: usize) {
-        assert!(self.processes[&id].runs(), "member {id} has ended");
-        self.peak_kib = self
-            .peak_kib
-            .max(self.counter(id, "status", "VmHWM:").unwrap_or(0));
-        self.processes.remove(&id);
-    }
-
-    /// Waits until the member is ready, and returns its status. A transfer may take long, but must make progress.
-    async fn ready(&self, id: usize) -> String {
-        let (mut why, mut since) = (Bytes::new(), Instant::now());
-        while self.processes[&id].runs() && since.elapsed() < DEADLINE {
-            let request = Request::get(format!("http://{}/ready", self.http[id - 1]));
-            let request = request.body(Bytes::new()).unwrap();
-            match HttpClient::new(DEADLINE).send(request).await {
-                Ok(it) if it.status.is_success() => {
-                    return String::from_utf8_lossy(&it.body).into();
-                }
-                Ok(it) if it.body != why => (why, since) = (it.body, Instant::now()),
-                _ => sleep(Duration::from_millis(10)).await,
-            }
-        }
-        panic!("member {id} is not ready: {why:?}");
-    }
-
-    /// Restarts a follower of an idle cluster, and returns the bytes that it writes until it is ready.
-    async fn measure_restart(&mut self, mib: u64) -> u64 {
-        let mut follower = 0;
-        for id in self.processes.keys() {
-            let status = self.ready(*id).await;
-            follower = if status.contains("Follower") {
-                *id
-            } else {
-                follower
-            };
-        }
-        // A start rewrites the log's last round of writes, which this short command becomes.
-        let (address, command) = (
-            &self.http[follower - 1..follower],
-            json!({"sql": "SELECT 1"}),
-        );
-        retry(address, Method::POST, "/execute", command).await;
-        self.kill(follower);
-        let began = Instant::now();
-        self.start(follower, None);
-        self.ready(follower).await;
-        let took = began.elapsed();
-        let [read, written] =
-            ["rchar:", "wchar:"].map(|name| self.counter(follower, "io", name).unwrap());
-        eprintln!(
-            "restart at {mib} MiB: ready after {took:?}, {read} bytes read, {written} bytes written"
-        );
-        written
-    }
-}
-
-impl Drop for Members {
-    fn drop(&mut self) {
-        for id in self.processes.keys().filter(|_| std::thread::panicking()) {
-            let log = fs::read_to_string(self.dir.path().join(format!("{id}.log")));
-            let log = log.unwrap_or_default();
-            let end: Vec<&str> = log.lines().rev().take(30).collect();
-            end.iter().rev().for_each(|line| eprintln!("{id}: {line}"));
-        }
-    }
 }
 
 /// Clients that insert rows into a table without a unique key, and retry each one in their session.
@@ -230,7 +94,7 @@ async fn kill_randomly(
         if rng.random_bool(0.3) {
             writers.reach(rows + step, rows + step).await;
         }
-        members.start(id, (id == 4).then_some("--join"));
+        members.start(id, if id == 4 { &["--start=join"] } else { &[] });
     }
     writers.reach(goal, goal).await;
 }
@@ -243,19 +107,8 @@ async fn no_acknowledged_row_is_lost_or_doubled() {
     );
     let (rows, kills) = ((mib << 20) / ROW_BYTES, 2 + mib / 256);
     let rng = &mut StdRng::seed_from_u64(seed);
-    let (peers, http) = free_addresses::<4>()
-        .map(|[peer, http]| (peer, http))
-        .into_iter()
-        .unzip();
-    let members = &mut Members {
-        processes: BTreeMap::new(),
-        dir: tempfile::tempdir().unwrap(),
-        peers,
-        http,
-        log_mib: if mib < 1024 { 1 } else { 16 },
-        peak_kib: 0,
-    };
-    (1..=3).for_each(|id| members.start(id, None));
+    let members = &mut Members::new(if mib < 1024 { 1 } else { 16 });
+    (1..=3).for_each(|id| members.start(id, &[]));
     let create = json!({"sql": "CREATE TABLE IF NOT EXISTS t (writer, sequence, text)"});
     retry(&members.http, Method::POST, "/execute", create).await;
     let mut writers = Writers::start(&members.http);
@@ -269,16 +122,20 @@ async fn no_acknowledged_row_is_lost_or_doubled() {
     }
     let lost = rng.random_range(1..=3);
     members.kill(lost);
-    fs::remove_dir_all(members.dir.path().join(format!("sqlite-data/{lost}"))).unwrap();
+    fs::remove_dir_all(members.data(lost)).unwrap();
     writers.reach(0, rows * 8 / 10).await;
-    members.start(lost, Some("--restore"));
+    members.start(lost, &["--start=restore"]);
     assert!(!members.ready(lost).await.contains("imported_images: 0"));
     kill_randomly(members, &mut writers, rng, kills, rows).await;
 
-    members.start(4, Some("--join"));
+    for id in 1..=3 {
+        members.ready(id).await;
+    }
+    members.start(4, &["--start=join"]);
     writers.reach(0, rows * 21 / 20).await;
-    let voters = retry(&members.http, Method::PUT, "/members/4", json!({})).await;
-    assert_eq!(voters, json!([1, 2, 3, 4]));
+    let (add, cluster) = (MembershipChange::new([4], []), members.cluster());
+    let voters = add.apply(&cluster, 5 * DEADLINE, drop).await.unwrap();
+    assert_eq!(voters, [1, 2, 3, 4]);
     assert!(!members.ready(4).await.contains("imported_images: 0"));
     kill_randomly(members, &mut writers, rng, 2, rows * 11 / 10).await;
 

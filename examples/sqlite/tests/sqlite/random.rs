@@ -27,6 +27,7 @@ const GRAMMAR: [(&str, &str); 9] = [
         ALTER TABLE $table ADD COLUMN b $column|ALTER TABLE $table DROP COLUMN b|CREATE UNIQUE INDEX i ON $table (date(a))|\
         CREATE TRIGGER stop AFTER UPDATE ON $table BEGIN SELECT RAISE(ROLLBACK, 'no'); END|\
         CREATE TRIGGER copy AFTER DELETE ON $table BEGIN INSERT INTO $table (a) VALUES ($value); END|\
+        CREATE INDEX j ON $table (\"b\")|ALTER TABLE $table ADD COLUMN b AS (json_extract(a, 1))|\
         DROP TRIGGER stop|DROP TRIGGER copy|PRAGMA user_version = 3|REINDEX|VACUUM|COMMIT|RELEASE request",
     ),
     ("$table", "t|u|v|t|u|v|t|u|v|quorate_notes|temp.t"),
@@ -83,14 +84,14 @@ async fn members_agree_on_random_sql_whatever_their_batches() {
             .await
             .unwrap();
         let session = cluster.wait_for("a session opens", async || {
-            cluster[first].open_session().await.ok()
+            cluster[first].new_session().await.ok()
         });
         let session = session.await.unwrap();
         for sequence in 1..=250 {
             let text = request(&mut rng);
             let write = async || {
                 cluster[first]
-                    .write(session, sequence, sql(&text))
+                    .apply_in(session, sequence, sql(&text))
                     .await
                     .ok()
             };
@@ -100,10 +101,20 @@ async fn members_agree_on_random_sql_whatever_their_batches() {
         cluster.restart(late).await.unwrap();
         let mut copies = Vec::new();
         for id in [first, late] {
-            let read = async || cluster[id].read(contents).await.ok();
+            let read = async || cluster[id].query(contents).await.ok();
             copies.push(cluster.wait_for("a read is answered", read).await.unwrap());
         }
         assert_eq!(copies[0], copies[1], "seed {seed}");
+    }
+    let is_compared = async || cluster[late].comparison().unwrap().rounds > 0;
+    cluster
+        .wait_until("the checksums are compared", is_compared)
+        .await
+        .unwrap();
+    for (_, db) in cluster.running() {
+        assert_eq!(db.comparison().unwrap().describe(), None, "seed {seed}");
+        assert_eq!(db.store_status().imported_images, 0, "seed {seed}");
+        assert_eq!(db.store_status().checksum_error, None, "seed {seed}");
     }
     assert!(
         (REQUESTS / 10..REQUESTS * 9 / 10).contains(&accepted),

@@ -81,7 +81,7 @@ async fn ordinary_sql_is_accepted() {
     cluster.restart(id).await.unwrap();
     let mut request = sql("PRAGMA user_version; SELECT ?; SELECT ?");
     request.params = vec![json!(8), json!(9)];
-    let outcome = cluster[id].read(move |reader| reader.query(&request).unwrap());
+    let outcome = cluster[id].query(move |reader| reader.query(&request).unwrap());
     assert_eq!(
         json!(outcome.await.unwrap()),
         json!({"rows": [[7], [8], [9]]})
@@ -93,7 +93,9 @@ async fn an_endless_request_ends() {
     let cluster = cluster(1).await;
     let db = &cluster[cluster.leader().await.unwrap()];
     let written = db.apply(sql(&format!("CREATE TABLE t AS {ENDLESS}"))).await;
-    let read = db.read(|reader| reader.query(&sql(ENDLESS)).unwrap()).await;
+    let read = db
+        .query(|reader| reader.query(&sql(ENDLESS)).unwrap())
+        .await;
     for outcome in [written.unwrap(), read.unwrap()] {
         assert!(format!("{outcome:?}").contains("steps"), "{outcome:?}");
     }
@@ -150,10 +152,10 @@ async fn statements_that_could_differ_between_members_are_refused() {
     let mut insert = sql("INSERT INTO t VALUES (?, ?)");
     insert.params = vec![json!("text"), json!(2.5)];
     db.apply(insert).await.unwrap();
-    let rows = db.read(|reader| reader.query(&sql("SELECT * FROM t")).unwrap());
+    let rows = db.query(|reader| reader.query(&sql("SELECT * FROM t")).unwrap());
     let expected = vec![vec![json!("text"), json!(2.5)]];
     assert_eq!(rows.await.unwrap(), Outcome::Rows(expected));
-    let write = db.read(|reader| reader.query(&sql("DELETE FROM t")).unwrap());
+    let write = db.query(|reader| reader.query(&sql("DELETE FROM t")).unwrap());
     assert!(matches!(write.await.unwrap(), Outcome::Error(_)));
 }
 
@@ -169,4 +171,42 @@ fn the_guide_quotes_the_current_code() {
         let quoted = block.split("```").next().unwrap();
         assert!(code.contains(&words(quoted)), "outdated: {quoted}");
     }
+}
+
+#[tokio::test]
+async fn no_schema_breaks_the_checksum_or_the_export() {
+    let cluster = cluster(1).await;
+    let db = &cluster[quorate::NodeId(1)];
+    db.ready(std::time::Duration::from_secs(120)).await.unwrap();
+    for (text, is_accepted) in [
+        (
+            "CREATE TABLE docs (body); INSERT INTO docs VALUES ('not json')",
+            true,
+        ),
+        (r#"CREATE INDEX by_mail ON docs ("email")"#, false),
+        (
+            r#"CREATE INDEX active ON docs (body) WHERE body = "active""#,
+            false,
+        ),
+        (
+            "ALTER TABLE docs ADD COLUMN title AS (json_extract(body, '$.title'))",
+            true,
+        ),
+    ] {
+        let outcome = db.apply(sql(text)).await.unwrap();
+        assert_eq!(
+            matches!(outcome, Outcome::Rows(_)),
+            is_accepted,
+            "{text}: {outcome:?}"
+        );
+    }
+    let dir = tempfile::tempdir().unwrap();
+    db.backup(dir.path().join("backup")).await.unwrap();
+    let mut copy = Database::open(&dir.path().join("backup")).unwrap();
+    let checksum =
+        |copy: &mut Database| quorate::stored::Store::checksum(copy).unwrap().unwrap()().unwrap();
+    let before = checksum(&mut copy);
+    let file = rusqlite::Connection::open(dir.path().join("backup/db.sqlite")).unwrap();
+    file.execute("UPDATE docs SET body = '{}'", []).unwrap();
+    assert_ne!(checksum(&mut copy), before);
 }

@@ -2,14 +2,17 @@
 
 use super::protocol::{self, Call, Failure, GroupStatus, Reply, Request, Response};
 use super::store::{List, Position, Switches};
+use parking_lot::Mutex;
 use quorate::stored::{StoreError, StoreOptions, StoredReplica};
 use quorate::{
     GroupId, GroupSet, GroupSetError, Node, NodeId, NodeOptions, NotReady, Outcome, RequestError,
     RestoreError, RoleName, SessionId,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -39,7 +42,12 @@ type Replica = StoredReplica<List>;
 struct Member {
     first: Replica,
     set: GroupSet<Replica>,
+    /// The names of the groups that the faults of stores leave alone.
+    spared: Arc<Mutex<BTreeSet<String>>>,
 }
+
+/// The set of this process, for restarting its groups.
+static SET: OnceLock<GroupSet<Replica>> = OnceLock::new();
 
 pub(crate) fn main(arguments: &[String]) -> ExitCode {
     let settings = serde_json::from_str(&arguments[0]).expect("the search passes valid settings");
@@ -92,6 +100,7 @@ async fn run(settings: Settings) -> Result<(), StoreError> {
 fn start_group(
     node: &Node,
     id: GroupId,
+    name: &str,
     dir: &Path,
     settings: &Settings,
 ) -> Result<Replica, StoreError> {
@@ -99,15 +108,16 @@ fn start_group(
     options.log_bytes = settings.log_bytes;
     options.stall_timeout = STALL_TIMEOUT;
     options.max_wait = STALL_TIMEOUT;
-    let list = List::open(&settings.data, dir, settings.switches.clone())?;
+    let switches = Some(settings.switches.clone()).filter(|it| !it.spare(id));
+    let list = List::open(&settings.data, dir, switches)?;
     let replica = StoredReplica::start(node, id, options, list)?;
-    tokio::spawn(supervise(replica.clone(), settings.switches.clone()));
+    let (name, switches) = (name.to_owned(), settings.switches.clone());
+    tokio::spawn(supervise(replica.clone(), name, switches));
     Ok(replica)
 }
 
-/// Ends the process when a store has failed, because only a restart opens it again. While the volume still fails, the
-/// process serves its other groups.
-async fn supervise(replica: Replica, switches: Switches) {
+/// Starts a group of the set again once its volume works, and meanwhile serves the others. Any other fault ends the process.
+async fn supervise(replica: Replica, name: String, switches: Switches) {
     // `ready` answers without waiting only after it has succeeded once.
     let catch_up = async {
         while replica.ready(Duration::from_secs(60)).await.is_err() {
@@ -123,7 +133,14 @@ async fn supervise(replica: Replica, switches: Switches) {
         while switches.failing.exists() {
             sleep(Duration::from_millis(200)).await;
         }
-        exit(&fault);
+        match SET
+            .get()
+            .filter(|_| name != protocol::FIRST && fault.contains(Switches::FAILURE))
+        {
+            // The set repeats a start that fails, and a group that was removed needs none.
+            Some(set) => drop(set.restart(&name).await),
+            None => exit(&fault),
+        }
     }
 }
 
@@ -142,10 +159,26 @@ fn unknown(error: impl ToString) -> Failure {
 
 impl Member {
     fn start(node: &Node, settings: &Settings) -> Result<Self, StoreError> {
-        let first = start_group(node, GroupId(1), &settings.data.join("first"), settings)?;
-        let own = settings.clone();
+        let first = start_group(
+            node,
+            GroupId(1),
+            protocol::FIRST,
+            &settings.data.join("first"),
+            settings,
+        )?;
+        let first_name = settings
+            .switches
+            .spare(GroupId(1))
+            .then(|| protocol::FIRST.to_owned());
+        let spared = Arc::new(Mutex::new(BTreeSet::from_iter(first_name)));
+        let (own, names) = (settings.clone(), spared.clone());
         let set = GroupSet::start(first.log(), 100..1000, move |group| {
-            let started = start_group(group.node(), group.id(), &group.dir(), &own);
+            names.lock().extend(
+                own.switches
+                    .spare(group.id())
+                    .then(|| group.name().to_owned()),
+            );
+            let started = start_group(group.node(), group.id(), group.name(), &group.dir(), &own);
             // The set would repeat the start for ever, which does not help a damaged store.
             started.inspect_err(|error| {
                 let error = error.to_string();
@@ -158,7 +191,8 @@ impl Member {
             node.balance_leaders();
         }
         node.connect();
-        Ok(Member { first, set })
+        SET.get_or_init(|| set.clone());
+        Ok(Member { first, set, spared })
     }
 
     async fn serve(self, stream: TcpStream) -> Result<(), StoreError> {
@@ -181,7 +215,8 @@ impl Member {
             Request::Status(names) => {
                 let mut statuses = Vec::new();
                 for name in names {
-                    statuses.push(status(self.group(&name)).await);
+                    let is_spared = self.spared.lock().contains(&name);
+                    statuses.push(status(self.group(&name), is_spared).await);
                 }
                 Ok(Response::Status(statuses))
             }
@@ -202,20 +237,26 @@ impl Member {
     }
 }
 
-async fn status(replica: Option<Replica>) -> GroupStatus {
+async fn status(replica: Option<Replica>, is_spared: bool) -> GroupStatus {
     let Some(replica) = replica else {
         return GroupStatus {
             ready: Err("the group does not run".to_owned()),
             leads: false,
             is_down: false,
+            is_spared,
         };
     };
+    // No store here is ever wrong, so the comparison must not find one.
+    if let Some(difference) = replica.comparison().and_then(|it| it.describe()) {
+        exit(&difference);
+    }
     let ready = replica.ready(Duration::ZERO).await;
     let is_behind = matches!(ready, Err(NotReady::StoreBehind { .. }));
     GroupStatus {
         ready: ready.map_err(|why| why.to_string()),
         leads: replica.status().role == RoleName::Leader,
         is_down: is_behind || replica.store_status().fault.is_some(),
+        is_spared,
     }
 }
 
@@ -226,16 +267,18 @@ async fn call_group(replica: &Replica, call: Call) -> Reply {
             space.map_err(|error| Failure::Refused(error.to_string()))?;
             Response::Appended(replica.apply(append).await?.0)
         }
-        Call::OpenSession => Response::Session(replica.open_session().await?.0),
-        Call::Write(session, append) => match replica.write(SessionId(session), 1, append).await? {
-            Outcome::Applied(Position(at)) | Outcome::Repeated(Position(at)) => {
-                Response::Appended(at)
+        Call::OpenSession => Response::Session(replica.new_session().await?.0),
+        Call::Write(session, append) => {
+            match replica.apply_in(SessionId(session), 1, append).await? {
+                Outcome::Applied(Position(at)) | Outcome::Repeated(Position(at)) => {
+                    Response::Appended(at)
+                }
+                other => return Err(unknown(format!("{other:?}"))),
             }
-            other => return Err(unknown(format!("{other:?}"))),
-        },
-        Call::Read => Response::Numbers(replica.read(|it| it.numbers.clone()).await?),
+        }
+        Call::Read => Response::Numbers(replica.query(|it| it.numbers.clone()).await?),
         Call::HandOver => {
-            replica.log().hand_over(None).await.map_err(unknown)?;
+            replica.as_leader().hand_over(None).await.map_err(unknown)?;
             Response::Done
         }
     })

@@ -59,6 +59,8 @@ pub(super) struct GroupStatus {
     pub(super) leads: bool,
     /// Whether the store has failed, is stuck, or waits for an image. The member then counts as down in this group.
     pub(super) is_down: bool,
+    /// Whether the faults of stores leave this group alone.
+    pub(super) is_spared: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

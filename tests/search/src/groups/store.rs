@@ -1,7 +1,7 @@
 //! The store of each group: a list of numbers, which reaches its file only with a sync.
 
-use quorate::stored::{Batch, Store, StoreError};
-use quorate::{BytesMut, Wire, wire_by_serde};
+use quorate::stored::{Batch, Checksum, Store, StoreError};
+use quorate::{BytesMut, GroupId, Wire, wire_by_serde};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -57,10 +57,16 @@ impl Contents {
 pub(super) struct Switches {
     pub(super) stuck: PathBuf,
     pub(super) failing: PathBuf,
+    /// Whether only every second group of the set is on that volume.
+    pub(super) are_partial: bool,
 }
 
 impl Switches {
     pub(super) const FAILURE: &str = "the store's volume has failed";
+
+    pub(super) fn spare(&self, GroupId(group): GroupId) -> bool {
+        self.are_partial && (group < 100 || group % 2 == 0)
+    }
 
     fn pass(&self) -> Result<(), StoreError> {
         while self.stuck.exists() {
@@ -76,12 +82,17 @@ impl Switches {
 pub(super) struct List {
     dir: PathBuf,
     contents: Arc<Contents>,
-    switches: Switches,
+    /// `None` for a store that no fault of the volume affects.
+    switches: Option<Switches>,
 }
 
 impl List {
     /// Opens or creates the store in `dir`, which is below the node's directory `data`.
-    pub(super) fn open(data: &Path, dir: &Path, switches: Switches) -> Result<Self, StoreError> {
+    pub(super) fn open(
+        data: &Path,
+        dir: &Path,
+        switches: Option<Switches>,
+    ) -> Result<Self, StoreError> {
         let contents = match fs::metadata(dir.join(FILE)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Contents::default(),
             _ => Contents::load(dir)?,
@@ -109,7 +120,7 @@ impl Store for List {
     }
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), StoreError> {
-        self.switches.pass()?;
+        self.switches.iter().try_for_each(Switches::pass)?;
         let mut next = Contents::clone(&self.contents);
         let notes = batch.run(|_, append| {
             next.numbers.push(append.number);
@@ -126,7 +137,7 @@ impl Store for List {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        self.switches.pass()?;
+        self.switches.iter().try_for_each(Switches::pass)?;
         let partial = self.dir.join("list.partial");
         let mut file = File::create(&partial)?;
         file.write_all(&self.contents.to_bytes())?;
@@ -143,10 +154,15 @@ impl Store for List {
         Ok(fs::write(dir.join(FILE), reader.to_bytes())?)
     }
 
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        let bytes = Vec::from_iter(self.contents.numbers.iter().flat_map(|it| it.to_le_bytes()));
+        Ok(Some(Box::new(move || Ok(crc32fast::hash(&bytes)))))
+    }
+
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
         self.contents = Arc::new(Contents::load(dir)?);
         // The contract says that the image's files are synced.
-        self.switches.pass()?;
+        self.switches.iter().try_for_each(Switches::pass)?;
         fs::rename(dir.join(FILE), self.dir.join(FILE))?;
         Ok(File::open(&self.dir)?.sync_all()?)
     }

@@ -85,7 +85,7 @@ impl Server {
         }
         let mut change = MembersChange::default();
         change.remove.extend(node_id(id));
-        match self.replica.log().change_members(&change).await {
+        match self.replica.as_leader().change_members(&change).await {
             Ok(_) | Err(ChangeError::NoMember(_)) => {}
             Err(ChangeError::TooFew { .. } | ChangeError::Nobody) => {
                 let text = "re-configuration failed due to not enough started members";

@@ -172,7 +172,7 @@ impl Maintenance for Server {
         }
         if target != self.id() {
             let target = node_id(target);
-            (self.replica.log().hand_over(target).await).map_err(|_| timed_out())?;
+            (self.replica.as_leader().hand_over(target).await).map_err(|_| timed_out())?;
             // A linearizable read waits for the next leader.
             self.read(true, |_| Ok(())).await?;
             if self.replica.status().leader != target {

@@ -6,7 +6,10 @@ mod model;
 mod register;
 
 use clap::{Parser, Subcommand};
-use quorate::{Checks, GroupId, Node, NodeId, NodeOptions, Running, majority};
+use quorate::checking::Checks;
+use quorate::node::Running;
+use quorate::protocol::majority;
+use quorate::{GroupId, Node, NodeId, NodeOptions};
 use register::{Command, Config, Output, Register};
 use std::error::Error;
 use std::path::PathBuf;
@@ -31,7 +34,7 @@ struct Cli {
 enum Task {
     /// `check`, `explore` and `simulate`, with all their options.
     #[command(flatten)]
-    Checker(quorate::commands::Command),
+    Checker(quorate::checking::commands::Command),
     /// Run node ID of three; takes `write N`, `read` and `promote` from standard input.
     Node {
         id: u32,

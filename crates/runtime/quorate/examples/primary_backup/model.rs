@@ -1,8 +1,9 @@
 //! The model: client requests and properties.
 
 use crate::register::{Command, Config, Held, Output, Register};
-use quorate::simulator::{self, Random};
-use quorate::{Bounds, Fairness, NodeId, Pattern, Scenario, State};
+use quorate::NodeId;
+use quorate::checking::simulator::{self, Random};
+use quorate::checking::{Bounds, Fairness, Pattern, Scenario, State};
 
 /// The configuration of each node.
 fn configured(copies: usize) -> impl Fn(NodeId, &[NodeId]) -> Config {

@@ -4,7 +4,8 @@
 //! primary has died, an operator promotes another node, which begins the next view that is its own. A node that knows
 //! of a view ignores the primaries of earlier ones.
 
-use quorate::{Effects, Event, Machine, NodeId, wire_by_serde};
+use quorate::protocol::{Effects, Event, Machine};
+use quorate::{NodeId, wire_by_serde};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

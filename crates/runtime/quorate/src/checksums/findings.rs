@@ -49,12 +49,17 @@ enum Finding {
 pub(super) struct Findings(BTreeMap<(usize, NodeId), Finding>);
 
 impl Findings {
-    /// Judges the checksums that some of the `members` have at one position.
-    pub(super) fn judge(&mut self, sums: &BTreeMap<NodeId, Sums>, members: usize) {
+    /// Judges the checksums that some of the `members` have at one position. Only those with a vote make a majority.
+    pub(super) fn judge(
+        &mut self,
+        sums: &BTreeMap<NodeId, Sums>,
+        members: usize,
+        has_vote: impl Fn(NodeId) -> bool,
+    ) {
         for part in 0..sums.values().map(Vec::len).max().unwrap_or(0) {
             let known = sums.iter();
             let known = known.filter_map(|(id, sums)| Some((*id, (*sums.get(part)?)?)));
-            self.judge_part(part, known.collect(), members);
+            self.judge_part(part, known.collect(), members, &has_vote);
         }
     }
 
@@ -67,11 +72,22 @@ impl Findings {
         }
     }
 
-    fn judge_part(&mut self, part: usize, mut sums: Vec<(NodeId, u32)>, members: usize) {
-        let copies = |sum: u32| sums.iter().filter(|(_, other)| *other == sum).count();
-        let agreed = sums
-            .iter()
-            .find(|(_, sum)| copies(*sum) >= majority(members));
+    pub(super) fn forget(&mut self, member: NodeId) {
+        self.0.retain(|(_, id), _| *id != member);
+    }
+
+    fn judge_part(
+        &mut self,
+        part: usize,
+        mut sums: Vec<(NodeId, u32)>,
+        members: usize,
+        has_vote: impl Fn(NodeId) -> bool,
+    ) {
+        let agreed = sums.iter().find(|(_, sum)| {
+            let equal = || sums.iter().filter(|(_, other)| other == sum);
+            equal().count() == members
+                || equal().filter(|(id, _)| has_vote(*id)).count() >= majority(members)
+        });
         if let Some(&(_, agreed)) = agreed {
             for (id, sum) in sums {
                 match sum == agreed {
@@ -123,7 +139,7 @@ mod tests {
             ([[1, 8], [2, 8], [3, 8]], &[], &[1, 2, 3]),
         ] {
             let sums = round.map(|sums| sums.map(|sum| (sum > 0).then_some(sum)).to_vec());
-            findings.judge(&members.into_iter().zip(sums).collect(), 3);
+            findings.judge(&members.into_iter().zip(sums).collect(), 3, |_| true);
             let summary = findings.summary(&members, 0);
             let ids = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.0));
             assert_eq!(ids(&summary.minority), minority, "{round:?}");

@@ -32,7 +32,23 @@ pub async fn serve_clients_by(
     tls: Option<Tls>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
+    serve_clients_with(services, listener, tls, false, stop).await
+}
+
+/// [`serve_clients_by`], also over HTTP/1.1 if `accepts_http1` is set.
+///
+/// # Errors
+///
+/// If connections can no longer be accepted.
+pub async fn serve_clients_with(
+    services: Routes,
+    listener: TcpListener,
+    tls: Option<Tls>,
+    accepts_http1: bool,
+    stop: impl Future<Output = ()>,
+) -> Result<(), tonic::transport::Error> {
     let router = quorate_transport::server_for_clients()
+        .accept_http1(accepts_http1)
         .max_concurrent_streams(Some(STREAMS_MAX))
         .add_routes(services);
     let incoming = quorate_transport::incoming(listener);

@@ -43,7 +43,7 @@ impl Node {
     }
 
     /// Whether this node is not a founder of the cluster: it joined later, or is yet to be
-    /// [added](crate::Replica::change_members). It has no part in groups whose members do not change, and none in those
+    /// [added](crate::replica::AsLeader::change_members). It has no part in groups whose members do not change, and none in those
     /// that [follow](crate::MembersListener) before it was added.
     pub fn has_joined(&self) -> bool {
         let identity = self.0.transport.identity();

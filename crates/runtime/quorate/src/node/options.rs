@@ -35,7 +35,7 @@ pub struct Network {
     pub listen: Option<String>,
     /// TLS between members. Either all members use it, or none.
     pub tls: Option<PeerTls>,
-    /// Whether the cluster exists already, and will [add](crate::Replica::change_members) this node. Applies only to a
+    /// Whether the cluster exists already, and will [add](crate::replica::AsLeader::change_members) this node. Applies only to a
     /// node with a new data directory.
     pub joins: bool,
 }

@@ -180,6 +180,11 @@ impl Node {
         for settled in settling {
             settled.await;
         }
+        self.flush_log().await
+    }
+
+    /// Waits until everything is durable that has been appended to the log.
+    pub(super) async fn flush_log(&self) -> Result<(), String> {
         let node = self.clone();
         let written = tokio::task::spawn_blocking(move || {
             let log = &node.0.log;

@@ -202,7 +202,8 @@ impl Node {
             let _lifecycle = lifecycle;
             node.blocking(move |node| node.write_tombstone(group))
                 .await?;
-            node.stop_group(group).await;
+            node.unlink_group(group).await;
+            node.0.transport.withdraw_protocol(group);
             node.blocking(move |node| node.delete_group(group)).await
         });
         removal.await.unwrap_or(Err(RemoveError::Stopped))
@@ -226,7 +227,7 @@ impl Node {
         stored_groups(&self.0.options.data, &self.0.log)
     }
 
-    /// Calls `unlink` if `group` is removed, after it has stopped.
+    /// Calls `unlink` if `group` is removed or [stopped](Node::stop_group), after its driver has ended.
     pub(crate) fn on_removal(&self, group: GroupId, unlink: impl FnOnce() + Send + 'static) {
         let unlinks = &mut self.0.groups.lock().unlinks;
         unlinks.entry(group).or_default().push(Box::new(unlink));
@@ -251,28 +252,6 @@ impl Node {
         written.map_err(|source| RemoveError::Write { path, source })?;
         *self.0.removed.lock() = removed;
         Ok(())
-    }
-
-    async fn stop_group(&self, group: GroupId) {
-        let stopped = self.0.groups.lock().stops.get(&group).map(|stop| stop());
-        if let Some(stopped) = stopped {
-            stopped.await;
-        }
-        let mut groups = self.0.groups.lock();
-        groups.stops.remove(&group);
-        groups.settles.remove(&group);
-        groups.drivers.remove(&group);
-        groups.finishes.retain(|(of, _)| *of != group);
-        let unlinks = groups.unlinks.remove(&group).unwrap_or_default();
-        for bits in 0..1 << HELPER_BITS {
-            let helper = GroupId(group.0 ^ (bits << (u64::BITS - HELPER_BITS)));
-            if !groups.stops.contains_key(&helper) {
-                self.0.transport.unregister(helper);
-            }
-        }
-        drop(groups);
-        unlinks.into_iter().for_each(|unlink| unlink());
-        self.0.transport.withdraw_protocol(group);
     }
 
     fn delete_group(&self, group: GroupId) -> Result<(), RemoveError> {

@@ -6,7 +6,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use quorate_machine::Repair;
-use quorate_raft::Replicated;
+use quorate_raft::{Output, Replicated};
 use quorate_storage::{Disk, OpenError, Options, ReadError, RecordLog};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,6 +22,14 @@ pub struct StoppedMember {
     member: NodeId,
     founders: Vec<NodeId>,
     losses: Mutex<Vec<String>>,
+}
+
+/// The result of executing a group's log.
+pub(crate) struct Replayed<S> {
+    state: S,
+    /// The index after which the log begins.
+    pub(crate) marker: Index,
+    last: Index,
 }
 
 impl StoppedMember {
@@ -127,6 +135,21 @@ impl StoppedMember {
         M: Consensus<S, Record: Wire>,
         S: StateMachine,
     {
+        let replayed = self.replay::<M, S>(group, genesis, drop)?;
+        Ok((replayed.state, replayed.last))
+    }
+
+    /// Executes the log of `group`, and passes the output of each entry to `each`.
+    pub(crate) fn replay<M, S>(
+        &self,
+        group: GroupId,
+        genesis: S,
+        mut each: impl FnMut(Output<S>),
+    ) -> Result<Replayed<S>, SalvageError>
+    where
+        M: Consensus<S, Record: Wire>,
+        S: StateMachine,
+    {
         if !self.log.is_damaged(group) && !self.log.groups().contains(&group) {
             let data = self.data.clone();
             return Err(SalvageError::Nothing { data, group });
@@ -148,11 +171,16 @@ impl StoppedMember {
                 )
             }
         };
+        let marker = index;
         while let Some(payload) = machine.payload(index.next()) {
             index = index.next();
-            replicated.execute(index, payload);
+            replicated.execute(index, payload).map(&mut each);
         }
-        Ok((replicated.state, index))
+        Ok(Replayed {
+            state: replicated.state,
+            marker,
+            last: index,
+        })
     }
 
     /// The data that had no intact copy, in the groups that were read so far.

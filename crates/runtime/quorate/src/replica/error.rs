@@ -86,7 +86,7 @@ impl Unsupported {
     }
 }
 
-/// The error of [`Replica::try_hand_over`](crate::Replica::try_hand_over).
+/// The error of [`AsLeader::hand_over`](crate::replica::AsLeader::hand_over).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandOverError {
@@ -98,7 +98,7 @@ pub enum HandOverError {
     Submit(#[from] SubmitError),
 }
 
-/// Why a request was not answered.
+/// Why a request [to the leader](crate::replica::AsLeader) was not answered. The operator `?` converts it to a [`RequestError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// This member does not lead. The request had no effect and will have none.
@@ -140,7 +140,7 @@ impl From<Refusal> for SubmitError {
     }
 }
 
-/// The error of [`Replica::try_write`](crate::Replica::try_write).
+/// The error of [`AsLeader::write`](crate::replica::AsLeader::write).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
@@ -161,7 +161,8 @@ fn names(leader: Option<NodeId>) -> String {
     leader.map_or_else(String::new, |leader| format!("; {leader} does"))
 }
 
-/// The error of `Replica::apply` and `Replica::query`.
+/// The error of a request to any kind of replica or observer. [`RequestError::may_take_effect`] and
+/// [`RequestError::is_retryable`] answer the two questions that most callers have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
@@ -202,6 +203,70 @@ pub enum RequestError {
     /// The replica has stopped. The request had no effect and will have none.
     #[error("the replica has stopped")]
     Stopped,
+    /// A call that [only the leader accepts](crate::replica::AsLeader) has reached another member. It had no effect.
+    #[error("this member does not lead{}", names(*.leader))]
+    NotLeader {
+        /// The leader to try next, if known.
+        leader: Option<NodeId>,
+    },
+    /// This member does not accept commands from observers. The command had no effect.
+    #[error("member {} does not accept commands from observers", .0.0)]
+    ReadOnly(NodeId),
+    /// The command has failed in the stores of all members, and the operator has [rejected](crate::stored::StoreOptions::reject)
+    /// it. It had no effect.
+    #[error("the command has failed on all members, and was rejected")]
+    Rejected,
+    /// The command has taken effect, but the store no longer keeps its response.
+    #[error("the command was applied, but its response is no longer kept")]
+    ResponseLost,
+}
+
+impl RequestError {
+    /// Whether the command may have taken effect, or may still do so. If so, repeat it only in its
+    /// [session](crate::Replica::apply_in), or if it is idempotent.
+    pub fn may_take_effect(&self) -> bool {
+        matches!(self, Self::Unknown(_) | Self::ResponseLost)
+    }
+
+    /// Whether the same request to the same handle may succeed after a pause. If not, only another member, another request
+    /// or an operator can help.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::NotReady(why) | Self::Unknown(Some(why)) => !matches!(
+                why,
+                NotReady::Refused(_) | NotReady::StoreFailed(_) | NotReady::Stopped
+            ),
+            Self::Upgrading { .. } | Self::Busy | Self::Unknown(None) | Self::NotLeader { .. } => {
+                true
+            }
+            Self::TooLong { .. }
+            | Self::QueryPanicked { .. }
+            | Self::Stopped
+            | Self::ReadOnly(_)
+            | Self::Rejected
+            | Self::ResponseLost => false,
+        }
+    }
+}
+
+impl From<SubmitError> for RequestError {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            SubmitError::NotLeader { leader } => RequestError::NotLeader { leader },
+            SubmitError::Busy => RequestError::Busy,
+            SubmitError::Unknown => RequestError::Unknown(None),
+            SubmitError::Stopped => RequestError::Stopped,
+        }
+    }
+}
+
+impl From<WriteError> for RequestError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::TooLong { bytes, most } => RequestError::TooLong { bytes, most },
+            WriteError::Submit(error) => error.into(),
+        }
+    }
 }
 
 fn because(missing: Option<&NotReady>) -> String {

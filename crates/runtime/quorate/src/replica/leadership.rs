@@ -3,12 +3,17 @@
 //! Both are derived from the watch that holds the replica's term and role. A watch skips values, but a member leads at
 //! most once in a term. So a different term proves that the leadership was lost in between, however late the reader is.
 
+pub(super) mod first_election;
+pub(super) mod hand_over;
+pub(super) mod promises;
+
 use super::outputs::Leadership;
 use super::{Replica, SubmitError};
 use crate::{NodeId, RoleName, StateMachine, Term, Wire};
 use std::fmt;
 use std::future::{pending, poll_fn};
-use std::pin::Pin;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -18,6 +23,10 @@ use tokio_stream::wrappers::WatchStream;
 
 /// The pause before a new leader repeats a request that was refused as busy.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The pause before a job that has panicked starts again. It doubles with each further panic in a term.
+const PANIC_PAUSE_MIN: Duration = Duration::from_secs(1);
+const PANIC_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// A change of the leadership, as one member sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,7 +140,7 @@ impl LeadershipEvents {
             };
             let work = async {
                 if caught_up().await.is_ok() {
-                    job(term).await;
+                    run_to_the_end(&mut job, term).await;
                 }
                 pending::<()>().await;
             };
@@ -143,6 +152,29 @@ impl LeadershipEvents {
                 () = work => {}
             }
         }
+    }
+}
+
+/// Starts `job` again after each panic, because no other member runs it while this one leads.
+async fn run_to_the_end<J: Future<Output = ()>>(job: &mut impl FnMut(Term) -> J, term: Term) {
+    let mut pause = PANIC_PAUSE_MIN;
+    loop {
+        {
+            let mut run = pin!(async { job(term).await });
+            let caught = poll_fn(|cx| {
+                let polled = catch_unwind(AssertUnwindSafe(|| run.as_mut().poll(cx)));
+                polled.map_or(Poll::Ready(false), |poll| poll.map(|()| true))
+            });
+            if caught.await {
+                return;
+            }
+        }
+        tracing::error!(
+            ?pause,
+            "the leader's job has panicked, and starts again after a pause"
+        );
+        sleep(pause).await;
+        pause = PANIC_PAUSE_MAX.min(2 * pause);
     }
 }
 
@@ -166,7 +198,8 @@ where
     /// await the future; dropping it cancels the job.
     ///
     /// - The job starts once in each term in which this member leads, after the member has applied all commands of
-    ///   earlier terms. A job that returns is not started again in the same term.
+    ///   earlier terms. A job that returns is not started again in the same term. One that panics is, after a pause that
+    ///   grows from a second to a minute.
     /// - The job's future is dropped when the member steps down or the replica stops, and always before the next job
     ///   starts. Tasks that the job has spawned are not cancelled, unless it owns them, as with a
     ///   [`JoinSet`](tokio::task::JoinSet).

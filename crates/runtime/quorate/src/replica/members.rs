@@ -1,5 +1,10 @@
 //! Membership of a replica's group: the members according to its log, and membership changes.
 
+pub(super) mod follow;
+pub(super) mod follow_replica;
+pub(super) mod origin;
+pub(super) mod roster;
+
 use super::{Relay, Replica, SubmitError, Unsupported};
 use crate::{
     Bytes, GroupId, Index, MembershipStatus, NodeId, RoleName, StateMachine, View, Wire, majority,
@@ -167,12 +172,9 @@ impl MembersChange {
     }
 }
 
-impl<S> Replica<S>
-where
-    S: StateMachine<Command: Wire, Query: Wire>,
-{
-    /// Changes the membership, and returns the new members once the change is irreversible. Only the leader accepts
-    /// this call; if another leader is elected meanwhile, it completes the change. The same change may be retried at
+impl<S: StateMachine<Command: Wire, Query: Wire>> super::AsLeader<'_, S> {
+    /// Changes the membership, and returns the new members once the change is irreversible. If another
+    /// leader is elected meanwhile, it completes the change. The same change may be retried at
     /// any leader.
     ///
     /// New members are sent the state and the log first, and then get a vote. The change is safe however many members
@@ -183,8 +185,8 @@ where
     /// # Errors
     ///
     /// See [`ChangeError`].
-    pub async fn change_members(&self, change: &MembersChange) -> Result<Vec<NodeId>, ChangeError> {
-        self.see_through(change, false).await
+    pub async fn change_members(self, change: &MembersChange) -> Result<Vec<NodeId>, ChangeError> {
+        self.0.see_through(change, false).await
     }
 
     /// Waits for the end of a change that was seen in progress. Does not restart it if it was aborted meanwhile.
@@ -193,12 +195,14 @@ where
     ///
     /// See [`ChangeError`].
     pub async fn wait_for_members_change(
-        &self,
+        self,
         change: &MembersChange,
     ) -> Result<Vec<NodeId>, ChangeError> {
-        self.see_through(change, true).await
+        self.0.see_through(change, true).await
     }
+}
 
+impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
     async fn see_through(
         &self,
         change: &MembersChange,

@@ -13,14 +13,18 @@ mod follow;
 mod format;
 mod requests;
 mod service;
+mod store;
 
 pub use service::{NotObservable, ObserverAccess};
+pub(super) use store::{KeptStore, ObservedStore, StoreFacts, Transfers};
 
 use super::Changes;
 use super::outputs::News;
-use super::sessions::Sessions;
+use super::requests::sessions::Sessions;
 use crate::node::PeerTls;
-use crate::{GroupId, Index, NodeId, Outcome, Pending, SessionId, StateMachine, Wire};
+use crate::{
+    GroupId, Index, NodeId, NotReady, Outcome, Pending, RequestError, SessionId, StateMachine, Wire,
+};
 use follow::Follower;
 use quorate_transport::ObserverClient;
 use requests::ReadIndices;
@@ -93,7 +97,8 @@ pub enum ObserverStartError {
     SourceTimeout,
 }
 
-/// Why an observer did not answer a request. Only after [`ObserverError::Unknown`] can a command still take effect.
+/// Why an observer did not answer a request. Only after [`ObserverError::Unknown`] can a command still take effect. The
+/// operator `?` converts it to a [`RequestError`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ObserverError {
@@ -126,6 +131,22 @@ pub enum ObserverError {
     Stopped,
 }
 
+impl From<ObserverError> for RequestError {
+    fn from(error: ObserverError) -> Self {
+        match error {
+            ObserverError::Unavailable { reason } => NotReady::Observer(reason).into(),
+            ObserverError::ReadOnly(member) => RequestError::ReadOnly(member),
+            ObserverError::Busy => RequestError::Busy,
+            ObserverError::TooLong { bytes, most } => RequestError::TooLong { bytes, most },
+            ObserverError::Unknown => {
+                let why = "the response did not arrive".to_owned();
+                RequestError::Unknown(Some(NotReady::Observer(why)))
+            }
+            ObserverError::Stopped => RequestError::Stopped,
+        }
+    }
+}
+
 /// The progress of an [`Observer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -144,7 +165,8 @@ pub struct ObserverStatus {
 ///
 /// An observer needs no [`Node`](crate::Node), address or data directory. It pulls committed entries from any member
 /// that [allows observers](crate::Replica::allow_observers), with any consensus protocol, and keeps the state in memory.
-/// Members never wait for it. It stops when its last clone is dropped.
+/// Members never wait for it. It stops when its last clone is dropped. A group with a store has
+/// [observers of its own](crate::stored::StoredObserver).
 ///
 /// `docs/library/observers.md` has an example.
 pub struct Observer<S: StateMachine>(Arc<Owner<S>>);
@@ -163,6 +185,7 @@ struct Owner<S: StateMachine> {
     sessions: Sessions,
     read_indices: ReadIndices,
     request_timeout: Duration,
+    source_timeout: Duration,
     task: AbortHandle,
 }
 
@@ -189,6 +212,14 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
     ///
     /// If the options are invalid.
     pub fn start(options: ObserverOptions, genesis: S) -> Result<Self, ObserverStartError> {
+        Self::start_with(options, genesis, None)
+    }
+
+    pub(super) fn start_with(
+        options: ObserverOptions,
+        genesis: S,
+        store: Option<Box<dyn KeptStore<S>>>,
+    ) -> Result<Self, ObserverStartError> {
         if options.members.is_empty() {
             return Err(ObserverStartError::NoMembers);
         }
@@ -198,7 +229,7 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
         let (cluster, group) = (options.cluster, options.group);
         let client = ObserverClient::new(cluster, group, &options.members, options.tls);
         let client = client.map_err(ObserverStartError::Address)?;
-        let follower = Follower::new(client, genesis, options.source_timeout);
+        let follower = Follower::new(client, genesis, options.source_timeout, store);
         Ok(Observer(Arc::new(Owner {
             shared: follower.shared.clone(),
             status: follower.status.subscribe(),
@@ -206,22 +237,21 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
             sessions: Sessions::new(WRITES_MAX),
             read_indices: ReadIndices::default(),
             request_timeout: options.request_timeout,
+            source_timeout: options.source_timeout,
             task: tokio::spawn(follower.run()).abort_handle(),
         })))
     }
 }
 
 impl<S: StateMachine> Observer<S> {
-    /// Answers `query` from the observer's current state, without any network traffic. Also returns the last entry that
-    /// the state reflects.
-    ///
-    /// The answer can be outdated by any amount, but is never older than an earlier answer of this observer.
+    /// Answers `query` from the observer's current state, without any network traffic. The answer can be outdated by any
+    /// amount, but is never older than an earlier answer of this observer.
     ///
     /// # Errors
     ///
-    /// [`ObserverError::Stopped`] only.
-    pub fn query_stale(&self, query: &S::Query) -> Result<(S::Response, Index), ObserverError> {
-        self.look(|state| state.query(query))
+    /// [`RequestError::Stopped`] only.
+    pub async fn query_local(&self, query: S::Query) -> Result<S::Response, RequestError> {
+        Ok(self.look(|state| state.query(&query))?.0)
     }
 
     /// A copy of the observer's current state, and the last entry that it reflects.
@@ -233,7 +263,7 @@ impl<S: StateMachine> Observer<S> {
         self.look(S::clone)
     }
 
-    fn look<T>(&self, look: impl FnOnce(&S) -> T) -> Result<(T, Index), ObserverError> {
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&S) -> T) -> Result<(T, Index), ObserverError> {
         match self.0.shared.machine.read() {
             Ok(machine) if self.0.status.has_changed().is_ok() => {
                 Ok((look(&machine.replicated().state), machine.applied()))

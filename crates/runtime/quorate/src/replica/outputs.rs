@@ -3,9 +3,9 @@
 //! Outputs arrive in order on the driver's task, tens of thousands a second, so each must be cheap: one map lookup, and
 //! no work for absent subscribers.
 
-use crate::replica::batches::BatchSubscribers;
+use crate::replica::integrity::store_lags::StoreLags;
 use crate::replica::members::Known;
-use crate::replica::position::StoreLags;
+use crate::replica::requests::batches::BatchSubscribers;
 use crate::replica::snapshots::{Growth, Told};
 use crate::replica::{Lagged, SubmitError, Tuning};
 use crate::{Index, NodeId, Outcome, Pending, RoleName, SessionId, StateMachine, Term};

@@ -56,6 +56,9 @@ pub enum NotReady {
     /// The replica has stopped.
     #[error("the replica has stopped")]
     Stopped,
+    /// An observer has no answer from the cluster, or has not caught up with it, for this reason.
+    #[error("the observer cannot serve: {0}")]
+    Observer(String),
 }
 
 /// How many members answer, how many are needed, and which do not answer.

@@ -1,17 +1,18 @@
 //! Starting a replica: the machine of its protocol, and the tasks around it.
 
-use super::compared::ComparedState;
 use super::engine::EngineHandle;
-use super::origin::{self, Origin};
+use super::groups::{balance, rest};
+use super::integrity::compared::ComparedState;
+use super::integrity::{data_loss, position};
+use super::leadership::{first_election, promises};
+use super::members::origin::{self, Origin};
+use super::members::roster::RosterUpdates;
 use super::outputs::{Outputs, Shared};
-use super::relay::Relay;
-use super::roster::RosterUpdates;
-use super::sessions::Sessions;
+use super::requests::anywhere;
+use super::requests::relay::Relay;
+use super::requests::sessions::Sessions;
 use super::snapshots::{Growth, Snapshots};
-use super::{
-    ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, anywhere,
-    balance, data_loss, first_election, length, position, promises, rest,
-};
+use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
 use crate::checksums::Checksums;
 use crate::node::RAFT;
 use crate::{Consensus, GroupId, Machine, Node, StateMachine, Wire};
@@ -31,6 +32,8 @@ pub(super) struct StoreHooks<S: StateMachine, M: Machine> {
     /// Sees each output first, and returns it unless it concerns the store alone.
     pub(super) observe: Box<dyn FnMut(Output<S>) -> Option<Output<S>> + Send>,
     pub(super) filter: Filter<M>,
+    /// Compares the stores, in place of the protocol's own state.
+    pub(super) checksums: Checksums,
 }
 
 impl<S> Replica<S>
@@ -82,7 +85,7 @@ where
     /// implementation of [`Consensus`]. All members must use the same protocol for `group`, and refuse each other's
     /// connections otherwise.
     ///
-    /// Membership changes, [leases](Reads::Leased), [hand-over](Replica::try_hand_over) and [salvage](Replica::salvage)
+    /// Membership changes, [leases](Reads::Leased), [hand-over](crate::replica::AsLeader::hand_over) and [salvage](Replica::salvage)
     /// need Raft; with another protocol they fail with [`Unsupported`].
     ///
     /// # Errors
@@ -131,6 +134,7 @@ where
         hooks: Option<StoreHooks<S, M>>,
     ) -> Result<Self, ConsensusError> {
         let (growth, snapshots) = Growth::new();
+        let checksums = hooks.as_ref().map(|it| it.checksums.clone());
         let (mut observe, filter) = hooks.map(|it| (it.observe, it.filter)).unzip();
         if observe.is_some() {
             growth.disable();
@@ -163,8 +167,12 @@ where
         }
         let timeout = node.options().tick * *tuning.election_ticks.start();
         first_election::hasten(node, group, handle.clone(), shared.members(), timeout);
-        let engine = Arc::new(handle);
-        let replica = Self::around(node, group, tuning, engine, shared, snapshots, roster, idle);
+        let engine: EngineHandle<S> = Arc::new(handle);
+        let checksums = checksums
+            .unwrap_or_else(|| compare(node, group, engine.clone(), shared.clone(), idle.clone()));
+        let replica = Self::around(
+            node, group, tuning, engine, shared, snapshots, roster, idle, checksums,
+        );
         if let Some(raft) = raft {
             balance::register(node, replica.0.relay.clone(), raft);
         }
@@ -183,6 +191,7 @@ where
         snapshots: Snapshots<S>,
         roster: Arc<RosterUpdates>,
         idle: Idle,
+        checksums: Checksums,
     ) -> Self {
         tokio::spawn(snapshots.run(
             engine.clone(),
@@ -221,7 +230,8 @@ where
         Replica(Arc::new(Inner {
             test_entry: Mutex::default(),
             position: position::watch(node, group, engine.clone(), shared.clone(), idle.clone()),
-            checksums: compare(node, group, engine.clone(), shared.clone(), idle),
+            checksums,
+            idle,
             shared,
             engine,
             relay,

@@ -1,52 +1,72 @@
 //! The replica of a [`Store`]: a [`Replica`] that only orders commands, and the tasks around its applier.
 //!
-//! [`quorate_stored::Applier`], which is model-checked, decides when to apply, cut the log and accept a snapshot. The rules of
-//! `origin` and `hold`, and the rule for a store that has stalled, are outside the model and are only tested.
+//! The pure machines of `quorate-stored` decide when to apply, cut the log, accept a snapshot, begin with a backup and reject a
+//! command. The rules of `hold` and `compared`, and the rule for a store that has stalled, are only tested.
 //!
 //! | module | job |
 //! |---|---|
 //! | `progress` | the applier, shared by the driver, the store's thread and the tasks |
 //! | `worker` | the store's thread |
+//! | `start`, `tasks` | the beginning and the end of a member's replica |
+//! | `copy`, `requests` | commands and reads |
 //! | `cut` | submits the commands that cut the log |
-//! | `serve`, `fetch` | the two ends of an image's transfer |
+//! | `serve`, `export`, `fetch` | the two ends of an image's transfer |
+//! | `catch_up`, `hold` | gets a member an image, while the others keep their logs |
 //! | `origin` | compares the data of the first members |
 //! | `ahead` | stops a store that has commands which the log lacks |
-//! | `hold` | keeps the log for a member that fetches an image |
-//! | `requests` | commands and reads |
+//! | `compared` | compares the members' stores, and repairs one that differs |
+//! | `rejection`, `salvage` | the ways out after a command that fails everywhere, and after a lost majority |
+//! | `replay` | names a command that ends the process |
+//! | `observer`, `observed` | an observer with a store, and the member's side of it |
 
 mod ahead;
+mod catch_up;
 mod check;
+mod compared;
+mod copy;
 mod cut;
+mod export;
 mod fetch;
 mod hold;
 mod image;
 mod messages;
 mod notes;
+mod observed;
+mod observer;
 mod options;
 mod origin;
 mod progress;
 mod readers;
+mod rejection;
+mod replay;
 mod requests;
+mod salvage;
 mod serve;
 mod start;
 mod store;
+mod tasks;
 mod worker;
 
 pub use check::{CheckStoreError, check_store};
+pub use observer::StoredObserver;
 pub use options::StoreOptions;
+pub use salvage::{Salvage, Salvaged};
 pub use start::StoreStartError;
-pub use store::{Batch, Encoded, NoteChange, Store, StoreError};
+pub use store::{Batch, Checksum, Damaged, Encoded, NoteChange, Store, StoreError};
 
+use super::AsLeader;
 use crate::testing::Group;
 use crate::{
-    ChangeError, Index, LeadershipEvents, MembersChange, Node, NodeId, NotReady, Replica,
-    RequestError, Status, SubmitError, Term,
+    ChangeError, Comparison, Finding, Index, LeadershipEvents, MembersChange, Node, NodeId,
+    NotReady, Replica, RequestError, Severity, Status, SubmitError, Term,
 };
-use progress::Progress;
-use readers::Readers;
+use copy::LocalCopy;
+use serve::ObserverQuestion;
+use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The state machine that the consensus protocol of a [`StoredReplica`] runs. It only orders the commands.
@@ -68,10 +88,10 @@ impl<S: Store> Clone for StoredReplica<S> {
 
 struct Inner<S: Store> {
     log: Replica<Ordered>,
-    progress: Arc<Progress>,
-    readers: Arc<Readers<S>>,
-    max_wait: Duration,
-    stall_timeout: Duration,
+    copy: LocalCopy<S>,
+    has_checksum: bool,
+    /// Passes the questions of observers to the task that serves images.
+    observers: mpsc::Sender<ObserverQuestion>,
     /// Whether [`StoredReplica::ready`] has succeeded since the start.
     caught_up: AtomicBool,
     /// The index of the store's last command at the start, until the log is known to reach it; then 0.
@@ -98,13 +118,24 @@ pub struct StoreStatus {
     pub imported_images: u64,
     /// The error that has stopped the replica.
     pub fault: Option<String>,
+    /// The command during which that error or the damage was found, or that waits for its rejection. See [`StoreOptions::reject`].
+    pub failed_command: Option<Index>,
+    /// The reason why the store is being replaced by an image: it is damaged, or differs from the others.
+    pub damage: Option<String>,
+    /// The error of the latest [checksum](Store::checksum). The store is not compared meanwhile.
+    pub checksum_error: Option<String>,
 }
 
 impl<S: Store> StoredReplica<S> {
-    /// The replica that orders the commands. Use it to [change the members](Replica::change_members), to
-    /// [hand over](Replica::hand_over) the leadership, and for other replicas to [follow](Replica::follow_members_of).
+    /// The replica that orders the commands. Use it to [follow](Replica::follow_members_of) the members of another replica,
+    /// and for others to follow this one.
     pub fn log(&self) -> &Replica<Ordered> {
         &self.0.log
+    }
+
+    /// The calls that only the leader accepts, such as changing the members.
+    pub fn as_leader(&self) -> AsLeader<'_, Ordered> {
+        self.0.log.as_leader()
     }
 
     /// The node that this replica runs on.
@@ -120,14 +151,51 @@ impl<S: Store> StoredReplica<S> {
     /// This member's role, term and leader, and the index of its store.
     pub fn status(&self) -> Status {
         Status {
-            applied: self.0.progress.applied().unwrap_or_default(),
+            applied: self.0.copy.progress.applied().unwrap_or_default(),
             ..self.0.log.status()
         }
     }
 
     /// The progress of this member's store, for metrics and health checks.
     pub fn store_status(&self) -> StoreStatus {
-        self.0.progress.status()
+        self.0.copy.progress.status()
+    }
+
+    /// The error with which the store has stopped this replica. Downcast it to the database's own type.
+    pub fn store_error(&self) -> Option<Arc<dyn Error + Send + Sync>> {
+        self.0.copy.progress.inspect(|state| state.error.clone())
+    }
+
+    /// The results of comparing the members' stores; `None` if the store offers no [checksum](Store::checksum).
+    pub fn comparison(&self) -> Option<Comparison> {
+        self.0.has_checksum.then(|| self.0.log.comparison())
+    }
+
+    /// Has this member's store replaced by an image from another member. Call it when a read finds damage. The replica
+    /// does the same by itself when a method of the store returns [`Damaged`].
+    pub fn report_damage(&self, damage: &Damaged) {
+        if self.0.copy.progress.needed_image().is_none() {
+            self.0.copy.progress.discard(Index(0), damage.to_string());
+        }
+    }
+
+    /// Like [`Replica::findings`], including those about the store.
+    pub fn findings(&self) -> Vec<Finding> {
+        let unready =
+            |why: NotReady| Finding::new("store_unready", Severity::Unready, why.to_string());
+        let store = self.check_store().err().map(unready);
+        let uncompared = self.store_status().checksum_error.map(|error| {
+            let message = format!(
+                "the store of member {} has no checksum: {error}",
+                self.id().0
+            );
+            Finding::new("store_uncompared", Severity::Degraded, message)
+        });
+        (store
+            .into_iter()
+            .chain(uncompared)
+            .chain(self.0.log.findings()))
+        .collect()
     }
 
     /// Waits until this member can serve: as for [`Replica::ready`], and its store has applied what was committed then.
@@ -138,7 +206,8 @@ impl<S: Store> StoredReplica<S> {
     /// The reason why the member is not ready after `max_wait`; at once if it never will be. Once the member has been
     /// ready, a `max_wait` of zero checks whether it still is.
     pub async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
-        let (began, Inner { log, progress, .. }) = (Instant::now(), &*self.0);
+        let (began, Inner { log, copy, .. }) = (Instant::now(), &*self.0);
+        let progress = &copy.progress;
         let left = || max_wait.saturating_sub(began.elapsed());
         match log.ready(max_wait).await {
             Ok(()) => {}
@@ -159,7 +228,7 @@ impl<S: Store> StoredReplica<S> {
             }
             let last = self.last_command().await?;
             let reached = timeout(left(), progress.reach(last)).await;
-            reached.unwrap_or_else(|_| Err(self.behind(last)))?;
+            reached.unwrap_or_else(|_| Err(copy.behind(last)))?;
             self.0.caught_up.store(true, Ordering::Relaxed);
         }
         Ok(())
@@ -168,12 +237,12 @@ impl<S: Store> StoredReplica<S> {
     /// The index of the last command that this member knows to be committed.
     async fn last_command(&self) -> Result<Index, NotReady> {
         let last = (self.0.log.0.engine).look(|machine| machine.replicated.state.last());
-        last.await.map_err(|_| self.0.progress.why_stopped())
+        last.await.map_err(|_| self.0.copy.progress.why_stopped())
     }
 
     /// Waits until the store has applied that command.
     async fn drain(&self) -> Result<(), NotReady> {
-        self.0.progress.reach(self.last_command().await?).await
+        self.0.copy.progress.reach(self.last_command().await?).await
     }
 
     /// See [`Replica::leadership_events`].
@@ -199,40 +268,30 @@ impl<S: Store> StoredReplica<S> {
         }
     }
 
-    /// Checks that the store is readable, and is not stuck.
+    /// Checks that the store is readable and correct, and applies commands.
     fn check_store(&self) -> Result<(), NotReady> {
-        self.check_readable()?;
-        let progress = &self.0.progress;
-        match progress.is_stalled() {
-            true => Err(self.behind(progress.applied().unwrap_or_default().next())),
-            false => Ok(()),
-        }
+        self.0.copy.check_working()?;
+        self.check_majority()
     }
 
-    /// Checks that the store runs, and does not wait for an image.
-    fn check_readable(&self) -> Result<(), NotReady> {
-        let progress = &self.0.progress;
-        if progress.is_stopping() {
-            return Err(progress.why_stopped());
+    /// Checks that the store is not known to differ from the majority. A repeated repair waits for a while.
+    fn check_majority(&self) -> Result<(), NotReady> {
+        if !self.0.log.is_in_minority() {
+            return Ok(());
         }
-        let needed = progress.needed_image();
-        needed.map_or(Ok(()), |needed| Err(self.behind(needed)))
-    }
-
-    fn behind(&self, needed: Index) -> NotReady {
-        NotReady::StoreBehind {
+        self.0.copy.check_readable()?;
+        Err(NotReady::StoreBehind {
             member: self.id(),
-            needed,
-            why: self.0.progress.activity(),
-        }
+            needed: self.0.copy.progress.applied().unwrap_or_default(),
+            why: "it differs from the majority, and will be replaced".to_owned(),
+        })
     }
 
     /// Returns once the replica has stopped, and has dropped the store and its readers: with its node, or because of a
     /// [fault](StoreStatus::fault).
     pub async fn stopped(&self) {
         self.0.log.stopped().await;
-        self.0.progress.closed().await;
-        self.0.readers.exclude().await;
+        self.0.copy.closed().await;
     }
 }
 
@@ -246,6 +305,10 @@ impl<S: Store> Group for StoredReplica<S> {
     }
 
     async fn change_members(&self, change: &MembersChange) -> Result<Vec<NodeId>, ChangeError> {
-        self.0.log.change_members(change).await
+        self.as_leader().change_members(change).await
+    }
+
+    async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
+        StoredReplica::ready(self, max_wait).await
     }
 }

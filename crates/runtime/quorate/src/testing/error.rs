@@ -1,7 +1,7 @@
 //! The error of a test cluster.
 
 use super::StartFailure;
-use crate::{ChangeError, NodeError, NodeId, RestoreError};
+use crate::{ChangeError, NodeError, NodeId, NotReady, RestoreError};
 use quorate_storage::StorageError;
 use std::io;
 use std::time::Duration;
@@ -39,6 +39,9 @@ pub enum ClusterError {
     /// The leader refused a membership change.
     #[error(transparent)]
     Change(#[from] ChangeError),
+    /// A member could not serve in time.
+    #[error(transparent)]
+    NotReady(#[from] NotReady),
     /// A condition did not become true in time.
     #[error("waited {waited:?} until {what}; members that are down: {down:?}; cut links: {cut:?}")]
     #[non_exhaustive]

@@ -2,8 +2,10 @@
 
 use super::{Cluster, ClusterError};
 use crate::{
-    ChangeError, MembersChange, NodeId, Replica, RoleName, StateMachine, Status, Wire, majority,
+    ChangeError, MembersChange, NodeId, NotReady, Replica, RoleName, StateMachine, Status, Wire,
+    majority,
 };
+use std::time::Duration;
 
 /// One member's replica of a group, as far as a [`Cluster`] needs it.
 ///
@@ -16,11 +18,16 @@ pub trait Group {
     /// See [`Replica::voters`].
     fn voters(&self) -> Vec<NodeId>;
 
-    /// See [`Replica::change_members`].
+    /// See [`AsLeader::change_members`](crate::replica::AsLeader::change_members).
     fn change_members(
         &self,
         change: &MembersChange,
     ) -> impl Future<Output = Result<Vec<NodeId>, ChangeError>>;
+
+    /// See [`Replica::ready`]. The default is ready at once.
+    fn ready(&self, _max_wait: Duration) -> impl Future<Output = Result<(), NotReady>> {
+        std::future::ready(Ok(()))
+    }
 }
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Group for Replica<S> {
@@ -33,7 +40,11 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Group for Replica<S> {
     }
 
     async fn change_members(&self, change: &MembersChange) -> Result<Vec<NodeId>, ChangeError> {
-        Replica::change_members(self, change).await
+        self.as_leader().change_members(change).await
+    }
+
+    async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
+        Replica::ready(self, max_wait).await
     }
 }
 
@@ -46,6 +57,16 @@ impl<T: Group + Send + 'static> Cluster<T> {
     /// [`ClusterError::Timeout`] if there is no such leader in time.
     pub async fn leader(&self) -> Result<NodeId, ClusterError> {
         self.leader_of(|service| service).await
+    }
+
+    /// Waits until a running member can serve. [`Cluster::restart`] does not, because the member may need others that
+    /// are still down.
+    ///
+    /// # Errors
+    ///
+    /// [`ClusterError::NotReady`] with the reason.
+    pub async fn ready(&self, id: NodeId) -> Result<(), ClusterError> {
+        Ok(self[id].ready(self.options.timeout).await?)
     }
 
     /// Starts a new member with the next unused id, and returns that id once the member votes.
@@ -79,6 +100,23 @@ impl<T: Send + 'static> Cluster<T> {
     ) -> Result<NodeId, ClusterError> {
         let find = async || self.current_leader(&group);
         self.wait_for("a majority follows a leader", find).await
+    }
+
+    /// [`Cluster::leader`] for a replica that `find` looks up, such as one of a [`GroupSet`](crate::GroupSet). A member for
+    /// which it returns `None` counts as down.
+    ///
+    /// # Errors
+    ///
+    /// See [`Cluster::leader`].
+    pub async fn leader_among<G: Group>(
+        &self,
+        find: impl Fn(&T) -> Option<G>,
+    ) -> Result<NodeId, ClusterError> {
+        let attempt = async || {
+            let groups = self.running().filter_map(|(_, service)| find(service));
+            self.leader_in(Vec::from_iter(groups).iter())
+        };
+        self.wait_for("a majority follows a leader", attempt).await
     }
 
     /// [`Cluster::add_member`] for the replica that `group` selects: the one that the others
@@ -155,10 +193,13 @@ impl<T: Send + 'static> Cluster<T> {
     }
 
     fn current_leader<G: Group>(&self, group: &impl Fn(&T) -> &G) -> Option<NodeId> {
-        let statuses = self.running().map(|(_, service)| group(service).status());
-        let statuses: Vec<Status> = statuses.collect();
-        let has_majority = |leader: &&Status| {
-            let voters = group(&self[leader.id]).voters();
+        self.leader_in(self.running().map(|(_, service)| group(service)))
+    }
+
+    fn leader_in<'a, G: Group + 'a>(&self, groups: impl Iterator<Item = &'a G>) -> Option<NodeId> {
+        let (statuses, voters): (Vec<Status>, Vec<_>) =
+            groups.map(|it| (it.status(), it.voters())).unzip();
+        let has_majority = |(leader, voters): &(&Status, &Vec<NodeId>)| {
             let followers = statuses.iter().filter(|member| {
                 (member.term, member.leader) == (leader.term, Some(leader.id))
                     && voters.contains(&member.id)
@@ -166,8 +207,11 @@ impl<T: Send + 'static> Cluster<T> {
             });
             voters.contains(&leader.id) && followers.count() >= majority(voters.len())
         };
-        let leaders = statuses.iter().filter(|it| it.role == RoleName::Leader);
-        let leader = leaders.filter(has_majority).max_by_key(|it| it.term);
-        leader.map(|leader| leader.id)
+        let leaders = statuses
+            .iter()
+            .zip(&voters)
+            .filter(|it| it.0.role == RoleName::Leader);
+        let leader = leaders.filter(has_majority).max_by_key(|it| it.0.term);
+        leader.map(|(leader, _)| leader.id)
     }
 }

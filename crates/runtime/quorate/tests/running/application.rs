@@ -175,6 +175,7 @@ async fn on_each_protocol(test: impl AsyncFn(Protocol)) {
 /// A member on a runtime of its own, as if it were a process. The runtime's threads have the member's id as their name.
 struct Member {
     replica: Replica<Count>,
+    runtime: Handle,
     /// The runtime ends when this is dropped.
     _running: oneshot::Sender<()>,
 }
@@ -238,6 +239,7 @@ impl Cluster {
         let replica = started.await.unwrap();
         self.members.push(Member {
             replica: replica.clone(),
+            runtime,
             _running,
         });
         replica

@@ -122,7 +122,11 @@ impl Cluster {
     async fn change(&self, add: &[u32], remove: &[u32]) {
         let change = self.plan(add, remove).await;
         eventually("the members change", async || {
-            self.leader(0)?.change_members(&change).await.ok()
+            self.leader(0)?
+                .as_leader()
+                .change_members(&change)
+                .await
+                .ok()
         })
         .await;
     }
@@ -152,7 +156,10 @@ async fn the_leader_of_a_following_group_is_removed_from_two_members() {
     cluster.assert_members().await;
 
     let follower = &cluster.nodes[&(3 - removed)][1];
-    let direct = follower.change_members(&MembersChange::default()).await;
+    let direct = follower
+        .as_leader()
+        .change_members(&MembersChange::default())
+        .await;
     assert_eq!(direct, Err(ChangeError::Follows));
 }
 
@@ -177,7 +184,11 @@ async fn a_new_member_that_the_followers_cannot_add_can_be_removed_and_its_numbe
     let add = cluster.plan(&[4], &[]).await;
     eventually("the first group has added the node", async || {
         let leader = cluster.leader(0)?;
-        let added = timeout(Duration::from_secs(1), leader.change_members(&add)).await;
+        let added = timeout(
+            Duration::from_secs(1),
+            leader.as_leader().change_members(&add),
+        )
+        .await;
         assert!(!matches!(added, Ok(Ok(_))), "the followers were skipped");
         leader.voters().contains(&NodeId(4)).then_some(())
     })

@@ -83,9 +83,9 @@ impl Cluster {
         let asked = async {
             for member in self.members.values().cycle() {
                 member.sum.knows_leader().await;
-                if let Ok(session) = member.sum.open_session().await
+                if let Ok(session) = member.sum.as_leader().open_session().await
                     && let Ok(Outcome::Applied(total)) =
-                        member.sum.try_write(session, 1, number).await
+                        member.sum.as_leader().write(session, 1, number).await
                 {
                     return total;
                 }

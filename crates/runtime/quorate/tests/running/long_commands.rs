@@ -66,7 +66,9 @@ async fn a_member_that_was_away_gets_more_than_fits_a_message() {
         matches!(too_long, Err(RequestError::TooLong { .. })),
         "{too_long:?}"
     );
-    let too_long = first.try_write(SessionId(1), 1, Bytes::from(vec![0; 9 << 20]));
+    let too_long = first
+        .as_leader()
+        .write(SessionId(1), 1, Bytes::from(vec![0; 9 << 20]));
     assert!(matches!(too_long.await, Err(WriteError::TooLong { .. })));
     for member in [first, second, third] {
         member.node().clone().shutdown().await.unwrap();

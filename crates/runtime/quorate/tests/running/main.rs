@@ -188,8 +188,8 @@ fn tuning() -> Tuning {
 async fn add<A, B>(nodes: &[(Node, A, B, Replica<Sum>)], number: u64) -> u64 {
     for (_, _, _, sum) in nodes.iter().cycle() {
         sum.knows_leader().await;
-        if let Ok(session) = sum.open_session().await
-            && let Ok(Outcome::Applied(total)) = sum.try_write(session, 1, number).await
+        if let Ok(session) = sum.as_leader().open_session().await
+            && let Ok(Outcome::Applied(total)) = sum.as_leader().write(session, 1, number).await
         {
             return total;
         }
@@ -271,10 +271,12 @@ async fn a_leader_that_is_asked_to_or_stops_hands_over() {
             continue;
         };
         let asked = &members[&before.id];
-        match asked.hand_over(None).await {
+        match asked.as_leader().hand_over(None).await {
             Ok(()) => handed_over += 1,
             // Another one was elected, or nobody was in step.
-            Err(SubmitError::NotLeader { .. } | SubmitError::Busy) => continue,
+            Err(quorate::replica::HandOverError::Submit(
+                SubmitError::NotLeader { .. } | SubmitError::Busy,
+            )) => continue,
             Err(error) => panic!("{error}"),
         }
         assert!(asked.status().term > before.term);

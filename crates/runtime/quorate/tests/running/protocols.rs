@@ -145,11 +145,14 @@ async fn features_of_raft_fail_with_unsupported() {
         replica.ready(DEADLINE).await.unwrap();
 
         let error = HandOverError::Unsupported(lacks(Unsupported::HAND_OVER));
-        assert_eq!(replica.try_hand_over(None).await, Err(error));
+        assert_eq!(replica.as_leader().hand_over(None).await, Err(error));
         // A replica with fixed members also keeps the replica that it follows from changing.
         for asked in [&replica, &raft] {
             let error = ChangeError::Unsupported(lacks(Unsupported::MEMBERSHIP_CHANGES));
-            let changed = asked.change_members(&MembersChange::default()).await;
+            let changed = asked
+                .as_leader()
+                .change_members(&MembersChange::default())
+                .await;
             assert_eq!(changed, Err(error));
         }
         stop([replica]).await;

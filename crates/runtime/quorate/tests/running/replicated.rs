@@ -261,8 +261,8 @@ async fn a_write_that_is_repeated_is_applied_once() {
     let members = Cluster::new().serve().await;
     let written = async {
         for member in members.iter().cycle() {
-            if let Ok(session) = member.open_session().await
-                && let Ok(first) = member.try_write(session, 1, 5).await
+            if let Ok(session) = member.as_leader().open_session().await
+                && let Ok(first) = member.as_leader().write(session, 1, 5).await
             {
                 assert_eq!(first, Outcome::Applied(1));
                 return session;
@@ -273,7 +273,7 @@ async fn a_write_that_is_repeated_is_applied_once() {
     let session = soon(written).await;
     let repeated = async {
         for member in members.iter().cycle() {
-            if let Ok(again) = member.try_write(session, 1, 5).await {
+            if let Ok(again) = member.as_leader().write(session, 1, 5).await {
                 return again;
             }
         }

@@ -142,7 +142,7 @@ async fn a_cut_off_leader_steps_down_answers_no_stale_read_and_catches_up() {
     let [cut_off, others @ ..] = sides(&cluster);
     cluster.isolate(cut_off);
     // The other groups of this member get no request, and must step down by themselves.
-    let stale = cluster[cut_off][0].read(());
+    let stale = cluster[cut_off][0].as_leader().read(());
     let (stale, ()) = tokio::join!(stale, all_are_led_by(&cluster, &others));
     assert!(stale.is_err());
     let has_stepped_down = async || leads(&cluster, cut_off).is_empty();
@@ -194,7 +194,7 @@ async fn a_resting_leader_hands_over_to_a_member_that_is_alive() {
     all_are_led_by(&cluster, &[leader, higher]).await;
     rest(&cluster).await;
     let [leader, ..] = sides_of(&cluster, [leader, higher]);
-    assert_eq!(cluster[leader][0].hand_over(None).await, Ok(()));
+    assert_eq!(cluster[leader][0].as_leader().hand_over(None).await, Ok(()));
 }
 
 #[simulated(flavor = "current_thread")]

@@ -9,6 +9,7 @@ mod guides;
 mod leadership;
 mod observers;
 mod simulated_faults;
+mod verbs;
 
 #[path = "../../../../../examples/inventory/src/lib.rs"]
 #[allow(unreachable_pub)]

@@ -9,8 +9,12 @@ mod damage;
 mod images;
 mod leaders;
 mod list;
+mod observers;
+mod rejection;
+mod repair;
 mod reports;
 mod requests;
+mod salvage;
 mod sets;
 mod starting;
 
@@ -75,11 +79,22 @@ async fn cluster_of(
     protocol: Protocol,
     options: StoreOptions,
 ) -> (Cluster<Replica>, Arc<Controls>) {
-    let controls = Arc::new(Controls::default());
+    cluster_with(Controls::default(), members, protocol, options).await
+}
+
+async fn cluster_with(
+    controls: Controls,
+    members: u32,
+    protocol: Protocol,
+    options: StoreOptions,
+) -> (Cluster<Replica>, Arc<Controls>) {
+    let controls = Arc::new(controls);
     let shared = controls.clone();
     let cluster = Cluster::start(members, move |node, dir| {
         let store = List::open(dir, node.id(), shared.clone())?;
-        Ok(protocol(node, GROUP, options.clone(), store)?)
+        let mut options = options.clone();
+        options.reject = shared.reject.lock().get(&node.id()).copied();
+        Ok(protocol(node, GROUP, options, store)?)
     });
     let cluster = cluster.await.unwrap();
     for (_, replica) in cluster.running() {
@@ -104,8 +119,17 @@ async fn append(cluster: &Cluster<Replica>, id: NodeId, numbers: std::ops::Range
 
 /// Waits until a linearizable read at member `id` is answered.
 async fn numbers(cluster: &Cluster<Replica>, id: NodeId) -> Vec<u64> {
-    let read = async || cluster[id].read(|it| it.state.numbers.clone()).await.ok();
+    let read = async || cluster[id].query(|it| it.state.numbers.clone()).await.ok();
     cluster.wait_for("a read is answered", read).await.unwrap()
+}
+
+/// Waits until the reason why member `id` is not ready contains `text`.
+async fn assert_unready(cluster: &Cluster<Replica>, id: NodeId, text: &str) {
+    let says_why = async || {
+        let ready = cluster[id].ready(Duration::ZERO).await;
+        ready.is_err_and(|why| why.to_string().contains(text))
+    };
+    cluster.wait_until(text, says_why).await.unwrap();
 }
 
 /// Appends numbers from `first` on, until the running members have cut their logs well beyond it. Returns the next one.

@@ -1,7 +1,8 @@
 //! Saving and restoring the data that members export as records, such as a program's own state machine.
 //!
 //! The members' status lists that data. The records of an export turn any state into the exported one, so a restore
-//! imports them in order, and then compares a new export with the file.
+//! imports them in order, and then compares a new export with the file. The records of a store are parts of an image,
+//! which the members read from the file themselves.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -27,8 +28,9 @@ struct Owners {
 }
 
 impl Owners {
-    /// The owners of each kind of data that is saved as records, by its name.
+    /// The owners of each kind of data that is saved in the way `backup`, by its name.
     fn of(
+        backup: Backup,
         survey: &Survey,
         cluster: &Cluster,
         timeout: Duration,
@@ -43,11 +45,7 @@ impl Owners {
             };
             Ok((name.to_owned(), owners))
         };
-        survey
-            .data_with(Backup::Records)
-            .into_iter()
-            .map(owners)
-            .collect()
+        survey.data_with(backup).into_iter().map(owners).collect()
     }
 
     fn failed(&self, source: impl Into<ClientError>) -> BackupError {
@@ -116,13 +114,35 @@ pub(super) async fn save(
     timeout: Duration,
     mut write: impl FnMut(Entry) -> Result<(), BackupError>,
 ) -> Result<u64, BackupError> {
-    let all = Owners::of(&survey(cluster, timeout).await?, cluster, timeout)?;
-    for (name, owners) in &all {
-        owners
-            .export(|record| write(Entry::Record(name.clone(), record)))
-            .await?;
+    let survey = survey(cluster, timeout).await?;
+    let machines = Owners::of(Backup::Records, &survey, cluster, timeout)?;
+    let stores = Owners::of(Backup::Image, &survey, cluster, timeout)?;
+    for (name, owners) in machines.iter().chain(&stores) {
+        // A member sends empty records while it exports its store.
+        let take = |record: Bytes| match record.is_empty() && stores.contains_key(name) {
+            true => Ok(()),
+            false => write(Entry::Record(name.clone(), record)),
+        };
+        owners.export(take).await?;
     }
-    Ok(all.len() as u64)
+    Ok((machines.len() + stores.len()) as u64)
+}
+
+/// The records of the data `name` in the backup file `path`.
+///
+/// # Errors
+///
+/// If the file cannot be read, or is damaged.
+#[doc(hidden)]
+pub fn records_of(
+    path: &Path,
+    name: &str,
+) -> Result<impl Iterator<Item = Result<Bytes, BackupError>>, BackupError> {
+    Ok(entries(path)?.filter_map(move |entry| match entry {
+        Ok(Entry::Record(of, record)) if of == name => Some(Ok(record)),
+        Ok(_) => None,
+        Err(error) => Some(Err(error)),
+    }))
 }
 
 /// One kind of data of the file that the cluster has too.
@@ -169,8 +189,23 @@ impl<'r> SavedRecords<'r> {
         if in_file.is_empty() {
             return Ok(saved);
         }
-        let mut in_cluster = Owners::of(&survey(cluster, timeout).await?, cluster, timeout)?;
+        let survey = survey(cluster, timeout).await?;
+        let mut in_cluster = Owners::of(Backup::Records, &survey, cluster, timeout)?;
+        let stores = Owners::of(Backup::Image, &survey, cluster, timeout)?;
         for (name, hashes) in in_file {
+            if let Some(owners) = stores.get(&name) {
+                let first = records_of(path, &name)?.next().transpose()?;
+                match owners.check(&first.unwrap_or_default()).await {
+                    Err(ClientError::Invalid(_)) if replace => {
+                        saved.skipped.push(Conflict::Store(name))
+                    }
+                    Err(ClientError::Invalid(_)) => {
+                        return Err(BackupError::Differs(Conflict::Store(name)));
+                    }
+                    checked => checked.map_err(|error| owners.failed(error))?,
+                }
+                continue;
+            }
             let Some(owners) = in_cluster.remove(&name) else {
                 match replace {
                     true => saved.skipped.push(Conflict::UnknownData(name)),
@@ -178,7 +213,7 @@ impl<'r> SavedRecords<'r> {
                 }
                 continue;
             };
-            for record in saved.records(&name)? {
+            for record in records_of(path, &name)? {
                 let checked = owners.check(&record?).await;
                 checked.map_err(|error| owners.failed(error))?;
             }
@@ -205,7 +240,7 @@ impl<'r> SavedRecords<'r> {
             done,
         } in &self.planned
         {
-            for record in self.records(&owners.name)?.skip(*done) {
+            for record in records_of(self.path, &owners.name)?.skip(*done) {
                 let imported = owners.import(&record?).await;
                 imported.map_err(BackupError::Incomplete)?;
             }
@@ -219,17 +254,6 @@ impl<'r> SavedRecords<'r> {
             }
         }
         Ok(())
-    }
-
-    fn records(
-        &self,
-        name: &str,
-    ) -> Result<impl Iterator<Item = Result<Bytes, BackupError>>, BackupError> {
-        Ok(entries(self.path)?.filter_map(move |entry| match entry {
-            Ok(Entry::Record(of, record)) if of == name => Some(Ok(record)),
-            Ok(_) => None,
-            Err(error) => Some(Err(error)),
-        }))
     }
 
     /// The hashes of the cluster's records, and whether they are those of a new cluster.

@@ -231,7 +231,7 @@ impl KvService {
         loop {
             let renewed = self.try_renew(lease).await?;
             let key = Bytes::new();
-            let read = self.replica.read(Query::Get { key }).await;
+            let read = self.replica.as_leader().read(Query::Get { key }).await;
             read.map_err(|error| self.refusal(error))?;
             if !self.map().await?.claims().has(lease) {
                 let why = format!("lease {} has ended", lease.0);

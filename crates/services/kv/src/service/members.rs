@@ -38,8 +38,13 @@ impl KvService {
         }
         let changed = async {
             match request.under_way {
-                true => self.replica.wait_for_members_change(&change).await,
-                false => self.replica.change_members(&change).await,
+                true => {
+                    self.replica
+                        .as_leader()
+                        .wait_for_members_change(&change)
+                        .await
+                }
+                false => self.replica.as_leader().change_members(&change).await,
             }
         };
         match timeout(CHANGE_TIMEOUT, changed).await {

@@ -71,9 +71,10 @@ impl KvService {
         self.check_agrees()?;
         let session = write.session;
         let sequence = write.sequence;
-        let outcome = self
-            .replica
-            .begin_write(SessionId(session), sequence, write.command);
+        let outcome =
+            self.replica
+                .as_leader()
+                .begin_write(SessionId(session), sequence, write.command);
         let outcome = outcome.map_err(|error| self.not_taken(error))?;
         Ok(Either::Right(async move {
             written(unless_refused(self.answer_of(
@@ -109,6 +110,7 @@ impl KvService {
     ) -> Result<Answer, Status> {
         let outcome = self
             .replica
+            .as_leader()
             .begin_write(SessionId(session), sequence, command);
         let outcome = outcome.map_err(|error| self.not_taken(error))?.await;
         self.answer_of(session, sequence, outcome)

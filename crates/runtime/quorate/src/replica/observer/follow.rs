@@ -1,7 +1,7 @@
 //! The task that drives an observer's machine: it turns each pull into a request to a member.
 
-use super::format::{Reply, Request};
-use super::{ObserverStatus, Shared, WRITES_BYTES_MAX, WRITES_MAX};
+use super::format::{self, Reply, Request};
+use super::{KeptStore, ObserverStatus, Shared, WRITES_BYTES_MAX, WRITES_MAX};
 use crate::replica::outputs::{CHANGES_BEHIND, Change, News};
 use crate::{Effects, Event, Index, Machine, NodeId, Outcome, Pending, StateMachine, Wire};
 use quorate_machine::Promise;
@@ -32,11 +32,17 @@ pub(super) struct Follower<S: StateMachine> {
     members_asked: Option<Instant>,
     /// The last failure that was logged for each member.
     logged: BTreeMap<NodeId, String>,
+    store: Option<Box<dyn KeptStore<S>>>,
 }
 
 impl<S: StateMachine<Command: Wire>> Follower<S> {
     /// `client` must have at least one member.
-    pub(super) fn new(client: ObserverClient, genesis: S, source_timeout: Duration) -> Self {
+    pub(super) fn new(
+        client: ObserverClient,
+        genesis: S,
+        source_timeout: Duration,
+        store: Option<Box<dyn KeptStore<S>>>,
+    ) -> Self {
         let sources = client.members();
         // A random choice spreads many observers over the members.
         let source = sources[rand::random::<u32>() as usize % sources.len()];
@@ -61,6 +67,7 @@ impl<S: StateMachine<Command: Wire>> Follower<S> {
             effects,
             members_asked: None,
             logged: BTreeMap::new(),
+            store,
         }
     }
 
@@ -68,6 +75,9 @@ impl<S: StateMachine<Command: Wire>> Follower<S> {
         let mut pause = PAUSE_MIN;
         let mut next = self.dispatch();
         loop {
+            while self.store.as_ref().is_some_and(|store| !store.has_room()) {
+                sleep(PAUSE_MIN).await;
+            }
             next = match next {
                 Some((source, pull)) => self.exchange(source, pull).await,
                 // No other answer can come, so the timer fires early. The model lets it fire at any time.
@@ -113,13 +123,19 @@ impl<S: StateMachine<Command: Wire>> Follower<S> {
         pull: Pull,
         wants_members: bool,
     ) -> Result<Message<S::Command>, String> {
-        let request = Request::Pull(pull.into()).into_bytes();
+        let mut pull = format::Pull::from(pull);
+        pull.has_store = self.store.is_some();
+        let request = Request::Pull(pull).into_bytes();
         let reply = self.shared.client.call(source, request, wants_members);
         let reply = reply.await.map_err(|error| error.to_string())?;
         let undecodable = |error| format!("sends what this state machine cannot decode: {error}");
-        match Reply::from_bytes(reply).map_err(undecodable)? {
-            Reply::Unavailable(reason) => Err(format!("cannot serve: {reason}")),
-            reply => reply.into_message().map_err(undecodable),
+        match (Reply::with_facts(reply).map_err(undecodable)?, &self.store) {
+            ((Reply::Unavailable(reason), _), _) => Err(format!("cannot serve: {reason}")),
+            ((_, None), Some(_)) => Err("has no store in this group".to_owned()),
+            ((_, Some(facts)), Some(store)) if !store.accepts(facts) => {
+                Err("belongs to another cluster than the store".to_owned())
+            }
+            ((reply, _), _) => reply.into_message().map_err(undecodable),
         }
     }
 
@@ -156,6 +172,7 @@ impl<S: StateMachine<Command: Wire>> Follower<S> {
     }
 
     fn deliver(&mut self, output: &Output<S>) {
+        self.store.iter().for_each(|store| store.observe(output));
         match output {
             Output::Applied {
                 index,

@@ -1,5 +1,6 @@
 //! The protobuf messages between an observer and a member. A tag never changes its meaning.
 
+use super::StoreFacts;
 use crate::{Bytes, Index, Malformed, Term, Wire};
 use quorate_observer::Message;
 use quorate_replicated::Entry;
@@ -7,7 +8,7 @@ use quorate_replicated::wire::{self, format};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct RequestEnvelope {
-    #[prost(oneof = "Request", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "Request", tags = "1, 2, 3, 4, 5")]
     request: Option<Request>,
 }
 
@@ -22,6 +23,9 @@ pub(super) enum Request {
     OpenSession(Empty),
     #[prost(message, tag = "4")]
     Write(Write),
+    /// A question about the image of a store.
+    #[prost(bytes = "bytes", tag = "5")]
+    Transfer(Bytes),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -35,6 +39,9 @@ pub(super) struct Pull {
     snapshot: Option<format::Position>,
     #[prost(uint64, tag = "3")]
     part: u64,
+    /// Whether the observer keeps a store.
+    #[prost(bool, tag = "4")]
+    pub(super) has_store: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -49,8 +56,10 @@ pub(super) struct Write {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct ReplyEnvelope {
-    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     reply: Option<Reply>,
+    #[prost(message, optional, tag = "10")]
+    store: Option<StoreFacts>,
 }
 
 /// A member's answer. A request can have taken effect only after `Done` and `Unknown`.
@@ -75,6 +84,8 @@ pub(super) enum Reply {
     Expired(Empty),
     #[prost(message, tag = "8")]
     Unknown(Empty),
+    #[prost(bytes = "bytes", tag = "9")]
+    Transfer(Bytes),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -103,14 +114,19 @@ impl Request {
 }
 
 impl Reply {
-    pub(super) fn into_bytes(self) -> Bytes {
+    pub(super) fn into_bytes(self, store: Option<StoreFacts>) -> Bytes {
         let reply = Some(self);
-        prost::Message::encode_to_vec(&ReplyEnvelope { reply }).into()
+        prost::Message::encode_to_vec(&ReplyEnvelope { reply, store }).into()
     }
 
     pub(super) fn from_bytes(bytes: Bytes) -> Result<Self, Malformed> {
-        let reply = decode::<ReplyEnvelope>(bytes)?.reply;
-        reply.ok_or_else(|| Malformed::new("unknown reply to an observer"))
+        Ok(Self::with_facts(bytes)?.0)
+    }
+
+    pub(super) fn with_facts(bytes: Bytes) -> Result<(Self, Option<StoreFacts>), Malformed> {
+        let ReplyEnvelope { reply, store } = decode(bytes)?;
+        let reply = reply.ok_or_else(|| Malformed::new("unknown reply to an observer"));
+        Ok((reply?, store))
     }
 
     /// Encodes a source's answer to a pull.
@@ -149,6 +165,7 @@ impl From<quorate_observer::Pull> for Pull {
             after: pull.after.0,
             snapshot: pull.resume.map(|(at, _)| at.into()),
             part: pull.resume.map_or(0, |(_, part)| part),
+            has_store: false,
         }
     }
 }

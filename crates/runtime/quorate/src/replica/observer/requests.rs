@@ -5,7 +5,10 @@
 use super::format::{Empty, Reply, Request, Write};
 use super::{Observer, ObserverError};
 use crate::replica::MESSAGE_OVERHEAD_BYTES;
-use crate::{Bytes, BytesMut, Index, Outcome, Rejected, SessionId, StateMachine, Wire};
+use crate::replica::requests::sessions::Lent;
+use crate::{
+    Bytes, BytesMut, Index, Outcome, Rejected, RequestError, SessionId, StateMachine, Wire,
+};
 use quorate_transport::{Limits, ObserveError};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -56,7 +59,7 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
     /// See [`ObserverError`]. A query changes nothing, so it may always be tried again.
     pub async fn query(&self, query: S::Query) -> Result<S::Response, ObserverError> {
         self.ready(self.0.request_timeout).await?;
-        Ok(self.query_stale(&query)?.0)
+        Ok(self.look(|state| state.query(&query))?.0)
     }
 
     /// Forwards `command` to the cluster, and returns the response once the observer has applied it. The command is
@@ -67,19 +70,67 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
     /// See [`ObserverError`]: after [`ObserverError::Unknown`] the command may or may not take effect, after any other
     /// error it does not.
     pub async fn apply(&self, command: S::Command) -> Result<S::Response, ObserverError> {
-        let mut encoded = BytesMut::new();
-        command.encode(&mut encoded);
-        let (bytes, most) = (encoded.len(), command_bytes_max());
-        if bytes > most {
-            return Err(ObserverError::TooLong { bytes, most });
-        }
+        Ok(self.apply_lent(command).await?.0)
+    }
+
+    /// Like [`Observer::apply`], and also returns the session, which no other caller gets until the last value is dropped.
+    pub(in crate::replica) async fn apply_lent(
+        &self,
+        command: S::Command,
+    ) -> Result<(S::Response, SessionId, Lent<'_>), ObserverError> {
+        let (command, mut attempts) = (encode(&command)?, Attempts::default());
+        let applied = timeout(
+            self.0.request_timeout,
+            self.apply_once(command, &mut attempts),
+        )
+        .await;
+        self.conclude(applied.ok(), attempts)
+    }
+
+    /// Opens a session for [`Observer::apply_in`]; see [`Replica::new_session`](crate::Replica::new_session).
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`]. The call may always be repeated.
+    pub async fn new_session(&self) -> Result<SessionId, RequestError> {
         let mut attempts = Attempts::default();
-        let applied = self.apply_once(encoded.freeze(), &mut attempts);
-        match timeout(self.0.request_timeout, applied).await {
-            Ok(Ok(response)) => Ok(response),
+        let opened = self.settle(Request::OpenSession(Empty {}), &mut attempts);
+        let opened = timeout(self.0.request_timeout, opened).await;
+        Ok(SessionId(self.conclude(opened.ok(), attempts)?))
+    }
+
+    /// Like [`Replica::apply_in`](crate::Replica::apply_in).
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`].
+    pub async fn apply_in(
+        &self,
+        session: SessionId,
+        sequence: u64,
+        command: S::Command,
+    ) -> Result<Outcome<S::Response>, RequestError> {
+        let write = Write {
+            session: session.0,
+            sequence,
+            command: encode(&command)?,
+        };
+        let mut attempts = Attempts::default();
+        let written = timeout(self.0.request_timeout, self.write(write, &mut attempts)).await;
+        Ok(self.conclude(written.ok(), attempts)?)
+    }
+
+    /// The result of a request, which is `None` after its timeout.
+    fn conclude<T>(
+        &self,
+        result: Option<Result<T, ObserverError>>,
+        attempts: Attempts,
+    ) -> Result<T, ObserverError> {
+        match result {
+            Some(Ok(response)) => Ok(response),
             _ if attempts.may_take_effect => Err(ObserverError::Unknown),
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(self.unavailable(attempts)),
+            Some(Err(error)) => Err(error),
+            None => Err(self.unavailable(attempts)),
         }
     }
 
@@ -87,7 +138,7 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
         &self,
         command: Bytes,
         attempts: &mut Attempts,
-    ) -> Result<S::Response, ObserverError> {
+    ) -> Result<(S::Response, SessionId, Lent<'_>), ObserverError> {
         let mut lent = self.0.sessions.lend().map_err(|_| ObserverError::Busy)?;
         loop {
             let Some((session, sequence)) = lent.next() else {
@@ -101,8 +152,10 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
                 command: command.clone(),
             };
             match self.write(write, attempts).await? {
-                Some(response) => return Ok(response),
-                None => lent.expired(),
+                Outcome::Applied(response) | Outcome::Repeated(response) => {
+                    return Ok((response, session, lent));
+                }
+                Outcome::Expired | Outcome::Superseded => lent.expired(),
             }
             if attempts.may_take_effect {
                 return Err(ObserverError::Unknown);
@@ -110,12 +163,12 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
         }
     }
 
-    /// Sends `write` until the observer has applied its entry. Returns `None` if its session has expired.
+    /// Sends `write` until the observer has applied its entry.
     async fn write(
         &self,
         write: Write,
         attempts: &mut Attempts,
-    ) -> Result<Option<S::Response>, ObserverError> {
+    ) -> Result<Outcome<S::Response>, ObserverError> {
         let (writes, key) = (
             &self.0.shared.writes,
             (SessionId(write.session), write.sequence),
@@ -127,16 +180,12 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
         loop {
             match self.attempt(&request, attempts).await? {
                 Some(Reply::Done(index)) => self.wait_for_index(Index(index)).await?,
-                Some(Reply::Expired(_)) => return Ok(None),
+                Some(Reply::Expired(_)) => return Ok(Outcome::Expired),
                 _ => {}
             }
-            match outcome.try_recv() {
-                Ok(Outcome::Applied(response) | Outcome::Repeated(response)) => {
-                    return Ok(Some(response));
-                }
-                Ok(Outcome::Expired | Outcome::Superseded) => return Ok(None),
-                // The attempt has failed, or a snapshot has covered the entry. The session then repeats its response.
-                Err(_) => {}
+            // Otherwise the attempt has failed, or a snapshot has covered the entry. The session then repeats its response.
+            if let Ok(outcome) = outcome.try_recv() {
+                return Ok(outcome);
             }
         }
     }
@@ -215,6 +264,16 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
         ObserverError::Unavailable {
             reason: reason.unwrap_or_else(behind),
         }
+    }
+}
+
+fn encode(command: &impl Wire) -> Result<Bytes, ObserverError> {
+    let mut encoded = BytesMut::new();
+    command.encode(&mut encoded);
+    let (bytes, most) = (encoded.len(), command_bytes_max());
+    match bytes > most {
+        true => Err(ObserverError::TooLong { bytes, most }),
+        false => Ok(encoded.freeze()),
     }
 }
 

@@ -1,8 +1,8 @@
 //! A member's service for observers. It keeps nothing about them between requests.
 
-use super::HOLD;
 use super::format::{Empty, Reply, Request, Write};
 use super::requests::{OnDrop, command_bytes_max};
+use super::{HOLD, ObservedStore};
 use crate::replica::outputs::Answer;
 use crate::replica::stored::Ordered;
 use crate::replica::{Replica, SubmitError, length};
@@ -58,7 +58,7 @@ impl ObserverAccess {
 /// The error of [`Replica::allow_observers`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a stored replica cannot be observed: its snapshots do not contain the state, and an observer cannot import an image"
+    "the log of a stored replica cannot be observed alone: call `allow_observers` on the stored replica"
 )]
 #[non_exhaustive]
 pub struct NotObservable;
@@ -66,6 +66,7 @@ pub struct NotObservable;
 struct Service<S: StateMachine> {
     replica: Replica<S>,
     access: ObserverAccess,
+    store: Option<Arc<dyn ObservedStore>>,
     /// Wakes the held pulls for entries that the stream of changes omits: retries, and openings of sessions.
     progress: Notify,
     /// The session and sequence number of each write in progress.
@@ -86,15 +87,24 @@ where
         if TypeId::of::<S>() == TypeId::of::<Ordered>() {
             return Err(NotObservable);
         }
+        self.serve_observers(access, None);
+        Ok(())
+    }
+
+    pub(in crate::replica) fn serve_observers(
+        &self,
+        access: ObserverAccess,
+        store: Option<Arc<dyn ObservedStore>>,
+    ) {
         let service = Arc::new(Service {
             replica: self.clone(),
             access,
+            store,
             progress: Notify::new(),
             writing: Mutex::default(),
         });
         let transport = self.node().transport();
         transport.serve_observers(self.0.relay.group(), service);
-        Ok(())
     }
 }
 
@@ -108,8 +118,16 @@ where
 
     fn answer(self: Arc<Self>, request: Bytes) -> ObserverFuture {
         Box::pin(async move {
-            let reply = self.reply(Request::from_bytes(request)?).await?;
-            Ok(reply.into_bytes())
+            let request = Request::from_bytes(request)?;
+            let store = self
+                .store
+                .as_ref()
+                .filter(|_| matches!(request, Request::Pull(_)));
+            let reply = self.reply(request).await?;
+            Ok(match store.map(|store| store.facts()).transpose() {
+                Ok(facts) => reply.into_bytes(facts),
+                Err(why) => Reply::Unavailable(why).into_bytes(None),
+            })
         })
     }
 }
@@ -121,6 +139,14 @@ where
     /// A request that waits for a leader ends when the observer cancels it, or when the replica stops.
     async fn reply(&self, request: Request) -> Result<Reply, Malformed> {
         let reply = match request {
+            Request::Pull(pull) if self.store.is_some() && !pull.has_store => {
+                let why = "the group has a store, so its observers need one too";
+                Ok(Reply::Unavailable(why.to_owned()))
+            }
+            Request::Transfer(question) => Ok(match &self.store {
+                Some(store) => Reply::Transfer(store.transfer(question).await?),
+                None => Reply::Unavailable("the group has no store".to_owned()),
+            }),
             Request::Pull(pull) => self.pull(pull.into()).await,
             Request::ReadIndex(_) => self.read_index().await,
             _ if !self.access.may_write => Ok(Reply::ReadOnly(Empty {})),
@@ -162,10 +188,14 @@ where
     async fn look(&self, pull: Pull) -> Result<Option<Message<S::Command>>, SubmitError> {
         // The machine's own commit index can count records that are not durable yet. The status follows the outputs,
         // which are released only after the sync.
+        let settled = match &self.store {
+            Some(store) => store.settled(pull.after, HOLD / 4).await,
+            None => Index(u64::MAX),
+        };
         let status = self.replica.status();
         let answer = self.replica.0.engine.look(move |machine| {
             let source = Source {
-                committed: status.applied,
+                committed: status.applied.min(settled),
                 snapshot: machine.snapshot,
                 payload: machine.payload,
                 has_leader: status.leader.is_some(),

@@ -11,12 +11,15 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 /// With fewer commands, the batches and the interruptions would hardly differ.
 const COMMANDS_MIN: usize = 4;
 
-/// The number of batches that are applied during an export.
+/// The number of batches that are applied during an export. Beyond the minimum, they end after [`OVERLAPS_TIME`].
 const OVERLAPS_MIN: usize = 32;
+const OVERLAPS_MAX: usize = 512;
+const OVERLAPS_TIME: Duration = Duration::from_secs(2);
 
 /// The first violation of the contract of [`Store`] that [`check_store`] has found.
 #[derive(thiserror::Error)]
@@ -132,11 +135,14 @@ pub fn check_store<S: Store, T: PartialEq + Debug>(
     test.record().map_err(failed(step, FIRST_HINT))?;
     for (interruption, description, hint) in INTERRUPTIONS {
         // An export is only likely to overlap a commit, so a short list of commands is repeated.
-        let runs = match interruption {
-            Interruption::ConcurrentExport => OVERLAPS_MIN.div_ceil(test.commands.len()),
-            _ => 1,
-        };
-        for size in std::iter::repeat_n(1, runs).chain([3, test.commands.len()]) {
+        let (began, commands) = (Instant::now(), test.commands.len());
+        let repeats = (commands..OVERLAPS_MAX)
+            .step_by(commands)
+            .take_while(|overlaps| {
+                matches!(interruption, Interruption::ConcurrentExport)
+                    && (*overlaps < OVERLAPS_MIN || began.elapsed() < OVERLAPS_TIME)
+            });
+        for size in repeats.map(|_| 1).chain([1, 3, commands]) {
             let step = format!("applying batches of {size} {description}");
             test.run(interruption, size).map_err(failed(step, hint))?;
         }

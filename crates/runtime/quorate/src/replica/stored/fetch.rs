@@ -1,30 +1,24 @@
 //! The receiver of a transfer: it fetches an image from another member, and hands it to the store's thread.
 
+use super::Store;
+use super::compared::Lineage;
+use super::copy::LocalCopy;
 use super::image::{self, Image, Manifest};
-use super::messages::{CHUNK_BYTES_MAX, Channel, Question, Range, Received, Reply};
-use super::origin::{self, Origin};
+use super::messages::{CHUNK_BYTES_MAX, Question, Range, Reply};
 use super::progress::{Import, Task};
-use super::serve::KEEP_UNUSED;
-use super::{Store, StoredReplica, hold};
+use super::readers::Exclusion;
 use crate::{Index, NodeId};
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The waits for a reply, after each of which the question is repeated. Then another member is asked.
-const REPLY_WAITS: [Duration; 4] = [secs(1), secs(2), secs(4), secs(8)];
-
-const fn secs(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
-
-/// The interval at which a member asks whether an export has ended, or looks for a connected peer.
-const POLL: Duration = Duration::from_millis(100);
+/// The interval at which a receiver asks whether an export has ended, or looks for a connected peer.
+pub(super) const POLL: Duration = Duration::from_millis(100);
 
 /// The length of the first chunk, and of the shortest.
 const CHUNK_BYTES_MIN: u64 = 32 << 10;
@@ -34,10 +28,6 @@ const CHUNK_DELAY: Duration = Duration::from_millis(100);
 
 /// The consecutive round trips beyond [`CHUNK_DELAY`] after which chunks shrink.
 const SLOW_TRIPS: u32 = 4;
-
-/// The election timeouts for which a member ignores its group after a failed attempt. The leader then takes it for absent
-/// and cuts its log, so a member that cannot get an image does not make all commands wait.
-const SILENT_TIMEOUTS: u32 = 3;
 
 /// Why a source has not delivered.
 enum Failure {
@@ -59,99 +49,49 @@ async fn on_disk<T: Send + 'static>(
     done.and_then(|result| result).map_err(Failure::Disk)
 }
 
-pub(super) struct Receiver<'a, S: Store> {
-    pub(super) replica: StoredReplica<S>,
-    pub(super) dir: PathBuf,
-    pub(super) channel: &'a Channel,
-    pub(super) replies: Received<Reply>,
+/// A receiver's connections to the members.
+pub(super) trait Sources: Send {
+    /// Returns the reply of `source`, or the reason why there is none.
+    fn ask(
+        &mut self,
+        source: NodeId,
+        question: Question,
+    ) -> impl Future<Output = Result<Reply, String>> + Send;
+
+    /// Sends a message that has no reply.
+    fn notify(&mut self, source: NodeId, message: Question) -> impl Future<Output = ()> + Send;
 }
 
-impl<S: Store> Receiver<'_, S> {
-    /// Fetches an image whenever the applier needs one. Returns only if there is no member to ask, or the store has failed.
-    pub(super) async fn run(mut self, first_voters: &[NodeId]) {
-        let progress = self.replica.0.progress.clone();
-        if let Origin::Proposed(own) = progress.origin() {
-            origin::agree(
-                own,
-                first_voters,
-                &progress,
-                self.channel,
-                &mut self.replies,
-            )
-            .await;
-            progress.change(|state| state.request = Some(Task::Begin(own)));
-            if progress.reach(Index(0)).await.is_err() {
-                return;
-            }
-        }
-        loop {
-            let Some(needed) = progress.needed_image() else {
-                let needed = progress.needs_image.notified();
-                if timeout(KEEP_UNUSED, needed).await.is_err() {
-                    self.discard().await;
-                }
-                continue;
-            };
-            let node = self.replica.node();
-            if node.members().len() == 1 && node.check_founded().is_ok() {
-                let fault = format!(
-                    "the store lacks commands up to entry {needed}, which are no longer in the log, and there is no \
-                     other member to copy them from. The store was replaced by an older one, or its sync is not durable"
-                );
-                return progress.stop(Some(fault));
-            }
-            let sources = self.sources().await;
-            if sources.is_empty() {
-                self.report("no other member is connected".to_owned());
-                sleep(POLL).await;
-            } else if let Err(why) = self.catch_up(sources, needed).await {
-                tracing::warn!(node = %self.replica.id(), why, "cannot fetch an image");
-                self.report(format!("the last attempt failed: {why}"));
-                progress.change(|state| state.is_silent = true);
-                sleep(self.replica.log().election_timeout() * SILENT_TIMEOUTS).await;
-                progress.change(|state| {
-                    state.is_silent = false;
-                    state.applier.forget_offer();
-                });
-            }
-        }
+pub(super) struct Receiver<'a, S: Store, L> {
+    pub(super) copy: &'a LocalCopy<S>,
+    pub(super) dir: PathBuf,
+    pub(super) sources: L,
+    /// `None` unless the store is compared with others.
+    pub(super) lineage: Option<Lineage>,
+}
+
+impl<S: Store, L: Sources> Receiver<'_, S, L> {
+    pub(super) fn report(&self, transfer: String) {
+        self.copy.progress.change(|state| state.transfer = transfer);
     }
 
-    fn report(&self, transfer: String) {
-        (self.replica.0.progress).change(|state| state.transfer = transfer);
-    }
-
-    /// The members to ask: the source of a partial image first, and the leader last, because an export is much work.
-    async fn sources(&self) -> Vec<NodeId> {
+    /// The member from which a part of an image has arrived.
+    pub(super) fn partial_source(&self) -> impl Future<Output = Option<NodeId>> + use<S, L> {
         let dir = self.dir.clone();
-        let partial = on_disk(move || Ok(Image::load(&dir))).await.ok().flatten();
-        let partial = partial.map(|image| NodeId(image.manifest.source));
-        let leader = self.replica.log().status().leader;
-        let mut peers = self.channel.transport.stats();
-        if peers.values().any(|peer| peer.connected) {
-            peers.retain(|id, peer| peer.connected || Some(*id) == partial);
-        } else {
-            peers.clear();
+        async move {
+            let partial = on_disk(move || Ok(Image::load(&dir))).await.ok()??;
+            Some(NodeId(partial.manifest.source))
         }
-        let mut sources: Vec<NodeId> = peers.into_keys().collect();
-        sources.sort_by_key(|id| (Some(*id) != partial, Some(*id) == leader));
-        sources
     }
 
-    /// Gets an image and the entries after it, while the other members keep their logs.
-    async fn catch_up(&mut self, sources: Vec<NodeId>, needed: Index) -> Result<(), String> {
-        let (replica, channel) = (self.replica.clone(), self.channel);
-        let caught_up = async {
-            self.attempt(sources, needed).await?;
-            hold::catch_up_from_log(&replica).await;
-            Ok::<_, String>(())
-        };
-        hold::during(&replica, channel, caught_up).await
-    }
-
-    async fn attempt(&mut self, sources: Vec<NodeId>, needed: Index) -> Result<(), String> {
+    /// Asks `sources` in turn, until the store has imported an image or no longer needs one.
+    pub(super) async fn attempt(
+        &mut self,
+        sources: Vec<NodeId>,
+        needed: Index,
+    ) -> Result<(), String> {
         let mut reasons = Vec::new();
-        let wait = self.replica.0.stall_timeout;
+        let wait = self.copy.stall_timeout;
         let mut sources: VecDeque<_> = sources.into_iter().map(|id| (id, wait)).collect();
         while let Some((source, wait)) = sources.pop_front() {
             match self.fetch(source, needed, wait).await {
@@ -182,34 +122,37 @@ impl<S: Store> Receiver<'_, S> {
         self.report(format!("waits for member {} to export one", source.0));
         let manifest = self.manifest(source, needed, wait).await?;
         let (id, index, dir) = (manifest.id, Index(manifest.index), self.dir.clone());
-        tracing::info!(node = %self.replica.id(), %source, %index, bytes = manifest.total_bytes(), "fetching an image");
+        tracing::info!(%source, %index, bytes = manifest.total_bytes(), "fetching an image");
         let image = Arc::new(on_disk(move || Image::receive(&dir, manifest)).await?);
         self.download(source, &image).await?;
 
         self.report("is verifying one".to_owned());
         let verified = image.clone();
         if !on_disk(move || verified.verify()).await? {
-            self.channel.ask(source, 0, Question::Damaged(id));
+            self.sources.notify(source, Question::Damaged(id)).await;
             self.discard().await;
             let why = "its image does not match the checksums";
             return Err(Failure::Source(why.to_owned()));
+        }
+        if let Some(lineage) = self.lineage.clone() {
+            on_disk(move || lineage.record(source)).await?;
         }
         let (done, imported) = oneshot::channel();
         let dir = image.files();
         let _no_reads = self.exclude_reads().await;
         self.report("is importing one".to_owned());
         let import = Some(Task::Import(Import { dir, index, done }));
-        self.replica.0.progress.change(|it| it.request = import);
+        self.copy.progress.change(|it| it.request = import);
         // The sender is only ever dropped.
         let _ = imported.await;
-        self.channel.ask(source, 0, Question::Done(id));
+        self.sources.notify(source, Question::Done(id)).await;
         Ok(())
     }
 
     /// Waits until no read runs. The other members do not wait for a read that is stuck.
-    async fn exclude_reads(&self) -> Option<OwnedSemaphorePermit> {
+    async fn exclude_reads(&mut self) -> Exclusion {
         self.report("waits for its reads to end before the import".to_owned());
-        let inner = &self.replica.0;
+        let inner = self.copy;
         let mut excluded = std::pin::pin!(inner.readers.exclude());
         if let Ok(permit) = timeout(inner.stall_timeout, &mut excluded).await {
             return permit;
@@ -236,7 +179,7 @@ impl<S: Store> Receiver<'_, S> {
                 Reply::Exporting(()) => sleep(POLL).await,
                 _ => return Err(Failure::Source("it sent an invalid manifest".to_owned())),
             }
-            if self.replica.0.progress.needed_image().is_none() {
+            if self.copy.progress.needed_image().is_none() {
                 return Err(Failure::Outdated);
             }
             if began.elapsed() >= wait {
@@ -247,7 +190,7 @@ impl<S: Store> Receiver<'_, S> {
 
     /// Fetches the missing parts of all files.
     async fn download(&mut self, source: NodeId, image: &Arc<Image>) -> Result<(), Failure> {
-        let (manifest, progress) = (&image.manifest, self.replica.0.progress.clone());
+        let (manifest, progress) = (&image.manifest, self.copy.progress.clone());
         let (mut chunks, mut before, total) = (Chunks::default(), 0, manifest.total_bytes());
         for (number, listed) in manifest.files.iter().enumerate() {
             let opened = image.clone();
@@ -281,27 +224,13 @@ impl<S: Store> Receiver<'_, S> {
     }
 
     async fn ask(&mut self, source: NodeId, question: Question) -> Result<Reply, Failure> {
-        let asked = rand::random();
-        for wait in REPLY_WAITS {
-            self.channel.ask(source, asked, question);
-            let reply = timeout(wait, async {
-                loop {
-                    let (from, number, reply) = self.replies.recv().await?;
-                    if (from, number) == (source, asked) {
-                        return Some(reply);
-                    }
-                }
-            });
-            match reply.await {
-                Ok(Some(Reply::Unavailable(why))) => return Err(Failure::Source(why)),
-                Ok(Some(reply)) => return Ok(reply),
-                Ok(None) | Err(_) => {}
-            }
+        match self.sources.ask(source, question).await {
+            Ok(Reply::Unavailable(why)) | Err(why) => Err(Failure::Source(why)),
+            Ok(reply) => Ok(reply),
         }
-        Err(Failure::Source("it does not answer".to_owned()))
     }
 
-    async fn discard(&self) {
+    pub(super) async fn discard(&mut self) {
         let dir = self.dir.clone();
         if let Err(Failure::Disk(error)) = on_disk(move || image::remove(&dir)).await {
             tracing::warn!(dir = %self.dir.display(), %error, "cannot delete an image");

@@ -46,7 +46,7 @@ pub(super) async fn during<S: Store, T>(
     };
     let mut work = std::pin::pin!(work);
     loop {
-        announce(replica.0.progress.change(|state| state.takes_part()));
+        announce(replica.0.copy.progress.change(|state| state.takes_part()));
         tokio::select! {
             result = &mut work => {
                 announce(false);
@@ -57,9 +57,9 @@ pub(super) async fn during<S: Store, T>(
     }
 }
 
-/// Waits until the store is close to the leader's commit index. Returns early if no entries arrive, or another image is needed.
+/// Waits until the store is close to the leader's commit index. Returns early if no entries arrive, or the store needs its peers again.
 pub(super) async fn catch_up_from_log<S: Store>(replica: &StoredReplica<S>) {
-    let (log, progress) = (replica.log(), &replica.0.progress);
+    let (log, progress) = (replica.log(), &replica.0.copy.progress);
     let caught_up = async {
         let (mut before, mut rounds) = (None, 0);
         while rounds < CATCH_UP_ROUNDS {
@@ -77,13 +77,13 @@ pub(super) async fn catch_up_from_log<S: Store>(replica: &StoredReplica<S>) {
         }
         Some(())
     };
-    let needs_image = async {
-        while progress.needed_image().is_none() {
-            progress.needs_image.notified().await;
+    let needs_peers = async {
+        while !progress.needs_peers() {
+            progress.needs_peers.notified().await;
         }
     };
     tokio::select! {
         _ = caught_up => {}
-        () = needs_image => {}
+        () = needs_peers => {}
     }
 }

@@ -105,6 +105,22 @@ pub(super) fn sync(root: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Replaces the directory `to` by a durable copy of the files below `from`.
+pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    remove(to)?;
+    disk::create_private_dir(to)?;
+    for name in list(from)? {
+        let target = to.join(&name);
+        target.parent().map_or(Ok(()), fs::create_dir_all)?;
+        // `fs::copy` would also copy the permissions, and a backup may be read-only.
+        io::copy(
+            &mut File::open(from.join(name))?,
+            &mut File::create(target)?,
+        )?;
+    }
+    sync(to)
+}
+
 /// Creates the directory `dir` with the files that `export` writes, atomically and durably.
 pub(super) fn back_up(
     dir: &Path,

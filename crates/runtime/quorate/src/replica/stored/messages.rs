@@ -1,12 +1,13 @@
-//! The messages of an image's transfer, and of the comparison of origins.
+//! The messages of an image's transfer, of the comparison of origins, and of rejections.
 //!
 //! They use the members' own connections, which already have TLS and refuse a replaced data directory. The receiver asks
 //! for one chunk at a time and repeats a question that gets no answer, so the source keeps no state for a transfer.
 
 use super::image::Manifest;
-use super::origin::Origin;
 use crate::{Bytes, GroupId, Malformed, NodeId};
 use prost::{Message, Oneof};
+use quorate_stored::origin::Origin;
+use quorate_stored::rejection::Stance;
 use quorate_transport::{Inbound, Transport};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -15,20 +16,20 @@ use tokio::sync::mpsc;
 const IMAGES: u64 = 0b1001 << 60;
 
 /// The messages that may wait for a task. More are dropped, and their questions are repeated.
-const WAITING_MAX: usize = 32;
+pub(super) const WAITING_MAX: usize = 32;
 
 /// The longest chunk of a file.
 pub(super) const CHUNK_BYTES_MAX: u64 = 2 << 20;
 
 #[derive(Clone, Message)]
-struct Envelope {
-    /// Chosen by the receiver, and repeated in the reply.
+pub(super) struct Envelope {
+    /// Chosen by the receiver, and repeated in the reply. An observer has one number for all its questions.
     #[prost(fixed64, tag = "1")]
-    number: u64,
-    #[prost(oneof = "Question", tags = "2, 3, 4, 5, 10, 14")]
-    question: Option<Question>,
-    #[prost(oneof = "Reply", tags = "6, 7, 8, 9, 11, 12, 13")]
-    reply: Option<Reply>,
+    pub(super) number: u64,
+    #[prost(oneof = "Question", tags = "2, 3, 4, 5, 10, 14, 16")]
+    pub(super) question: Option<Question>,
+    #[prost(oneof = "Reply", tags = "6, 7, 8, 9, 11, 12, 13, 15, 17")]
+    pub(super) reply: Option<Reply>,
 }
 
 /// A message from the receiver to the source.
@@ -51,6 +52,9 @@ pub(super) enum Question {
     /// Whether the receiver needs the log to be [kept](super::hold). Sent to all members. There is no reply.
     #[prost(bool, tag = "14")]
     Hold(bool),
+    /// Asks for the member's [`Stance`] on the command at this index.
+    #[prost(uint64, tag = "16")]
+    Stance(u64),
 }
 
 /// A chunk of an image's file.
@@ -85,12 +89,39 @@ pub(super) enum Reply {
     AgreedOrigin(u64),
     #[prost(message, tag = "13")]
     MissingOrigin(()),
+    #[prost(uint64, tag = "15")]
+    ChangedOrigin(u64),
+    /// A position in [`STANCES`].
+    #[prost(uint32, tag = "17")]
+    Stance(u32),
+}
+
+const STANCES: [Stance; 4] = [
+    Stance::Open,
+    Stance::Promised,
+    Stance::Rejected,
+    Stance::Applied,
+];
+
+impl From<Stance> for Reply {
+    fn from(stance: Stance) -> Self {
+        let position = STANCES.iter().position(|it| *it == stance);
+        Reply::Stance(position.unwrap_or_default() as u32)
+    }
 }
 
 impl Reply {
+    pub(super) fn stance(&self) -> Option<Stance> {
+        match *self {
+            Reply::Stance(position) => STANCES.get(position as usize).copied(),
+            _ => None,
+        }
+    }
+
     pub(super) fn origin(&self) -> Option<Origin> {
         match *self {
             Reply::ProposedOrigin(origin) => Some(Origin::Proposed(origin)),
+            Reply::ChangedOrigin(origin) => Some(Origin::Changed(origin)),
             Reply::AgreedOrigin(origin) => Some(Origin::Agreed(origin)),
             Reply::MissingOrigin(()) => Some(Origin::Missing),
             _ => None,
@@ -102,6 +133,7 @@ impl From<Origin> for Reply {
     fn from(origin: Origin) -> Self {
         match origin {
             Origin::Proposed(origin) => Reply::ProposedOrigin(origin),
+            Origin::Changed(origin) => Reply::ChangedOrigin(origin),
             Origin::Agreed(origin) => Reply::AgreedOrigin(origin),
             Origin::Missing => Reply::MissingOrigin(()),
         }

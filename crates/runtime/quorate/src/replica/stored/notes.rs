@@ -4,7 +4,12 @@
 //! |---|---|
 //! | 0 | the format (1), the cluster's id, the group, its [origin](super::origin), the applied index |
 //! | a session's id | the index of its last command, and the response |
+//! | 2<sup>62</sup> | 0, and the index and the CRC-32 of a recent command: the [witness](super::ahead) |
+//! | 2<sup>62</sup> + 1 | 0, and the indices of the [rejected](super::rejection) commands |
+//!
+//! Release 0.4 reads the last two as answers to a command 0, which no caller asks for.
 
+use super::ahead::Witness;
 use super::store::transact;
 use super::{NoteChange, Store, StoreError};
 use crate::{Bytes, GroupId, Index, SessionId};
@@ -12,6 +17,8 @@ use quorate_stored::{Answer, Notes, Update};
 use std::fmt;
 
 const HEADER_KEY: u64 = 0;
+const WITNESS_KEY: u64 = 1 << 62;
+const REJECTED_KEY: u64 = WITNESS_KEY + 1;
 const FORMAT: u64 = 1;
 
 /// The log whose indices a store's notes refer to.
@@ -50,39 +57,80 @@ impl fmt::Display for Owner {
     }
 }
 
+/// The contents of a store's notes.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Recorded {
+    pub(super) owner: Owner,
+    pub(super) notes: Notes<Bytes>,
+    pub(super) witness: Option<Witness>,
+    pub(super) rejected: Vec<Index>,
+}
+
 /// The notes of `store`; `None` if it has none.
-pub(super) fn read(store: &mut impl Store) -> Result<Option<(Owner, Notes<Bytes>)>, StoreError> {
+pub(super) fn read(store: &mut impl Store) -> Result<Option<Recorded>, StoreError> {
     decode(store.notes()?)
 }
 
-fn decode(stored: Vec<(u64, Vec<u8>)>) -> Result<Option<(Owner, Notes<Bytes>)>, StoreError> {
+fn numbers(value: &[u8]) -> Option<Vec<u64>> {
+    let (words, rest) = value.as_chunks();
+    let numbers = words.iter().copied().map(u64::from_le_bytes);
+    rest.is_empty().then(|| numbers.collect())
+}
+
+fn note(key: u64, numbers: impl IntoIterator<Item = u64>) -> NoteChange {
+    let bytes = numbers.into_iter().flat_map(u64::to_le_bytes);
+    (key, Some(bytes.collect()))
+}
+
+fn decode(stored: Vec<(u64, Vec<u8>)>) -> Result<Option<Recorded>, StoreError> {
     let damaged = |key| format!("the store's note {key} is damaged, or of a later release");
-    let (mut header, mut answers) = (None, Vec::new());
+    if stored.is_empty() {
+        return Ok(None);
+    }
+    let (mut header, mut answers, mut witness, mut rejected) = (None, Vec::new(), None, Vec::new());
     for (key, value) in stored {
-        if key == HEADER_KEY {
-            let (&[format, cluster, group, origin, applied], []) = value.as_chunks() else {
-                return Err(damaged(key).into());
-            };
-            header = Some([format, cluster, group, origin, applied].map(u64::from_le_bytes));
-        } else {
+        if ![HEADER_KEY, WITNESS_KEY, REJECTED_KEY].contains(&key) {
             let index = value.first_chunk().ok_or_else(|| damaged(key))?;
             let index = Index(u64::from_le_bytes(*index));
             let response = Bytes::from(value).slice(8..);
             answers.push(Answer::new(SessionId(key), index, response));
+            continue;
+        }
+        match (key, numbers(&value).as_deref()) {
+            (HEADER_KEY, Some(&[FORMAT, cluster, group, origin, applied])) => {
+                let owner = Owner {
+                    cluster: (cluster != 0).then_some(cluster),
+                    group: GroupId(group),
+                    origin,
+                };
+                header = Some((owner, Index(applied)));
+            }
+            (WITNESS_KEY, Some(&[0, index, crc32])) => {
+                let (index, crc32) = (Index(index), crc32 as u32);
+                witness = Some(Witness { index, crc32 });
+            }
+            (REJECTED_KEY, Some([0, indices @ ..])) => {
+                rejected = indices.iter().copied().map(Index).collect();
+            }
+            _ => return Err(damaged(key).into()),
         }
     }
-    match header {
-        None if answers.is_empty() => Ok(None),
-        Some([FORMAT, cluster, group, origin, applied]) => {
-            let owner = Owner {
-                cluster: (cluster != 0).then_some(cluster),
-                group: GroupId(group),
-                origin,
-            };
-            Ok(Some((owner, Notes::new(Index(applied), answers))))
-        }
-        _ => Err(damaged(HEADER_KEY).into()),
-    }
+    let (owner, applied) = header.ok_or_else(|| damaged(HEADER_KEY))?;
+    Ok(Some(Recorded {
+        owner,
+        notes: Notes::new(applied, answers),
+        witness,
+        rejected,
+    }))
+}
+
+pub(super) fn witness(Witness { index, crc32 }: Witness) -> NoteChange {
+    note(WITNESS_KEY, [0, index.0, crc32.into()])
+}
+
+pub(super) fn rejected(indices: &[Index]) -> NoteChange {
+    let indices = indices.iter().map(|index| index.0);
+    note(REJECTED_KEY, [0].into_iter().chain(indices))
 }
 
 fn header(owner: Owner, applied: Index) -> NoteChange {
@@ -137,13 +185,24 @@ mod tests {
         let mut notes = Notes::new(Index(0), []);
         let answer = Answer::new(SessionId(2), Index(5), Bytes::from("yes"));
         let update = notes.update(&Limits::default(), Index(6), vec![answer]);
-        let written = stored(changes(owner, &update));
+        let (index, crc32) = (Index(5), 77);
+        let mut written = stored(changes(owner, &update));
+        written.extend(stored(vec![
+            witness(Witness { index, crc32 }),
+            rejected(&[index]),
+        ]));
         notes.commit(update);
-        assert_eq!(decode(written.clone()).unwrap(), Some((owner, notes)));
+        let recorded = Recorded {
+            owner,
+            notes,
+            witness: Some(Witness { index, crc32 }),
+            rejected: vec![index],
+        };
+        assert_eq!(decode(written.clone()).unwrap(), Some(recorded));
         assert_eq!(decode(Vec::new()).unwrap(), None);
 
         assert!(decode(written[1..].to_vec()).is_err(), "no header");
-        for (note, length) in [(0, 39), (0, 41), (1, 7)] {
+        for (note, length) in [(0, 39), (0, 41), (1, 7), (2, 16), (3, 9)] {
             let mut damaged = written.clone();
             damaged[note].1.resize(length, 0);
             assert!(decode(damaged).is_err(), "note {note} of {length} bytes");

@@ -1,7 +1,8 @@
 //! Options of a stored replica.
 
-use crate::{Reads, Tuning};
+use crate::{Index, Reads, Tuning};
 use quorate_stored::Limits;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The options of a [`StoredReplica`](super::StoredReplica). Start from the default, and set fields.
@@ -21,7 +22,7 @@ pub struct StoreOptions {
     /// The total length of the responses that are kept for retries. Beyond it, and beyond [`Tuning::max_sessions`]
     /// responses, the oldest are forgotten. Default: 16 MiB.
     pub answer_bytes: usize,
-    /// The reads and exports that run at a time; others wait. Default: 16.
+    /// The reads that run at a time; others wait. Default: 16.
     pub max_reads: u32,
     /// The longest time for which a request waits for a busy store. Default: one minute.
     pub max_wait: Duration,
@@ -33,6 +34,16 @@ pub struct StoreOptions {
     /// empty store fetch the data, and the group does not start while two have different backups.
     /// Has no effect once the group has run. Default: false, so that a store is not used with another log by mistake.
     pub from_backup: bool,
+    /// The directory of a [backup](super::StoredReplica::backup) that a new group begins with. A first member whose store has no
+    /// notes imports a copy of it. Implies `from_backup`, and likewise has no effect once the group has run.
+    pub backup: Option<PathBuf>,
+    /// The index of a command that has stopped every member, from [`StoreStatus::failed_command`](super::StoreStatus::failed_command).
+    /// Start all members with it. They try the command once more, and skip it if it has failed on each of them. If any member
+    /// has applied it, the others fetch an image from there instead.
+    pub reject: Option<Index>,
+    /// Members compare [checksums](super::Store::checksum) only if this number is equal. Raise it when you change how they are
+    /// computed, or a rolling upgrade would replace intact stores. Default: 0.
+    pub checksum_version: u32,
 }
 
 impl Default for StoreOptions {
@@ -48,6 +59,9 @@ impl Default for StoreOptions {
             max_wait: Duration::from_secs(60),
             stall_timeout: Duration::from_secs(60),
             from_backup: false,
+            backup: None,
+            reject: None,
+            checksum_version: 0,
         }
     }
 }

@@ -1,16 +1,15 @@
-//! The first members of a group compare the data that they begin with, before any of them takes part.
-//!
-//! The log cannot do that: members with different data would apply the same commands and differ for ever, and an image of
-//! one would overwrite the data of another. Until they agree, a member writes nothing to its store or to its log.
+//! Carries out the [comparison](quorate_stored::origin) of the data that the first members begin with.
 
 use super::messages::{Channel, Question, Received, Reply};
 use super::progress::Progress;
 use crate::node::GroupFile;
-use crate::{GroupId, Node, NodeId, majority};
+use crate::{GroupId, Node, NodeId};
+use quorate_process::disk;
+use quorate_stored::origin::{Announced, Origin, Verdict};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -23,86 +22,49 @@ const GRACE_ROUNDS: u32 = 40;
 /// Why a member is not ready before enough others have answered.
 pub(super) const WAITING: &str = "it waits for the other first members of its group";
 
-/// The data that a store begins with. The number identifies a backup, and is 0 for a store without notes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
-    /// The member waits for the others to agree.
-    Proposed(u64),
-    /// The store belongs to the group.
-    Agreed(u64),
-    /// The member will fetch an image.
-    Missing,
-}
-
-/// A file that marks a first member which has begun without data, and has not received any since. Such a member has
-/// voted, but has accepted no entry, so it may still begin with a backup.
+/// The file of a first member whose store does not belong to the group yet. Such a member has accepted no entry, so it may
+/// still begin with a backup. The file has the member's [announcements](Announced).
 pub(super) struct Awaited(PathBuf);
 
 impl Awaited {
     pub(super) fn of(node: &Node, group: GroupId) -> Self {
-        Awaited(
-            GroupFile::Images
-                .path(&node.options().data, group)
-                .join("awaited"),
-        )
+        let dir = GroupFile::Images.path(&node.options().data, group);
+        Awaited(dir.join("awaited"))
     }
 
     pub(super) fn is_set(&self) -> bool {
         self.0.exists()
     }
 
-    /// Needs no sync: without the file, a backup is only refused.
-    pub(super) fn set(&self) -> io::Result<()> {
-        fs::create_dir_all(self.dir())?;
-        fs::write(&self.0, [])
+    /// Durably records that this member starts with `data`, and returns the origin that it may announce.
+    pub(super) fn announce(&self, data: Option<u64>) -> io::Result<Origin> {
+        let earlier = self.is_set().then(|| fs::read(&self.0)).transpose()?;
+        let earlier = earlier.map(|bytes| match <[u8; 8]>::try_from(&bytes[..]) {
+            Ok(number) => Announced::Only(Some(u64::from_le_bytes(number))),
+            Err(_) if bytes.is_empty() => Announced::Only(None),
+            Err(_) => Announced::Several,
+        });
+        let (origin, announced) = Origin::announce(earlier, data);
+        let bytes = match announced {
+            Announced::Only(data) => Vec::from_iter(data.into_iter().flat_map(u64::to_le_bytes)),
+            Announced::Several => b"several".to_vec(),
+        };
+        self.0.parent().map_or(Ok(()), disk::create_private_dir)?;
+        disk::replace(&self.0, &bytes)?;
+        Ok(origin)
     }
 
     pub(super) fn clear(&self) -> io::Result<()> {
-        if self.is_set() {
-            fs::remove_file(&self.0)?;
-            quorate_process::disk::sync_dir(self.dir())?;
+        match self.is_set() {
+            true => disk::remove(&self.0),
+            false => Ok(()),
         }
-        Ok(())
-    }
-
-    fn dir(&self) -> &Path {
-        self.0.parent().unwrap_or(&self.0)
-    }
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    Agreed,
-    /// A majority agrees, and the others have not answered.
-    Majority,
-    Differs(NodeId),
-    TooFew,
-}
-
-/// Judges the origin `own` of one of the first `voters` by the `answers` of other members.
-fn judge(own: u64, voters: &[NodeId], answers: &BTreeMap<NodeId, Origin>) -> Verdict {
-    if answers.values().any(|it| *it == Origin::Agreed(own)) {
-        return Verdict::Agreed;
-    }
-    let fits = |origin: &Origin| [Origin::Proposed(own), Origin::Missing].contains(origin);
-    if let Some((member, _)) = answers.iter().find(|(_, origin)| !fits(origin)) {
-        return Verdict::Differs(*member);
-    }
-    let answered = || voters.iter().filter_map(|voter| answers.get(voter));
-    // A member without data fits any origin, so it does not count for a majority.
-    let equal = answered().filter(|it| **it == Origin::Proposed(own));
-    if 1 + answered().count() == voters.len() {
-        Verdict::Agreed
-    } else if 1 + equal.count() >= majority(voters.len()) {
-        Verdict::Majority
-    } else {
-        Verdict::TooFew
     }
 }
 
 /// Returns once the other members agree with the origin `own`.
 pub(super) async fn agree(
-    own: u64,
+    own: Origin,
     voters: &[NodeId],
     progress: &Progress,
     channel: &Channel,
@@ -116,11 +78,11 @@ pub(super) async fn agree(
         let next = Instant::now() + ASK_EVERY;
         while let Ok(Some((from, _, reply))) = timeout_at(next, replies.recv()).await {
             answers.extend(reply.origin().map(|origin| (from, origin)));
-            if judge(own, voters, &answers) == Verdict::Agreed {
+            if own.judge(voters, &answers) == Verdict::Agreed {
                 return;
             }
         }
-        let why = match judge(own, voters, &answers) {
+        let why = match own.judge(voters, &answers) {
             Verdict::Majority if grace > 0 => {
                 grace -= 1;
                 continue;
@@ -129,8 +91,7 @@ pub(super) async fn agree(
             Verdict::TooFew => WAITING.to_owned(),
             Verdict::Differs(member) => {
                 let why = format!(
-                    "it begins with other data than member {}. Start each first member with `from_backup`, and with \
-                     either the same backup or an empty store",
+                    "it begins with other data than member {}. Give all first members the same backup",
                     member.0
                 );
                 if warned.replace(member).is_none() {
@@ -140,29 +101,5 @@ pub(super) async fn agree(
             }
         };
         progress.change(|state| state.transfer = why);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Origin::{Agreed, Missing, Proposed};
-    use super::*;
-
-    #[test]
-    fn two_origins_are_never_both_agreed() {
-        for (others, expected) in [
-            (&[][..], Verdict::TooFew),
-            (&[Missing], Verdict::TooFew),
-            (&[Missing, Missing], Verdict::Agreed),
-            (&[Proposed(7)], Verdict::Majority),
-            (&[Proposed(7), Proposed(7)], Verdict::Agreed),
-            (&[Proposed(7), Proposed(0)], Verdict::Differs(NodeId(3))),
-            (&[Agreed(8), Proposed(7)], Verdict::Differs(NodeId(2))),
-            (&[Agreed(7), Proposed(8)], Verdict::Agreed),
-        ] {
-            let answers = (2..).map(NodeId).zip(others.iter().copied()).collect();
-            let verdict = judge(7, &[1, 2, 3].map(NodeId), &answers);
-            assert_eq!(verdict, expected, "{others:?}");
-        }
     }
 }

@@ -1,12 +1,16 @@
 //! The applier of one replica, shared by the driver, the store's thread and the tasks.
 
 use super::hold::Holds;
-use super::origin::{Origin, WAITING};
-use super::{Encoded, StoreStatus};
+use super::origin::WAITING;
+use super::rejection::Rejection;
+use super::{Checksum, Encoded, StoreError, StoreStatus};
 use crate::{Bytes, Index, NotReady};
 use parking_lot::{Condvar, Mutex};
-use quorate_stored::{Notes, Work};
+use quorate_stored::origin::Origin;
+use quorate_stored::{Batch, Notes, Work};
+use std::error::Error;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -21,13 +25,31 @@ pub(super) struct Import {
     pub(super) done: oneshot::Sender<()>,
 }
 
+pub(super) type BegunChecksum = oneshot::Sender<Result<Checksum, StoreError>>;
+
 /// The next task of the store's thread.
 pub(super) enum Task {
     Work(Work<Encoded>),
     Import(Import),
     /// Write the first notes, with this origin.
     Begin(u64),
+    /// [Discard](quorate_stored::Applier::discard) the store, for this reason.
+    Discard(Index, String),
+    /// Begin a checksum of the present state.
+    Checksum(BegunChecksum),
+    /// Try the one command that the operator wants to reject.
+    Attempt(Batch<Encoded>),
+    /// Skip that command.
+    Reject(Batch<Encoded>),
     Stop,
+}
+
+/// Shortens `batch` to its first `length` commands, of which there must be at least one.
+pub(super) fn shorten(batch: &mut Batch<Encoded>, length: usize) {
+    if length < batch.commands.len() {
+        batch.commands.truncate(length);
+        batch.through = batch.commands[length - 1].index;
+    }
 }
 
 pub(super) struct State {
@@ -35,6 +57,17 @@ pub(super) struct State {
     pub(super) origin: Origin,
     /// A task from outside the applier.
     pub(super) request: Option<Task>,
+    /// The arguments of a [`Task::Discard`] that is due.
+    pub(super) discard: Option<(Index, String)>,
+    /// The reason why the store was discarded, until an image has replaced it.
+    pub(super) damage: Option<String>,
+    /// A request for the checksum of the state after all commands up to this index.
+    pub(super) checksum_at: Option<(Index, BegunChecksum)>,
+    /// The error of the latest checksum.
+    pub(super) checksum_error: Option<String>,
+    /// The end of the log at the start, once it is known.
+    pub(super) replay_end: Option<Index>,
+    pub(super) rejection: Rejection,
     /// Whether all messages of the protocol are dropped, because this member cannot get or import an image.
     pub(super) is_silent: bool,
     pub(super) holds: Holds,
@@ -47,8 +80,12 @@ pub(super) struct State {
     pub(super) transfer: String,
     pub(super) fetched_bytes: u64,
     pub(super) imported_images: u64,
+    pub(super) exported_images: u64,
     is_stopping: bool,
     fault: Option<String>,
+    /// The store's own error, if that is the fault.
+    pub(super) error: Option<Arc<dyn Error + Send + Sync>>,
+    pub(super) failed_command: Option<Index>,
     is_congested: bool,
     report_congestion: Box<dyn Fn(bool) + Send>,
 }
@@ -58,8 +95,61 @@ impl State {
     pub(super) fn takes_part(&self) -> bool {
         !self.is_silent
             && !self.is_stopping
-            && !matches!(self.origin, Origin::Proposed(_))
+            && self.origin.proposal().is_none()
             && self.stall().is_none()
+    }
+
+    pub(super) fn applied(&self) -> Option<Index> {
+        self.applier.notes().map(Notes::applied)
+    }
+
+    /// Whether the store cannot continue without other members.
+    fn needs_peers(&self) -> bool {
+        self.applier.needed_image().is_some() || self.rejection.undecided().is_some()
+    }
+
+    /// The next task of the store's thread.
+    fn task(&mut self) -> Option<Task> {
+        if self.is_stopping {
+            return Some(Task::Stop);
+        }
+        if let Some((index, why)) = self.discard.take() {
+            return Some(Task::Discard(index, why));
+        }
+        if let Some(task) = self.request.take() {
+            return Some(task);
+        }
+        let mut work = self.applier.work();
+        if let Some(task) = self.checksum_before(&mut work) {
+            return Some(task);
+        }
+        match work? {
+            Work::Apply(batch) => self.rejection.task(batch),
+            work => Some(Task::Work(work)),
+        }
+    }
+
+    /// Returns the requested checksum if it is due. Otherwise keeps `work` from passing its index.
+    fn checksum_before(&mut self, work: &mut Option<Work<Encoded>>) -> Option<Task> {
+        let (index, sender) = self.checksum_at.take()?;
+        let notes = self.applier.notes()?;
+        if notes.last_command().unwrap_or(notes.applied()) > index {
+            return None;
+        }
+        let mut is_due = notes.applied() >= index;
+        if let Some(Work::Apply(batch)) = work
+            && !batch.commands.is_empty()
+        {
+            match batch.commands.partition_point(|it| it.index <= index) {
+                0 => is_due = true,
+                length => shorten(batch, length),
+            }
+        }
+        if is_due {
+            return Some(Task::Checksum(sender));
+        }
+        self.checksum_at = Some((index, sender));
+        None
     }
 
     /// See [`Progress::stop`].
@@ -80,8 +170,10 @@ pub(super) struct Progress {
     has_task: Condvar,
     /// Notified when the applier has commands for the protocol.
     pub(super) has_commands: Notify,
-    /// Notified when the applier needs an image.
-    pub(super) needs_image: Notify,
+    /// Notified when the store needs an image, or the decision on a rejection.
+    pub(super) needs_peers: Notify,
+    /// Notified when the member begins to act as if it were down, other than by a stall.
+    pub(super) goes_down: Notify,
     /// The index that the published reader reflects. The store's thread drops the sender last.
     applied: watch::Receiver<Option<Index>>,
 }
@@ -97,19 +189,25 @@ impl Progress {
             applier,
             origin,
             request: None,
+            discard: None,
+            damage: None,
+            checksum_at: None,
+            checksum_error: None,
+            replay_end: None,
+            rejection: Rejection::default(),
             is_silent: false,
             holds: Holds::default(),
             busy_since: None,
             goal: None,
             stall_timeout,
-            transfer: match origin {
-                Origin::Proposed(_) => WAITING.to_owned(),
-                _ => String::new(),
-            },
+            transfer: origin.proposal().map_or("", |_| WAITING).to_owned(),
             fetched_bytes: 0,
             imported_images: 0,
+            exported_images: 0,
             is_stopping: false,
             fault: None,
+            error: None,
+            failed_command: None,
             is_congested: false,
             report_congestion: Box::new(drop),
         };
@@ -117,7 +215,8 @@ impl Progress {
             state: Mutex::new(state),
             has_task: Condvar::new(),
             has_commands: Notify::new(),
-            needs_image: Notify::new(),
+            needs_peers: Notify::new(),
+            goes_down: Notify::new(),
             applied,
         };
         (progress, sender)
@@ -125,6 +224,10 @@ impl Progress {
 
     pub(super) fn look<T>(&self, look: impl FnOnce(&Applier) -> T) -> T {
         look(&self.state.lock().applier)
+    }
+
+    pub(super) fn inspect<T>(&self, inspect: impl FnOnce(&State) -> T) -> T {
+        inspect(&self.state.lock())
     }
 
     /// Changes the state, and wakes the thread and the tasks that have work afterwards.
@@ -138,10 +241,17 @@ impl Progress {
         if state.applier.has_commands() {
             self.has_commands.notify_one();
         }
-        if state.applier.needed_image().is_some() {
-            self.needs_image.notify_one();
+        if state.needs_peers() {
+            self.needs_peers.notify_one();
         }
-        let has_task = state.is_stopping || state.request.is_some() || state.applier.has_work();
+        if state.is_silent || state.damage.is_some() {
+            self.goes_down.notify_one();
+        }
+        let has_task = state.is_stopping
+            || state.request.is_some()
+            || state.discard.is_some()
+            || state.checksum_at.is_some()
+            || state.applier.has_work();
         drop(state);
         if has_task {
             self.has_task.notify_one();
@@ -161,15 +271,13 @@ impl Progress {
         let mut state = self.state.lock();
         state.busy_since = None;
         loop {
-            if state.is_stopping {
-                return Task::Stop;
-            }
-            if let Some(task) = state.request.take() {
+            if let Some(task) = state.task() {
+                let is_timed = !matches!(task, Task::Import(_) | Task::Begin(_) | Task::Stop);
+                state.busy_since = is_timed.then(Instant::now);
                 return task;
             }
-            if let Some(work) = state.applier.work() {
-                state.busy_since = Some(Instant::now());
-                return Task::Work(work);
+            if state.rejection.undecided().is_some() {
+                self.needs_peers.notify_one();
             }
             self.has_task.wait(&mut state);
         }
@@ -186,6 +294,28 @@ impl Progress {
 
     pub(super) fn is_stalled(&self) -> bool {
         self.state.lock().stall().is_some()
+    }
+
+    /// Whether the store is stuck, or waits for the decision on a rejection.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.inspect(|state| state.stall().is_some() || state.rejection.undecided().is_some())
+    }
+
+    /// Whether the other members must not count on this one, although its replica runs.
+    pub(super) fn is_down(&self) -> bool {
+        self.inspect(|state| state.is_silent || state.damage.is_some() || state.stall().is_some())
+    }
+
+    pub(super) fn needs_peers(&self) -> bool {
+        self.inspect(State::needs_peers)
+    }
+
+    /// Has the store replaced by an image that reaches `at_least`.
+    pub(super) fn discard(&self, at_least: Index, why: String) {
+        self.change(|state| {
+            let earlier = state.discard.take().map(|(index, _)| index);
+            state.discard = Some((at_least.max(earlier.unwrap_or_default()), why));
+        });
     }
 
     /// The earliest time from now after which the store can count as stuck.
@@ -245,10 +375,15 @@ impl Progress {
         if let Some(stall) = state.stall() {
             return format!("one batch or sync has not ended after {stall:.0?}");
         }
+        let need = match &state.damage {
+            Some(why) => format!("{why}. It needs an image"),
+            None => "it needs an image".to_owned(),
+        };
         match state.applier.needed_image() {
-            Some(_) if matches!(state.origin, Origin::Proposed(_)) => state.transfer.clone(),
-            Some(_) if state.transfer.is_empty() => "it needs an image".to_owned(),
-            Some(_) => format!("it needs an image, and {}", state.transfer),
+            Some(_) if state.origin.proposal().is_some() => state.transfer.clone(),
+            Some(_) if state.transfer.is_empty() => need,
+            Some(_) => format!("{need}, and {}", state.transfer),
+            None if state.rejection.undecided().is_some() => state.transfer.clone(),
             None => {
                 let bytes = state.applier.backlog_bytes();
                 format!("it has {bytes} bytes of commands to apply")
@@ -268,6 +403,9 @@ impl Progress {
             fetched_bytes: state.fetched_bytes,
             imported_images: state.imported_images,
             fault: state.fault.clone(),
+            failed_command: state.failed_command.or(state.rejection.undecided()),
+            damage: state.damage.clone(),
+            checksum_error: state.checksum_error.clone(),
         }
     }
 }

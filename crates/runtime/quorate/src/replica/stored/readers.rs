@@ -1,16 +1,21 @@
-//! The store's latest reader, and the reads that run on it.
+//! The store's latest reader, and the reads, exports and checksums that run on it.
 
 use super::Store;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{JoinError, spawn_blocking};
+
+/// The scans that run at a time: one export and one checksum.
+const SCANS: u32 = 2;
 
 pub(super) struct Readers<S: Store> {
     /// `None` during an import, and after the replica has stopped.
     latest: Mutex<Option<Arc<S::Reader>>>,
-    running: Arc<Semaphore>,
-    limit: u32,
+    reads: Arc<Semaphore>,
+    reads_max: u32,
+    /// A *scan* reads the whole store on behalf of the group.
+    scans: Arc<Semaphore>,
 }
 
 /// The right to run one read.
@@ -20,12 +25,19 @@ pub(super) struct Turn<S: Store> {
     _permit: OwnedSemaphorePermit,
 }
 
+/// The right to run one scan.
+pub(super) struct Scan(OwnedSemaphorePermit);
+
+/// Keeps reads and scans from starting.
+pub(super) type Exclusion = [Option<OwnedSemaphorePermit>; 2];
+
 impl<S: Store> Readers<S> {
-    pub(super) fn new(limit: u32) -> Self {
+    pub(super) fn new(reads_max: u32) -> Self {
         Readers {
             latest: Mutex::new(None),
-            running: Arc::new(Semaphore::new(limit as usize)),
-            limit,
+            reads: Arc::new(Semaphore::new(reads_max as usize)),
+            reads_max,
+            scans: Arc::new(Semaphore::new(SCANS as usize)),
         }
     }
 
@@ -35,19 +47,34 @@ impl<S: Store> Readers<S> {
         drop(earlier);
     }
 
+    /// The latest reader. The caller must have a permit for as long as it keeps the reader.
+    pub(super) fn latest(&self) -> Option<Arc<S::Reader>> {
+        self.latest.lock().clone()
+    }
+
     /// Waits for a free place among the reads. `None` if the replica has stopped.
     pub(super) async fn turn(&self) -> Option<Turn<S>> {
-        let permit = self.running.clone().acquire_owned().await.ok()?;
+        let permit = self.reads.clone().acquire_owned().await.ok()?;
         Some(Turn {
-            reader: self.latest.lock().clone()?,
+            reader: self.latest()?,
             _permit: permit,
         })
     }
 
+    pub(super) async fn scan(&self) -> Option<Scan> {
+        self.scans.clone().acquire_owned().await.ok().map(Scan)
+    }
+
     /// Waits until no read runs, and starts none until the result is dropped.
-    pub(super) async fn exclude(&self) -> Option<OwnedSemaphorePermit> {
-        let all = self.running.clone().acquire_many_owned(self.limit);
+    pub(super) async fn exclude_reads(&self) -> Option<OwnedSemaphorePermit> {
+        let all = self.reads.clone().acquire_many_owned(self.reads_max);
         all.await.ok()
+    }
+
+    /// Like [`Readers::exclude_reads`], also for scans.
+    pub(super) async fn exclude(&self) -> Exclusion {
+        let scans = self.scans.clone().acquire_many_owned(SCANS).await.ok();
+        [scans, self.exclude_reads().await]
     }
 }
 
@@ -63,5 +90,25 @@ impl<S: Store> Turn<S> {
             read(&turn.reader)
         })
         .await
+    }
+}
+
+impl Scan {
+    /// Runs `scan` on a thread of its own, because a runtime that shuts down would wait for one of its blocking threads.
+    /// Returns `None` after a panic, or if no thread can be started.
+    pub(super) async fn run<T: Send + 'static>(
+        self,
+        scan: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let (Scan(permit), (done, result)) = (self, oneshot::channel());
+        let thread = std::thread::Builder::new().name("store-scan".to_owned());
+        let thread = thread.spawn(move || {
+            let scanned = scan();
+            drop(permit);
+            // An error means that the replica has stopped.
+            let _ = done.send(scanned);
+        });
+        thread.ok()?;
+        result.await.ok()
     }
 }

@@ -1,8 +1,9 @@
 //! Commands and reads. The protocol answers with an index, and the request then waits until the store has reached it.
 
+use super::copy::{LocalCopy, refusal};
 use super::{Encoded, Store, StoreError, StoredReplica, image};
 use crate::replica::outputs::Answer;
-use crate::{Index, NotReady, Outcome, RequestError, SessionId, SubmitError, Wire};
+use crate::{Index, Outcome, RequestError, SessionId, SubmitError};
 use quorate_raft::Command;
 use quorate_stored::Measured;
 use std::path::PathBuf;
@@ -12,11 +13,18 @@ use tokio::time::{Instant, sleep, timeout};
 /// The pause before a command is submitted again that a congested member has refused.
 const PAUSE: Duration = Duration::from_millis(20);
 
-fn refusal(why: NotReady) -> RequestError {
-    match why {
-        NotReady::Stopped => RequestError::Stopped,
-        why => why.into(),
-    }
+/// Replaces the index in `outcome` by the store's response.
+pub(super) async fn with_response<S: Store>(
+    copy: &LocalCopy<S>,
+    session: SessionId,
+    outcome: Outcome<Index>,
+) -> Result<Outcome<S::Response>, RequestError> {
+    Ok(match outcome {
+        Outcome::Applied(index) => Outcome::Applied(copy.response(session, index).await?),
+        Outcome::Repeated(index) => Outcome::Repeated(copy.response(session, index).await?),
+        Outcome::Superseded => Outcome::Superseded,
+        Outcome::Expired => Outcome::Expired,
+    })
 }
 
 impl<S: Store> StoredReplica<S> {
@@ -30,7 +38,7 @@ impl<S: Store> StoredReplica<S> {
     /// # Errors
     ///
     /// See [`RequestError`]: after [`RequestError::Unknown`] the command may or may not take effect, after any other it does
-    /// not. To retry it safely, use [`StoredReplica::write`].
+    /// not. To retry it safely, use [`StoredReplica::apply_in`].
     pub async fn apply(&self, command: S::Command) -> Result<S::Response, RequestError> {
         let command = self.encode(&command)?;
         self.check_log().await?;
@@ -39,14 +47,17 @@ impl<S: Store> StoredReplica<S> {
         let mut lent = log.0.sessions.lend().map_err(|it| log.explain(it))?;
         loop {
             let Some((session, sequence)) = lent.next() else {
-                lent.fill(self.open_session().await?);
+                lent.fill(self.new_session().await?);
                 continue;
             };
             let mut taken = false;
             match self.commit(session, sequence, &command, &mut taken).await? {
                 Outcome::Applied(index) | Outcome::Repeated(index) => {
-                    let response = self.kept_response(session, index).await?;
-                    return response.ok_or(RequestError::Unknown(None));
+                    return match self.0.copy.response(session, index).await {
+                        // Callers of release 0.4 take every other error for a command without effect.
+                        Err(RequestError::ResponseLost) => Err(RequestError::Unknown(None)),
+                        response => response,
+                    };
                 }
                 Outcome::Expired if !taken => lent.expired(),
                 _ => return Err(log.explain(SubmitError::Unknown)),
@@ -54,36 +65,25 @@ impl<S: Store> StoredReplica<S> {
         }
     }
 
-    /// Opens a session for [`StoredReplica::write`]. It is valid at all members. The least recently used session expires
-    /// when more than [`max_sessions`](crate::Tuning::max_sessions) are open.
+    /// Opens a session for [`StoredReplica::apply_in`]; see [`Replica::new_session`](crate::Replica::new_session).
     ///
     /// # Errors
     ///
     /// See [`RequestError`]. The call may always be repeated.
-    pub async fn open_session(&self) -> Result<SessionId, RequestError> {
+    pub async fn new_session(&self) -> Result<SessionId, RequestError> {
         self.check_store().map_err(refusal)?;
         self.check_log().await?;
-        let log = self.log();
-        let opened = timeout(log.request_timeout(), log.open()).await;
-        let opened = opened.unwrap_or(Err(SubmitError::NotLeader { leader: None }));
-        opened.map_err(|error| match error {
-            // At most an unused session was opened.
-            SubmitError::Unknown => log.what_is_missing().into(),
-            error => log.explain(error),
-        })
+        self.log().new_session().await
     }
 
-    /// Like [`StoredReplica::apply`], for a client that has a session of its own and can therefore retry any error.
-    ///
-    /// A session has one command at a time, whose `sequence` is greater than those before it. A retry has the same
-    /// `sequence`, may be sent to any member, and gets the first response as [`Outcome::Repeated`], also after all members
-    /// have restarted. It ends as [`Outcome::Expired`] if the session has expired, and also if the command was applied but
-    /// its response is [no longer kept](super::StoreOptions::answer_bytes).
+    /// Like [`StoredReplica::apply`], for a client that has a session of its own and can therefore retry any error; see
+    /// [`Replica::apply_in`](crate::Replica::apply_in). A retry gets the first response also after all members have restarted.
     ///
     /// # Errors
     ///
-    /// See [`RequestError`].
-    pub async fn write(
+    /// See [`RequestError`]. [`RequestError::ResponseLost`] means that the command was applied, but its response is
+    /// [no longer kept](super::StoreOptions::answer_bytes).
+    pub async fn apply_in(
         &self,
         session: SessionId,
         sequence: u64,
@@ -92,18 +92,7 @@ impl<S: Store> StoredReplica<S> {
         let command = self.encode(&command)?;
         self.check_log().await?;
         let outcome = self.commit(session, sequence, &command, &mut false).await?;
-        let (Outcome::Applied(index) | Outcome::Repeated(index)) = outcome else {
-            return Ok(match outcome {
-                Outcome::Superseded => Outcome::Superseded,
-                _ => Outcome::Expired,
-            });
-        };
-        Ok(match (self.kept_response(session, index).await?, outcome) {
-            (Some(response), Outcome::Applied(_)) => Outcome::Applied(response),
-            (Some(response), _) => Outcome::Repeated(response),
-            // A retry would find no answer either.
-            (None, _) => Outcome::Expired,
-        })
+        with_response(&self.0.copy, session, outcome).await
     }
 
     fn encode(&self, command: &S::Command) -> Result<Encoded, RequestError> {
@@ -125,6 +114,7 @@ impl<S: Store> StoredReplica<S> {
         taken: &mut bool,
     ) -> Result<Outcome<Index>, RequestError> {
         let (log, began, bytes) = (self.log(), Instant::now(), command.size_bytes());
+        let copy = &self.0.copy;
         let write = Command::Write {
             session,
             sequence,
@@ -141,7 +131,7 @@ impl<S: Store> StoredReplica<S> {
             };
             // A refusal as busy is reported as unknown after an attempt that may have succeeded.
             let is_busy = matches!(error, SubmitError::Busy | SubmitError::Unknown);
-            if !is_busy || began.elapsed() >= self.0.max_wait || self.0.progress.is_stopping() {
+            if !is_busy || began.elapsed() >= copy.max_wait || copy.progress.is_stopping() {
                 break error;
             }
             sleep(PAUSE).await;
@@ -153,96 +143,60 @@ impl<S: Store> StoredReplica<S> {
         })
     }
 
-    async fn reach(&self, index: Index) -> Result<(), NotReady> {
-        let reached = timeout(self.0.max_wait, self.0.progress.reach(index)).await;
-        reached.unwrap_or_else(|_| Err(self.behind(index)))
-    }
-
-    /// The response to the committed command of `session` at `index`; `None` if the notes no longer have it.
-    async fn kept_response(
-        &self,
-        session: SessionId,
-        index: Index,
-    ) -> Result<Option<S::Response>, RequestError> {
-        let reached = self.reach(index).await;
-        reached.map_err(|why| RequestError::Unknown(Some(why)))?;
-        let progress = &self.0.progress;
-        let kept = progress.look(|applier| applier.notes()?.response_to(session, index).cloned());
-        if kept.is_none() && progress.is_stopping() {
-            return Err(RequestError::Unknown(Some(progress.why_stopped())));
-        }
-        Ok(kept.and_then(|bytes| {
-            let decoded = S::Response::decode(bytes);
-            let warn =
-                |error: &_| tracing::warn!(%index, %error, "cannot decode a stored response");
-            decoded.inspect_err(warn).ok()
-        }))
-    }
-
     /// Calls `read` with a reader of this member's store, which reflects every command that was answered before this call,
     /// on whichever member. Any member may be asked. `read` runs on a blocking thread; its panic is that of the caller.
     ///
     /// # Errors
     ///
     /// See [`RequestError`]. `read` was not called, and the call may always be repeated.
-    pub async fn read<T: Send + 'static>(
+    pub async fn query<T: Send + 'static>(
         &self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
         self.check_store().map_err(refusal)?;
         self.check_log().await?;
         let last = self.log().query(()).await?;
-        self.reach(last).await.map_err(refusal)?;
-        self.read_local(read).await
+        self.0.copy.reach(last).await.map_err(refusal)?;
+        self.query_local(read).await
     }
 
-    /// Like [`StoredReplica::read`], without asking the leader. It works without a majority, but may miss any number of
+    /// Like [`StoredReplica::query`], without asking the leader. It works without a majority, but may miss any number of
     /// recent commands.
     ///
     /// # Errors
     ///
     /// If the store has stopped or waits for an image, or if [`max_reads`](super::StoreOptions::max_reads) others run for
     /// too long.
-    pub async fn read_local<T: Send + 'static>(
+    pub async fn query_local<T: Send + 'static>(
         &self,
         read: impl FnOnce(&S::Reader) -> T + Send + 'static,
     ) -> Result<T, RequestError> {
-        self.check_readable().map_err(refusal)?;
-        let turn = timeout(self.0.max_wait, self.0.readers.turn()).await;
-        let turn = turn.map_err(|_| RequestError::Busy)?;
-        let turn = turn.ok_or_else(|| refusal(self.0.progress.why_stopped()))?;
-        turn.run(read)
-            .await
-            .map_err(|it| match it.try_into_panic() {
-                Ok(panic) => std::panic::resume_unwind(panic),
-                Err(_) => RequestError::Stopped,
-            })
+        self.check_majority().map_err(refusal)?;
+        self.0.copy.read(read).await
     }
 
     /// Waits until this member's store has applied a command beyond `after`, and returns its index then. Use it to follow
-    /// the changes of the state with [`StoredReplica::read_local`].
+    /// the changes of the state with [`StoredReplica::query_local`].
     ///
     /// # Errors
     ///
     /// If the replica has stopped.
     pub async fn changed(&self, after: Index) -> Result<Index, RequestError> {
-        let progress = &self.0.progress;
-        progress.reach(after.next()).await.map_err(refusal)?;
-        Ok(progress.applied().unwrap_or(after))
+        self.0.copy.changed(after).await
     }
 
     /// [Exports](Store::export) the store into the new directory `dir`, and syncs the files. They reflect every command that
-    /// was answered before this call. See [`from_backup`](super::StoreOptions::from_backup) for the way back.
+    /// was answered before this call. See [`StoreOptions::backup`](super::StoreOptions::backup) for the way back.
     ///
     /// # Errors
     ///
     /// If `dir` exists, cannot be written or is the target of another backup, or the store cannot be
-    /// [read](StoredReplica::read). `dir` does not exist after a failure or a crash, because the files are written to `dir`
+    /// [read](StoredReplica::query). `dir` does not exist after a failure or a crash, because the files are written to `dir`
     /// with the suffix `.partial` first.
     pub async fn backup(&self, dir: impl Into<PathBuf>) -> Result<(), StoreError> {
         let dir: PathBuf = dir.into().components().collect();
         let export =
             move |reader: &S::Reader| image::back_up(&dir, |files| S::export(reader, files));
-        self.read(export).await?
+        self.query(export).await?
     }
 }

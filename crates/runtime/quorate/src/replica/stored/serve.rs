@@ -1,32 +1,42 @@
 //! The source of a transfer: it exports an image when a member asks for one, and answers with its chunks.
 
+use super::export::export;
 use super::image::{self, Image};
 use super::messages::{CHUNK_BYTES_MAX, Channel, Question, Range, Received, Reply};
-use super::{Store, StoredReplica};
+use super::{Store, StoredReplica, rejection};
 use crate::{Index, NodeId};
-use prost::Message;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 /// An image that no member has asked for is deleted after this time. Until then, a broken transfer can resume.
 pub(super) const KEEP_UNUSED: Duration = Duration::from_secs(600);
 
-/// The longest manifest, which is enough for some 50 000 files.
-const MANIFEST_BYTES_MAX: usize = 4 << 20;
+/// The receivers that are remembered for one image. The image may be deleted before further ones are done.
+const RECEIVERS_MAX: usize = 1024;
+
+/// A question of the observer with this number, and the way to reply.
+pub(super) type ObserverQuestion = (u64, Question, oneshot::Sender<Option<Reply>>);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Asker {
+    Member(NodeId),
+    Observer(u64),
+}
 
 pub(super) struct Source<S: Store> {
     replica: StoredReplica<S>,
     dir: PathBuf,
     image: Option<Arc<Image>>,
-    /// The members that have asked for the image, and are not done with it.
-    receivers: BTreeSet<NodeId>,
+    /// The members and observers that have asked for the image, and are not done with it.
+    receivers: BTreeSet<Asker>,
     /// At most one export.
     exporting: JoinSet<Result<Image, String>>,
-    /// The error of the last export, until a member has been told.
+    /// The error of the last export, until a receiver has learned of it.
     failure: Option<String>,
 }
 
@@ -43,7 +53,12 @@ impl<S: Store> Source<S> {
         }
     }
 
-    pub(super) async fn run(mut self, channel: &Channel, mut questions: Received<Question>) {
+    pub(super) async fn run(
+        mut self,
+        channel: &Channel,
+        mut questions: Received<Question>,
+        mut observers: mpsc::Receiver<ObserverQuestion>,
+    ) {
         if self.image.is_none() {
             // An export may have been interrupted.
             self.discard().await;
@@ -53,9 +68,13 @@ impl<S: Store> Source<S> {
             tokio::select! {
                 question = questions.recv() => {
                     let Some((from, number, question)) = question else { return };
-                    if let Some(reply) = self.answer(from, question).await {
+                    if let Some(reply) = self.answer(Asker::Member(from), question).await {
                         channel.reply(from, number, reply);
                     }
+                }
+                Some((number, question, reply)) = observers.recv() => {
+                    // An error means that the observer has stopped waiting.
+                    let _ = reply.send(self.answer(Asker::Observer(number), question).await);
                 }
                 Some(exported) = self.exporting.join_next() => {
                     self.finish(exported.unwrap_or_else(|error| Err(error.to_string()))).await;
@@ -66,15 +85,22 @@ impl<S: Store> Source<S> {
         }
     }
 
-    async fn answer(&mut self, from: NodeId, question: Question) -> Option<Reply> {
+    async fn answer(&mut self, from: Asker, question: Question) -> Option<Reply> {
         let id = self.image.as_ref().map(|image| image.manifest.id);
+        let progress = &self.replica.0.copy.progress;
         let reply = match question {
-            Question::Describe(index) => self.describe(Index(index)).await,
-            Question::Origin(()) => return Some(self.replica.0.progress.origin().into()),
+            Question::Describe(index) => self.describe(from, Index(index)).await,
+            Question::Origin(()) => return Some(progress.origin().into()),
+            Question::Stance(index) => {
+                return Some(rejection::stance(progress, Index(index)).into());
+            }
             Question::Read(range) => self.read(range).await,
             Question::Hold(is_needed) => {
-                let lease = is_needed.then(|| self.replica.log().request_timeout());
-                (self.replica.0.progress).change(|state| state.holds.set(from, lease));
+                // Members never wait for an observer.
+                if let Asker::Member(member) = from {
+                    let lease = is_needed.then(|| self.replica.log().request_timeout());
+                    progress.change(|state| state.holds.set(member, lease));
+                }
                 return None;
             }
             Question::Done(done) | Question::Damaged(done) => {
@@ -86,13 +112,24 @@ impl<S: Store> Source<S> {
                 return None;
             }
         };
-        if reply.is_ok() {
+        if reply.is_ok() && self.receivers.len() < RECEIVERS_MAX {
             self.receivers.insert(from);
         }
         Some(reply.unwrap_or_else(Reply::Unavailable))
     }
 
-    async fn describe(&mut self, needed: Index) -> Result<Reply, String> {
+    async fn describe(&mut self, from: Asker, needed: Index) -> Result<Reply, String> {
+        let (rejected, damage) = (self.replica.0.copy.progress)
+            .inspect(|state| (state.rejection.last_rejected(), state.damage.clone()));
+        let differs = self.replica.log().is_in_minority();
+        if let Some(why) =
+            damage.or(differs.then(|| "its store differs from the others".to_owned()))
+        {
+            self.exporting = JoinSet::new();
+            self.discard().await;
+            return Err(why);
+        }
+        let needed = needed.max(rejected);
         if let Some(failure) = self.failure.take() {
             return Err(failure);
         }
@@ -103,6 +140,10 @@ impl<S: Store> Source<S> {
         if let Some(image) = self.image.iter().find(|it| it.manifest.index >= needed.0) {
             return Ok(Reply::Manifest(image.manifest.clone()));
         }
+        let is_member = |asker: &Asker| matches!(asker, Asker::Member(_));
+        if !is_member(&from) && self.image.is_some() && self.receivers.iter().any(is_member) {
+            return Err("another member is fetching an older image from it".to_owned());
+        }
         let looked = self.replica.log().0.engine.look(|machine| {
             let marker = machine.snapshot.map(|marker| marker.at.index);
             (machine.replicated.state.last(), machine.commit, marker)
@@ -110,7 +151,7 @@ impl<S: Store> Source<S> {
         let (last, commit, marker) = looked.await.map_err(|error| error.to_string())?;
         // After an image from before this member's marker, the receiver would probably need another one.
         let needed = needed.max(marker.unwrap_or_default());
-        let progress = &self.replica.0.progress;
+        let progress = &self.replica.0.copy.progress;
         // After a restart without a leader, the store may be far ahead of the commit index.
         let known = commit.max(progress.applied().unwrap_or_default());
         if known < needed || progress.needed_image().is_some() {
@@ -163,29 +204,5 @@ impl<S: Store> Source<S> {
         if let Ok(Err(error)) = spawn_blocking(move || image::remove(&dir)).await {
             tracing::warn!(dir = %self.dir.display(), %error, "cannot delete an image");
         }
-    }
-}
-
-/// Exports the store into `dir`, once it has reached `needed`.
-async fn export<S: Store>(
-    replica: StoredReplica<S>,
-    dir: PathBuf,
-    needed: Index,
-) -> Result<Image, String> {
-    let (progress, me) = (&replica.0.progress, replica.id());
-    let reached = timeout(replica.0.max_wait, progress.reach(needed)).await;
-    let reached = reached.unwrap_or_else(|_| Err(replica.behind(needed)));
-    reached.map_err(|why| why.to_string())?;
-    // The reader is taken after the index, so it reflects at least as much.
-    let index = progress.applied().unwrap_or(needed);
-    let turn = replica.0.readers.turn().await.ok_or("it has stopped")?;
-    let export = move |reader: &S::Reader| {
-        let exported = Image::export(&dir, me, index, |files| S::export(reader, files));
-        exported.map_err(|error| error.to_string())
-    };
-    let image = turn.run(export).await.map_err(|it| it.to_string())??;
-    match image.manifest.encoded_len() > MANIFEST_BYTES_MAX {
-        true => Err(format!("{} files are too many", image.manifest.files.len())),
-        false => Ok(image),
     }
 }

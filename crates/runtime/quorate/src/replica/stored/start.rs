@@ -1,34 +1,39 @@
 //! Starting a stored replica: checking the store against the log, and starting the thread and the tasks.
 
-use super::fetch::Receiver;
-use super::messages::Channel;
-use super::notes::{self, Owner};
-use super::origin::{Awaited, Origin};
+use super::ahead::{self, Witness};
+use super::copy::LocalCopy;
+use super::messages::WAITING_MAX;
+use super::notes::{self, Owner, Recorded};
+use super::origin::Awaited;
 use super::progress::{Applier, Progress};
 use super::readers::Readers;
-use super::serve::Source;
-use super::worker::Worker;
-use super::{Inner, Ordered, Store, StoreError, StoreOptions, StoredReplica, ahead, cut};
+use super::rejection::Promise;
+use super::replay::Replay;
+use super::worker::{MemberFiles, Worker};
+use super::{Damaged, Inner, Ordered, Store, StoreError, StoreOptions, StoredReplica, image};
+use crate::checksums::Checksums;
+use crate::node::GroupFile;
 use crate::replica::start::StoreHooks;
-use crate::{Bytes, Consensus, ConsensusError, GroupId, Node, NodeId, Replica, StartError};
+use crate::{Consensus, ConsensusError, GroupId, Node, ObserverStartError, Replica, StartError};
 use quorate_driver::DrivenMachine;
 use quorate_raft::{Output, Raft, Request};
 use quorate_stored::Notes;
+use quorate_stored::origin::Origin;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::time::Duration;
-use tokio::time::sleep;
+use tokio::sync::mpsc;
 
-/// The interval at which a stuck store is checked.
-const STALL_POLL: Duration = Duration::from_millis(100);
-
-/// Why a [`StoredReplica`] did not start.
+/// Why a [`StoredReplica`] or a [`StoredObserver`](super::StoredObserver) did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreStartError {
     /// The group cannot run on this node.
     #[error(transparent)]
     Consensus(#[from] ConsensusError),
+    /// The observer's options are invalid.
+    #[error(transparent)]
+    Observer(#[from] ObserverStartError),
     /// The options are invalid.
     #[error("invalid options: {0}")]
     Options(&'static str),
@@ -53,7 +58,7 @@ pub enum StoreStartError {
 }
 
 /// Stops the store's thread when the driver drops its callback.
-struct StopOnDrop(Arc<Progress>);
+pub(super) struct StopOnDrop(pub(super) Arc<Progress>);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
@@ -66,7 +71,7 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// When the group starts for the first time, the stores of its members must have equal contents, which need not be
     /// empty. They compare their [backups](StoreOptions::from_backup), but cannot compare data that has no notes. Afterwards,
-    /// a member with an empty store fetches an image from another one.
+    /// a member with an empty or [damaged](Damaged) store fetches an image from another one.
     ///
     /// Reads the store's notes and the end of the log, so it blocks; must be called within a tokio runtime.
     ///
@@ -100,8 +105,9 @@ impl<S: Store> StoredReplica<S> {
         let (tuning, genesis) = (&options.tuning, Ordered::default());
         let name = bound_name(M::NAME);
         let config = Replica::configure::<M>(node, group, tuning, options.reads, genesis, name)?;
+        let unreadable = |error| ConsensusError::from(StartError::unreadable(error));
         let has_history = node.has_history(group).map_err(StartError::unreadable);
-        let awaited = Awaited::of(node, group);
+        let (awaited, promise) = (Awaited::of(node, group), Promise::of(node, group));
         let is_first_start =
             awaited.is_set() || (!has_history.map_err(ConsensusError::from)? && !config.joins);
         let mut owner = Owner {
@@ -109,38 +115,78 @@ impl<S: Store> StoredReplica<S> {
             group,
             origin: 0,
         };
+        if let Some(backup) = options.backup.as_ref().filter(|_| is_first_start) {
+            let copy = GroupFile::Images.path(&node.options().data, group);
+            import_backup(&mut store, backup, &copy.join("backup")).map_err(|error| {
+                let why = format!("cannot begin with the backup {}: {error}", backup.display());
+                StoreStartError::Store(why.into())
+            })?;
+        }
         let first_voters = config.members.clone();
         let first_start = is_first_start.then_some(first_voters.len());
-        let (origin, notes) = prepare(&mut store, owner, first_start, options.from_backup)?;
-        let marked = match origin {
-            Origin::Agreed(origin) => {
-                owner.origin = origin;
-                awaited.clear()
+        let from_backup = options.from_backup || options.backup.is_some();
+        let (origin, recorded, damage) = match prepare(&mut store, owner, first_start, from_backup)
+        {
+            Ok(Found::Own(recorded)) => {
+                awaited.clear().map_err(unreadable)?;
+                owner.origin = recorded.owner.origin;
+                (Origin::Agreed(owner.origin), Some(recorded), None)
             }
-            Origin::Missing if is_first_start => awaited.set(),
-            _ => Ok(()),
+            Ok(Found::First(data)) => (awaited.announce(data).map_err(unreadable)?, None, None),
+            Ok(Found::Empty) => (Origin::Missing, None, None),
+            Err(StoreStartError::Store(error))
+                if !is_first_start && Damaged::is_cause_of(&error) =>
+            {
+                tracing::error!(node = %node.id(), %group, "{error}; an image from another member will replace it");
+                (Origin::Missing, None, Some(error.to_string()))
+            }
+            Err(error) => return Err(error),
         };
-        marked.map_err(|error| ConsensusError::from(StartError::unreadable(error)))?;
 
+        if from_backup && !is_first_start && matches!(origin, Origin::Agreed(0) | Origin::Missing) {
+            tracing::warn!(node = %node.id(), %group, "the backup is not used, because the group has run before. Only members with new data directories begin with one");
+        }
         let readers = Arc::new(Readers::new(options.max_reads));
-        readers.publish(Some(store.reader().map_err(StoreStartError::Store)?));
+        if damage.is_none() {
+            readers.publish(Some(store.reader().map_err(StoreStartError::Store)?));
+        }
+        let has_checksum = !matches!(store.checksum(), Ok(None));
+        let (notes, witness, rejected) = match recorded {
+            Some(it) => (Some(it.notes), it.witness, it.rejected),
+            None => (None, None, Vec::new()),
+        };
         let last_command = notes.as_ref().and_then(Notes::last_command);
         let applier = Applier::new(options.limits(), notes);
         let (progress, applied) = Progress::new(applier, origin, options.stall_timeout);
-        let progress = Arc::new(progress);
-        let hooks = hooks::<M>(&progress);
+        let promised = promise.read().map_err(unreadable)?;
+        progress.change(|state| {
+            state.damage = damage;
+            state.rejection.rejected = rejected;
+            (state.rejection.suspect, state.rejection.promised) = (options.reject, promised);
+        });
+        let (progress, transport) = (Arc::new(progress), node.transport().clone());
+        // Registering for the messages of a group that runs would take them from it.
+        node.check_not_running(group)
+            .map_err(|error| ConsensusError::from(StartError::from(error)))?;
+        let (checksums, rounds) = Checksums::new(&transport, group, options.checksum_version);
+        let hooks = hooks::<M>(&progress, witness, checksums);
         let worker = Worker {
             store,
             owner,
-            awaited,
+            files: Some(MemberFiles {
+                awaited,
+                promise,
+                replay: Some(Replay::of(node, group)),
+            }),
             applying: None,
-            transport: node.transport().clone(),
+            witnessed: None,
+            cluster_id: Box::new(move || transport.cluster_id()),
+            name: node.id().to_string(),
             progress: progress.clone(),
             readers: readers.clone(),
             applied,
         };
-        let thread = std::thread::Builder::new().name(format!("store-{}", group.0));
-        let thread = thread.spawn(move || worker.run());
+        let thread = worker.spawn();
         let thread = thread.map_err(|error| StoreStartError::Store(error.into()))?;
         let log = Replica::start_machine::<M>(node, group, tuning, config, Some(hooks));
         let log = log.inspect_err(|_| {
@@ -152,81 +198,29 @@ impl<S: Store> StoredReplica<S> {
         let (shared, measured) = (log.0.shared.clone(), Arc::downgrade(&progress));
         (shared.store_lags).measure_own(Box::new(move || measured.upgrade()?.lag()));
         progress.on_congestion(move |is_congested| shared.waiting.set_congested(is_congested));
+        let (observers, questions) = mpsc::channel(WAITING_MAX);
         let replica = StoredReplica(Arc::new(Inner {
             log,
-            progress,
-            readers,
-            max_wait: options.max_wait,
-            stall_timeout: options.stall_timeout,
+            copy: LocalCopy {
+                member: Some(node.id()),
+                progress,
+                readers,
+                max_wait: options.max_wait,
+                stall_timeout: options.stall_timeout,
+            },
+            has_checksum,
+            observers,
             caught_up: AtomicBool::new(false),
             unchecked_command: AtomicU64::new(last_command.unwrap_or_default().0),
         }));
-        replica.spawn_tasks(group, first_voters);
+        replica.spawn_tasks(group, first_voters, rounds, questions);
         Ok(replica)
-    }
-
-    /// Warns of a stuck store, and keeps its group from resting: only the group's own timers notice a silent member.
-    async fn report_stalls(&self, group: GroupId) {
-        let (progress, resting) = (&self.0.progress, &self.node().replicas().resting);
-        loop {
-            sleep(progress.time_to_stall().max(STALL_POLL)).await;
-            if !progress.is_stalled() {
-                continue;
-            }
-            let why = progress.activity();
-            tracing::warn!(node = %self.id(), %group, why, "the store is stuck, so this member takes no part");
-            resting.set_down(group, true);
-            while progress.is_stalled() {
-                sleep(STALL_POLL).await;
-            }
-            resting.set_down(group, false);
-            tracing::info!(node = %self.id(), %group, "the store's call has returned");
-        }
-    }
-
-    fn spawn_tasks(&self, group: GroupId, first_voters: Vec<NodeId>) {
-        let (node, replica) = (self.node(), self.clone());
-        let dir = node.options().data.join(format!("images-{}", group.0));
-        let (channel, questions, replies) = Channel::open(node.transport().clone(), group);
-        let source = Source::new(self.clone(), dir.join("exported"));
-        let held_back = node.held_back_bytes(group);
-        tokio::spawn(async move {
-            let (progress, engine) = (&replica.0.progress, &replica.log().0.engine);
-            let receiver = Receiver {
-                replica: replica.clone(),
-                dir: dir.join("fetched"),
-                channel: &channel,
-                replies,
-            };
-            tokio::select! {
-                () = progress.closed() => {}
-                _ = cut::run(progress, engine, held_back) => {}
-                () = source.run(&channel, questions) => {}
-                () = receiver.run(&first_voters) => {}
-                () = replica.report_stalls(group) => {}
-            }
-            engine.shutdown().await;
-        });
-
-        let replica = self.clone();
-        node.finish_first(group, move || {
-            let replica = replica.clone();
-            Box::pin(async move {
-                // Answers the callers whose commands are committed. An error means that the store has failed.
-                let _ = replica.drain().await;
-            })
-        });
-        let replica = self.clone();
-        node.after_stop(group, move || {
-            let replica = replica.clone();
-            Box::pin(async move { replica.stopped().await })
-        });
     }
 }
 
 /// The name under which the group is bound. It differs from the protocol's own, so that neither a peer nor an earlier
 /// version of the program takes a marker for a state.
-fn bound_name(protocol: &str) -> &'static str {
+pub(super) fn bound_name(protocol: &str) -> &'static str {
     match protocol {
         "raft" => "raft-stored",
         "multi-paxos" => "multi-paxos-stored",
@@ -235,51 +229,76 @@ fn bound_name(protocol: &str) -> &'static str {
     }
 }
 
-/// Returns the origin of `store`, and its durable notes if it belongs to the group. `first_start` has the number of voters
-/// if this member is one of the first, and has never had any data.
+/// Imports `backup` through a copy in the directory `copy`, unless the store has notes.
+fn import_backup(store: &mut impl Store, backup: &Path, copy: &Path) -> Result<(), StoreError> {
+    if !store.notes()?.is_empty() {
+        return Ok(());
+    }
+    image::copy(backup, copy)?;
+    store.import(copy)?;
+    image::remove(copy)?;
+    match store.notes()?.is_empty() {
+        true => Err("it has no notes, so it is no backup of a store".into()),
+        false => Ok(()),
+    }
+}
+
+/// The contents of a store at a start.
+enum Found {
+    /// The store belongs to the group, and has these durable notes.
+    Own(Recorded),
+    /// A first member begins with this data, or with none.
+    First(Option<u64>),
+    /// The store of a group that has run before has no notes.
+    Empty,
+}
+
+/// `first_start` has the number of voters if this member is one of the first, and its store has never belonged to the group.
 fn prepare(
     store: &mut impl Store,
     owner: Owner,
     first_start: Option<usize>,
     from_backup: bool,
-) -> Result<(Origin, Option<Notes<Bytes>>), StoreStartError> {
-    let origin = match (
-        notes::read(store).map_err(StoreStartError::Store)?,
-        first_start,
-    ) {
-        (Some((stored, notes)), _) if stored.fits(owner) => {
+) -> Result<Found, StoreStartError> {
+    let recorded = notes::read(store).map_err(StoreStartError::Store)?;
+    let origin = match (recorded, first_start) {
+        (Some(recorded), _) if recorded.owner.fits(owner) => {
             // After a crash of the process, the notes may be only in the operating system's cache.
             store.sync().map_err(StoreStartError::Store)?;
-            return Ok((Origin::Agreed(stored.origin), Some(notes)));
+            return Ok(Found::Own(recorded));
         }
-        (Some((stored, notes)), Some(_)) if from_backup => stored.as_origin(notes.applied()),
-        (Some((stored, _)), _) => {
-            let (stored, expected) = (stored.to_string(), owner.to_string());
+        (Some(it), Some(_)) if from_backup => it.owner.as_origin(it.notes.applied()),
+        (Some(it), _) => {
+            let (stored, expected) = (it.owner.to_string(), owner.to_string());
             return Err(StoreStartError::Foreign { stored, expected });
         }
         (None, Some(voters)) if voters == 1 || !from_backup => 0,
-        (None, _) => return Ok((Origin::Missing, None)),
+        (None, Some(_)) => return Ok(Found::First(None)),
+        (None, None) => return Ok(Found::Empty),
     };
     if first_start != Some(1) {
-        return Ok((Origin::Proposed(origin), None));
+        return Ok(Found::First(Some(origin)));
     }
     // A sole voter elects itself without any message, so its store must be ready first.
-    let notes = notes::begin(store, Owner { origin, ..owner });
-    Ok((
-        Origin::Agreed(origin),
-        Some(notes.map_err(StoreStartError::Store)?),
-    ))
+    let owner = Owner { origin, ..owner };
+    Ok(Found::Own(Recorded {
+        owner,
+        notes: notes::begin(store, owner).map_err(StoreStartError::Store)?,
+        witness: None,
+        rejected: Vec::new(),
+    }))
 }
 
-fn hooks<M: Consensus<Ordered>>(progress: &Arc<Progress>) -> StoreHooks<Ordered, M> {
+fn hooks<M: Consensus<Ordered>>(
+    progress: &Arc<Progress>,
+    witness: Option<Witness>,
+    checksums: Checksums,
+) -> StoreHooks<Ordered, M> {
     let (observed, filtered) = (StopOnDrop(progress.clone()), progress.clone());
     StoreHooks {
         observe: Box::new(move |output| {
             let StopOnDrop(progress) = &observed;
-            progress.change(|state| match state.applier.contradiction(&output) {
-                Some(index) => state.stop(Some(ahead::fault(index))),
-                None => state.applier.observe(&output),
-            });
+            ahead::observe(progress, witness, &output);
             match output {
                 Output::Copied { .. }
                 | Output::Saved { .. }
@@ -293,5 +312,6 @@ fn hooks<M: Consensus<Ordered>>(progress: &Arc<Progress>) -> StoreHooks<Ordered,
         filter: Box::new(move |machine, _, message| {
             filtered.change(|state| state.takes_part() && state.applier.admits(machine, message))
         }),
+        checksums,
     }
 }

@@ -6,8 +6,29 @@ use quorate_stored::Measured;
 use std::marker::PhantomData;
 use std::path::Path;
 
-/// A failure of the database, such as a full or damaged disk. It stops this member's replica.
+/// A failure of the database, such as a full disk. It stops this member's replica, unless it is [`Damaged`].
 pub type StoreError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The error of a store whose files are corrupt. The replica then replaces the store by an image from another member.
+#[derive(Debug, thiserror::Error)]
+#[error("the store is damaged: {0}")]
+pub struct Damaged(StoreError);
+
+impl Damaged {
+    /// Marks the database's own error as damage.
+    pub fn new(cause: impl Into<StoreError>) -> Self {
+        Damaged(cause.into())
+    }
+
+    /// Whether `error` or one of its sources is of this type.
+    pub fn is_cause_of(error: &StoreError) -> bool {
+        let first: &(dyn std::error::Error + 'static) = error.as_ref();
+        std::iter::successors(Some(first), |it| it.source()).any(|it| it.is::<Damaged>())
+    }
+}
+
+/// The result of [`Store::checksum`]: a function that computes the checksum on another thread.
+pub type Checksum = Box<dyn FnOnce() -> Result<u32, StoreError> + Send>;
 
 /// A note's key, which is below 2<sup>63</sup>, and its new value. `None` deletes the note, which may not exist.
 pub type NoteChange = (u64, Option<Vec<u8>>);
@@ -18,7 +39,8 @@ pub type NoteChange = (u64, Option<Vec<u8>>);
 /// answers for retries, so they must change in the same transaction as the state, and must be part of an image.
 ///
 /// All methods may block. Those with `&mut self` run on the store's own thread, apart from the first calls during
-/// [`StoredReplica::start`](super::StoredReplica::start). An error or a panic in them stops this member's replica.
+/// [`StoredReplica::start`](super::StoredReplica::start). An error or a panic in them stops this member's replica,
+/// but after the error [`Damaged`] the replica repairs the store.
 pub trait Store: Send + Sized + 'static {
     /// Changes the state. Goes through the log.
     type Command: Wire + Send;
@@ -66,12 +88,33 @@ pub trait Store: Send + Sized + 'static {
     fn export(reader: &Self::Reader, dir: &Path) -> Result<(), StoreError>;
 
     /// Replaces the state and the notes by the image in `dir`, atomically and durably. The replica holds no reader
-    /// meanwhile. The files are synced and may be moved; the directory is deleted afterwards.
+    /// meanwhile. The files are synced and may be moved; the directory is deleted afterwards. A store that reports
+    /// [`Damaged`] must be able to import in that state.
     ///
     /// # Errors
     ///
     /// If the database fails.
     fn import(&mut self, dir: &Path) -> Result<(), StoreError>;
+
+    /// Begins a checksum of the present state, so that the members can compare their stores. The default offers none.
+    ///
+    /// Commands wait for this call, so only begin a read transaction here, and move it into the returned function. That runs
+    /// while later batches are applied, and must not see them. Equal states must have equal checksums on all members, so
+    /// leave out the notes and the layout of the files.
+    ///
+    /// # Errors
+    ///
+    /// If the database cannot be read. Such an error only skips one comparison, unless it is [`Damaged`] and another member
+    /// has an intact store.
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        Ok(None)
+    }
+
+    /// The approximate length of an image. A member does not export one that would fill the disk of its data directory.
+    /// With the default, it refuses only if that disk is nearly full already.
+    fn image_bytes(_reader: &Self::Reader) -> Option<u64> {
+        None
+    }
 }
 
 /// Applies one encoded command, and returns the encoded response.
@@ -142,6 +185,10 @@ impl Encoded {
         bytes.put_u8(APPLICATION);
         command.encode(&mut bytes);
         Encoded(bytes.freeze())
+    }
+
+    pub(super) fn crc32(&self) -> u32 {
+        crc32fast::hash(&self.0)
     }
 
     fn command<C: Wire>(&self) -> Result<C, Malformed> {

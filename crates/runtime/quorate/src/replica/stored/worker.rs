@@ -1,83 +1,171 @@
 //! The store's thread: it applies batches, syncs and imports, one thing at a time.
 
-use super::notes::{self, Owner};
-use super::origin::{Awaited, Origin};
-use super::progress::{Import, Progress, Task};
+use super::ahead::Witness;
+use super::notes::{self, Owner, Recorded};
+use super::origin::Awaited;
+use super::progress::{BegunChecksum, Import, Progress, Task};
 use super::readers::Readers;
+use super::rejection::Promise;
+use super::replay::{Replay, Trail};
 use super::store::transact;
-use super::{Encoded, Store, StoreError};
+use super::{Damaged, Encoded, Store, StoreError};
 use crate::{Bytes, Index};
+use quorate_stored::origin::Origin;
 use quorate_stored::{Batch, Notes, Work};
-use quorate_transport::Transport;
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// A batch ends after the command that exceeds this time, so that its callers and reads do not wait for the rest.
 const BATCH_TIME: Duration = Duration::from_millis(50);
 
+/// The shortest time between two batches that record a [`Witness`].
+const WITNESS_EVERY: Duration = Duration::from_millis(100);
+
+/// The files of a member beside its store. An observer has none.
+pub(super) struct MemberFiles {
+    pub(super) awaited: Awaited,
+    pub(super) promise: Promise,
+    /// `None` once the store has passed the entries that the log had at the start.
+    pub(super) replay: Option<Replay>,
+}
+
 pub(super) struct Worker<S: Store> {
     pub(super) store: S,
     pub(super) owner: Owner,
-    pub(super) awaited: Awaited,
+    pub(super) files: Option<MemberFiles>,
     /// The command that the store is applying, for the text of a fault.
     pub(super) applying: Option<Index>,
-    pub(super) transport: Transport,
+    pub(super) witnessed: Option<Instant>,
+    /// Returns the id of the cluster, once that is known.
+    pub(super) cluster_id: Box<dyn Fn() -> Option<u64> + Send>,
+    /// Names the member or the observer in the log.
+    pub(super) name: String,
     pub(super) progress: Arc<Progress>,
     pub(super) readers: Arc<Readers<S>>,
     // Dropped after the store, which is how others learn that it is closed.
     pub(super) applied: watch::Sender<Option<Index>>,
 }
 
+/// The failure of one task.
+enum Failure {
+    /// The action that has failed, and the store's error.
+    Error(&'static str, StoreError),
+    Panic(String),
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Failure::Error(action, error) => write!(f, "the store failed to {action}: {error}"),
+            Failure::Panic(text) => write!(f, "the store panicked: {text}"),
+        }
+    }
+}
+
+pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or(panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("no text").to_owned()
+}
+
 impl<S: Store> Worker<S> {
+    pub(super) fn spawn(self) -> std::io::Result<JoinHandle<()>> {
+        let thread = std::thread::Builder::new().name(format!("store-{}", self.owner.group.0));
+        thread.spawn(move || self.run())
+    }
+
     /// Works until the replica stops or the store fails.
-    pub(super) fn run(mut self) {
-        let ended = catch_unwind(AssertUnwindSafe(|| self.work()));
-        let fault = match ended {
-            Ok(result) => result.err().map(|error| error.to_string()),
-            Err(panic) => {
-                let text = panic.downcast_ref::<String>().map(String::as_str);
-                let text = text.or(panic.downcast_ref::<&str>().copied());
-                Some(format!("the store panicked: {}", text.unwrap_or("no text")))
+    fn run(mut self) {
+        let failure = self.work().err();
+        let at = (self.applying).map(|Index(at)| format!(" (command at index {at})"));
+        let fault = (failure.as_ref()).map(|it| format!("{it}{}", at.unwrap_or_default()));
+        self.progress.change(|state| {
+            if let Some(Failure::Error(_, error)) = failure {
+                state.error = Some(error.into());
             }
-        };
-        let at = self
-            .applying
-            .map(|Index(at)| format!(" (command at index {at})"));
-        let fault = fault.map(|fault| fault + at.as_deref().unwrap_or_default());
-        self.progress.stop(fault);
+            state.failed_command = self.applying.or(state.failed_command);
+            state.stop(fault);
+        });
         if let Some(fault) = self.progress.status().fault {
-            tracing::error!(node = %self.transport.me(), group = %self.owner.group, fault, "the replica stops");
+            tracing::error!(node = self.name, group = %self.owner.group, fault, "the replica stops");
         }
         self.readers.publish(None);
     }
 
-    fn work(&mut self) -> Result<(), StoreError> {
-        let during = |task| move |error| format!("the store failed to {task}: {error}");
+    fn work(&mut self) -> Result<(), Failure> {
         loop {
-            match self.progress.next_task() {
-                Task::Work(Work::Apply(batch)) => self.apply(&batch).map_err(during("apply")),
-                Task::Work(_) => self.sync().map_err(during("sync")),
-                Task::Import(import) => self.import(import).map_err(during("import an image")),
-                Task::Begin(origin) => self.begin(origin).map_err(during("write its first notes")),
-                Task::Stop => return Ok(self.sync().map_err(during("sync"))?),
-            }?;
+            let done = match self.progress.next_task() {
+                Task::Work(Work::Apply(batch)) => self.guarded("apply", |it| it.apply(&batch)),
+                Task::Work(_) => self.guarded("sync", Self::sync),
+                Task::Attempt(batch) => self.attempt(&batch),
+                Task::Reject(batch) => self.guarded("reject a command", |it| it.reject(&batch)),
+                Task::Checksum(sender) => self.guarded("checksum", |it| it.checksum(sender)),
+                Task::Discard(index, why) => {
+                    self.discard(index, why);
+                    Ok(())
+                }
+                // Another image would not help against these failures.
+                Task::Import(import) => {
+                    self.guarded("import an image", |it| it.import(import))?;
+                    Ok(())
+                }
+                Task::Begin(origin) => {
+                    self.guarded("write its first notes", |it| it.begin(origin))?;
+                    Ok(())
+                }
+                Task::Stop if self.progress.inspect(|it| it.damage.is_some()) => return Ok(()),
+                Task::Stop => return self.guarded("sync", Self::sync),
+            };
+            match done {
+                Err(Failure::Error(_, error)) if Damaged::is_cause_of(&error) => {
+                    self.discard(Index(0), error.to_string());
+                }
+                done => done?,
+            }
+        }
+    }
+
+    /// Runs one task, and catches its panic.
+    fn guarded(
+        &mut self,
+        action: &'static str,
+        task: impl FnOnce(&mut Self) -> Result<(), StoreError>,
+    ) -> Result<(), Failure> {
+        match catch_unwind(AssertUnwindSafe(|| task(self))) {
+            Ok(result) => result.map_err(|error| Failure::Error(action, error)),
+            Err(panic) => Err(Failure::Panic(panic_text(&*panic))),
         }
     }
 
     /// The owner of the log. A cluster gets its id when it is founded, which is before the first command.
     fn owner(&mut self) -> Owner {
-        self.owner.cluster = self.owner.cluster.or_else(|| self.transport.cluster_id());
+        self.owner.cluster = self.owner.cluster.or_else(&self.cluster_id);
         self.owner
     }
 
     fn apply(&mut self, batch: &Batch<Encoded>) -> Result<(), StoreError> {
+        self.commit(batch)?;
+        self.publish()
+    }
+
+    fn commit(&mut self, batch: &Batch<Encoded>) -> Result<(), StoreError> {
         let (owner, began) = (self.owner(), Instant::now());
+        let needs_witness = (self.witnessed).is_none_or(|last| began - last >= WITNESS_EVERY);
+        let witness = batch.commands.first().filter(|_| needs_witness);
+        let witness = witness.map(|first| Witness {
+            index: first.index,
+            crc32: first.command.crc32(),
+        });
+        let trail = self.trail(batch);
         let update = transact(&mut self.store, |apply| {
             let mut responses = Vec::with_capacity(batch.commands.len());
             for committed in &batch.commands {
                 self.applying = Some(committed.index);
+                trail.iter().for_each(|trail| trail.mark(committed.index));
                 responses.push(apply(committed.index, &committed.command)?);
                 self.applying = None;
                 if began.elapsed() >= BATCH_TIME {
@@ -86,28 +174,113 @@ impl<S: Store> Worker<S> {
             }
             let update = self.progress.look(|it| it.update(batch, responses));
             let update = update.ok_or("the store has no notes")?;
-            Ok((notes::changes(owner, &update), update))
+            let mut changes = notes::changes(owner, &update);
+            changes.extend(witness.map(notes::witness));
+            Ok((changes, update))
         })?;
+        self.witnessed = witness.map(|_| began).or(self.witnessed);
         self.progress.change(|state| state.applier.applied(update));
+        Ok(())
+    }
+
+    fn trail(&mut self, batch: &Batch<Encoded>) -> Option<Trail> {
+        let (replay, first) = (
+            &mut self.files.as_mut()?.replay,
+            batch.commands.first()?.index,
+        );
+        replay.take_if(|_| {
+            self.progress
+                .inspect(|it| it.replay_end.is_some_and(|end| first > end))
+        });
+        replay.as_ref()?.trail()
+    }
+
+    /// Tries the one command of `batch`. If it fails, the member promises not to apply it.
+    fn attempt(&mut self, batch: &Batch<Encoded>) -> Result<(), Failure> {
+        let index = batch.through;
+        self.guarded("record an attempt", |it| Ok(it.promise()?.write(index)?))?;
+        let failure = match self.guarded("apply", |it| it.commit(batch)) {
+            // No caller may get the answer while a restart would still find the promise.
+            Ok(()) => {
+                return self.guarded("sync", |it| {
+                    it.sync()?;
+                    it.promise()?.remove()?;
+                    it.publish()
+                });
+            }
+            Err(failure) => failure,
+        };
+        tracing::warn!(node = self.name, group = %self.owner.group, %index, %failure, "the command has failed again");
+        self.applying = None;
+        (self.progress).change(|state| state.rejection.promised = Some(index));
+        Ok(())
+    }
+
+    fn promise(&self) -> Result<&Promise, StoreError> {
+        let files = self.files.as_ref();
+        Ok(&files.ok_or("only a member can reject a command")?.promise)
+    }
+
+    /// Advances the notes past the one command of `batch`.
+    fn reject(&mut self, batch: &Batch<Encoded>) -> Result<(), StoreError> {
+        let (owner, index) = (self.owner(), batch.through);
+        let mut rejected = self.progress.inspect(|it| it.rejection.rejected.clone());
+        rejected.push(index);
+        let update = self
+            .progress
+            .look(|it| it.update(batch, vec![Bytes::new()]));
+        let update = update.ok_or("the store has no notes")?;
+        let mut changes = notes::changes(owner, &update);
+        changes.push(notes::rejected(&rejected));
+        transact(&mut self.store, |_| Ok((changes.clone(), ())))?;
+        self.store.sync()?;
+        self.progress.change(|state| {
+            state.rejection.rejected = rejected;
+            state.applier.applied(update);
+            state.applier.synced();
+        });
+        tracing::warn!(node = self.name, group = %owner.group, %index, "the command is rejected on all members");
         self.publish()
+    }
+
+    fn checksum(&mut self, sender: BegunChecksum) -> Result<(), StoreError> {
+        // The receiver may have stopped waiting.
+        drop(self.store.checksum().transpose().map(|it| sender.send(it)));
+        Ok(())
+    }
+
+    fn discard(&mut self, at_least: Index, mut why: String) {
+        let command = self.applying.take();
+        why.extend(command.map(|Index(at)| format!(" (command at index {at})")));
+        tracing::error!(node = self.name, group = %self.owner.group, "{why}; an image from another member will replace it");
+        self.progress.change(|state| {
+            state.applier.discard(at_least);
+            (state.damage, state.failed_command) = (Some(why), command);
+        });
     }
 
     fn begin(&mut self, origin: u64) -> Result<(), StoreError> {
         self.owner.origin = origin;
         let owner = self.owner();
         let notes = notes::begin(&mut self.store, owner)?;
-        self.adopt(notes)
+        self.adopt(notes, Vec::new())
     }
 
     /// Continues with the durable `notes` that the store now has.
-    fn adopt(&mut self, notes: Notes<Bytes>) -> Result<(), StoreError> {
-        self.awaited.clear()?;
+    fn adopt(&mut self, notes: Notes<Bytes>, rejected: Vec<Index>) -> Result<(), StoreError> {
+        self.files.iter().try_for_each(|it| it.awaited.clear())?;
+        // Reads may begin as soon as the applier has notes.
+        self.readers.publish(Some(self.store.reader()?));
+        let applied = notes.applied();
         self.progress.change(|state| {
             state.applier.imported(notes);
-            state.origin = Origin::Agreed(self.owner.origin);
+            state.rejection.imported(rejected);
+            (state.failed_command, state.checksum_error) = (None, None);
+            (state.origin, state.damage) = (Origin::Agreed(self.owner.origin), None);
             state.transfer.clear();
         });
-        self.publish()
+        self.applied.send_replace(Some(applied));
+        Ok(())
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -124,13 +297,18 @@ impl<S: Store> Worker<S> {
         self.readers.publish(None);
         self.store.import(&dir)?;
         let own = self.owner();
-        let notes = notes::read(&mut self.store)?;
-        let notes = notes.filter(|(owner, notes)| owner.fits(own) && notes.applied() >= index);
-        let (owner, notes) = notes.ok_or("it does not have the notes of the exporting member")?;
+        let recorded = notes::read(&mut self.store)?;
+        let recorded = recorded.filter(|it| it.owner.fits(own) && it.notes.applied() >= index);
+        let Recorded {
+            owner,
+            notes,
+            rejected,
+            ..
+        } = recorded.ok_or("it does not have the notes of the exporting member")?;
         self.owner.origin = owner.origin;
-        tracing::info!(node = %self.transport.me(), group = %own.group, index = %notes.applied(), "image imported");
+        tracing::info!(node = self.name, group = %own.group, index = %notes.applied(), "image imported");
         self.progress.change(|state| state.imported_images += 1);
-        self.adopt(notes)?;
+        self.adopt(notes, rejected)?;
         drop(done);
         Ok(())
     }

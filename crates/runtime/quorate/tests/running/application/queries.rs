@@ -48,7 +48,10 @@ async fn a_panic_in_a_query_fails_only_that_request() {
     on_each_protocol(async |protocol| {
         let mut cluster = Cluster::new(protocol, 0).with_event_logs().start().await;
         let leader = cluster.with_role(RoleName::Leader).await;
-        assert_eq!(leader.read(Call::Panic).await, Err(SubmitError::Busy));
+        assert_eq!(
+            leader.as_leader().read(Call::Panic).await,
+            Err(SubmitError::Busy)
+        );
         for replica in cluster.replicas() {
             let answers = tokio::join!(replica.query(Call::Panic), replica.query(QUICK));
             let message = "division by zero".to_owned();

@@ -1,7 +1,8 @@
 //! A slow state machine causes no election and no failed request.
 
-use super::{Call, Cluster, DEADLINE, QUICK, apply_at_once, on_each_protocol};
-use quorate::{RoleName, Term};
+use super::{Call, Cluster, Count, DEADLINE, Protocol, QUICK, apply_at_once, on_each_protocol};
+use quorate::raft::Raft;
+use quorate::{GroupId, Replica, RoleName, Term, Tuning};
 use quorate_test_macros::simulated;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -64,7 +65,7 @@ async fn a_backlog_of_slow_queries_is_answered_between_heartbeats() {
                 let (leader, slow) = (leader.clone(), Call::Sleep { ms: 100 });
                 callers.spawn(async move {
                     match in_step {
-                        true => leader.read(slow).await.unwrap(),
+                        true => leader.as_leader().read(slow).await.unwrap(),
                         false => leader.query(slow).await.unwrap(),
                     }
                 });
@@ -134,4 +135,36 @@ async fn a_leader_waits_for_its_only_follower_to_load_a_snapshot() {
         term
     })
     .await;
+}
+
+#[simulated(flavor = "current_thread")]
+async fn more_slow_groups_than_workers_keep_their_leaders() {
+    let mut cluster = Cluster::new(Protocol::of::<Raft<Count>>(), 2).start().await;
+    let mut replicas = Vec::new();
+    for member in &cluster.members {
+        let _runtime = member.runtime.enter();
+        for group in (2..6).map(GroupId) {
+            let started = Replica::start(
+                member.replica.node(),
+                group,
+                Tuning::default(),
+                Count::default(),
+            );
+            replicas.push(started.unwrap());
+        }
+    }
+    for replica in &replicas {
+        replica.ready(DEADLINE).await.unwrap();
+    }
+    replicas.extend(cluster.replicas().cloned());
+    let terms = || Vec::from_iter(replicas.iter().map(|it| it.status().term));
+    let (before, mut callers) = (terms(), JoinSet::new());
+    for replica in &replicas[..4] {
+        let replica = replica.clone();
+        callers.spawn(async move { replica.apply(Call::Sleep { ms: STALL_MS }).await });
+    }
+    assert_eq!(callers.join_all().await, [Ok(1), Ok(1), Ok(1), Ok(1)]);
+    tokio::time::sleep(Duration::from_millis(2 * STALL_MS)).await;
+    assert_eq!(terms(), before);
+    cluster.stop().await;
 }

@@ -1,7 +1,7 @@
 //! Leadership events and leader-only jobs on running replicas.
 
 use crate::service::inventory::Inventory;
-use crate::service::{Protocol, cluster, on_each_protocol, receive};
+use crate::service::{Protocol, RAFT, cluster, on_each_protocol, receive};
 use parking_lot::Mutex;
 use quorate::testing::Cluster;
 use quorate::{LeadershipEvent, NodeId, Term};
@@ -89,4 +89,22 @@ async fn job_moves_with_the_leadership_and_sees_earlier_commands(protocol: Proto
 
     cluster.stop(second).await.unwrap();
     assert!(!jobs.lock().contains_key(&second));
+}
+
+#[quorate_test_macros::simulated(flavor = "current_thread")]
+async fn a_job_that_panics_starts_again_in_the_same_term() {
+    let cluster = cluster(RAFT).await;
+    let terms = Arc::<Mutex<Vec<Term>>>::default();
+    let (leader, started) = (cluster.leader().await.unwrap(), terms.clone());
+    tokio::spawn(cluster[leader].while_leader(move |term| {
+        started.lock().push(term);
+        let fails = started.lock().len() < 3;
+        async move {
+            if fails {
+                std::panic::resume_unwind(Box::new("the job has a bug"));
+            }
+        }
+    }));
+    tokio::time::sleep(std::time::Duration::from_secs(15)).await;
+    assert_eq!(*terms.lock(), [cluster[leader].status().term; 3]);
 }

@@ -154,7 +154,7 @@ async fn observer_is_no_member_and_does_not_replace_a_majority() {
         unconfirmed,
         Err(ObserverError::Unavailable { .. })
     ));
-    let (stale, _) = observer.query_stale(&"apples".to_owned()).unwrap();
+    let stale = observer.query_local("apples".to_owned()).await.unwrap();
     assert_eq!(stale, Response::InStock(5));
 
     cluster.restart(lost).await.unwrap();

@@ -66,7 +66,9 @@ async fn rolled_back(
 }
 
 async fn assert_stops(replica: &Replica) {
-    replica.stopped().await;
+    tokio::time::timeout(DEADLINE, replica.stopped())
+        .await
+        .unwrap();
     let fault = replica.store_status().fault.unwrap();
     assert!(fault.contains("ahead of the log"), "{fault}");
 }

@@ -13,14 +13,14 @@ async fn a_member_that_is_behind_gets_an_image_with_the_answers(protocol: Protoc
     let (mut cluster, _) = cluster(protocol, short_log()).await;
     let (leader, behind) = roles(&cluster).await;
     cluster.crash(behind).await.unwrap();
-    let session = cluster[leader].open_session().await.unwrap();
-    cluster[leader].write(session, 1, 0).await.unwrap();
+    let session = cluster[leader].new_session().await.unwrap();
+    cluster[leader].apply_in(session, 1, 0).await.unwrap();
     let next = outrun(&cluster, 1).await;
     cluster.restart(behind).await.unwrap();
     cluster[behind].ready(DEADLINE).await.unwrap();
     assert_eq!(cluster[behind].store_status().imported_images, 1);
     assert_eq!(
-        cluster[behind].write(session, 1, 0).await,
+        cluster[behind].apply_in(session, 1, 0).await,
         Ok(Outcome::Repeated(1))
     );
 

@@ -107,7 +107,7 @@ async fn the_leadership_waits_for_a_store_that_lags() {
     let leader = cluster.leader().await.unwrap();
     assert_ne!(leader, preferred);
     // Among equals, Raft would choose the lowest id.
-    cluster[leader].log().hand_over(None).await.unwrap();
+    cluster[leader].as_leader().hand_over(None).await.unwrap();
     assert_ne!(cluster.leader().await.unwrap(), preferred);
     assert!(cluster[preferred].store_status().backlog_bytes > 0);
 

@@ -1,8 +1,8 @@
 //! A store for tests: a list of numbers, which reaches its file only with a sync. So a crash is like a power failure.
 
 use parking_lot::Mutex;
-use quorate::stored::{Batch, Store, StoreError};
-use quorate::{BytesMut, NodeId, Wire, wire_by_serde};
+use quorate::stored::{Batch, Checksum, Damaged, Store, StoreError};
+use quorate::{BytesMut, Index, NodeId, Wire, wire_by_serde};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -18,6 +18,8 @@ pub(crate) struct State {
     notes: BTreeMap<u64, Vec<u8>>,
 }
 wire_by_serde!(State);
+
+pub(crate) const POISON: u64 = 666;
 
 /// A mistake that the author of a store may make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,20 @@ pub(crate) struct Controls {
     pub(crate) padding_bytes: AtomicU64,
     /// The commands that each member has applied.
     pub(crate) applied: Mutex<BTreeMap<NodeId, u64>>,
+    pub(crate) has_checksums: bool,
+    /// The members whose stores report damage until they import an image.
+    pub(crate) damaged: Mutex<BTreeSet<NodeId>>,
+    /// The member that appends its next number twice; 0 for none.
+    pub(crate) skewed: AtomicU64,
+    /// The members at which the command [`POISON`] fails.
+    pub(crate) poisoned: Mutex<BTreeSet<NodeId>>,
+    /// The option `reject` of each member's next start.
+    pub(crate) reject: Mutex<BTreeMap<NodeId, Index>>,
+    pub(crate) image_bytes: AtomicU64,
+    /// The members whose checksums report damage until they import an image.
+    pub(crate) decayed: Mutex<BTreeSet<NodeId>>,
+    /// Whether the images have that damage too.
+    pub(crate) keeps_decay: AtomicBool,
 }
 
 pub(crate) struct List {
@@ -103,6 +119,13 @@ impl List {
         })
     }
 
+    fn check_intact(&self) -> Result<(), Damaged> {
+        match self.controls.damaged.lock().contains(&self.member) {
+            true => Err(Damaged::new("page 7 has a wrong checksum")),
+            false => Ok(()),
+        }
+    }
+
     fn makes(&self, mistake: Mistake) -> bool {
         self.controls.mistake == Some(mistake)
     }
@@ -115,6 +138,7 @@ impl Store for List {
     type Reader = Reader;
 
     fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        self.check_intact()?;
         Ok(self.state.notes.clone().into_iter().collect())
     }
 
@@ -124,8 +148,9 @@ impl Store for List {
             sleep(Duration::from_millis(5));
         }
         if controls.failing.load(Relaxed) == me {
-            return Err("the disk is on fire".into());
+            return Err(std::io::Error::other("the disk is on fire").into());
         }
+        self.check_intact()?;
         if self.makes(Mistake::IgnoresTheBatch) {
             return Ok(());
         }
@@ -135,7 +160,18 @@ impl Store for List {
                 sleep(Duration::from_millis(controls.apply_millis.load(Relaxed)));
             }
             *controls.applied.lock().entry(self.member).or_default() += 1;
+            if number == POISON && controls.poisoned.lock().contains(&self.member) {
+                return Err("division by zero".into());
+            }
             next.numbers.push(number);
+            if me != 0
+                && controls
+                    .skewed
+                    .compare_exchange(me, 0, Relaxed, Relaxed)
+                    .is_ok()
+            {
+                next.numbers.push(number);
+            }
             if self.makes(Mistake::ShowsPartsOfBatches) {
                 self.latest.lock().clone_from(&next);
             }
@@ -202,7 +238,29 @@ impl Store for List {
         save(&dir.join("list"), &state)
     }
 
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        if self.controls.decayed.lock().contains(&self.member) {
+            return Ok(Some(Box::new(|| {
+                Err(Damaged::new("an index is broken").into())
+            })));
+        }
+        let numbers = self
+            .controls
+            .has_checksums
+            .then(|| self.state.numbers.clone());
+        let add = |sum: u32, number: &u64| sum.wrapping_mul(31).wrapping_add(*number as u32 + 1);
+        Ok(numbers.map(|numbers| Box::new(move || Ok(numbers.iter().fold(0, add))) as Checksum))
+    }
+
+    fn image_bytes(reader: &Reader) -> Option<u64> {
+        Some(reader.controls.image_bytes.load(Relaxed))
+    }
+
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
+        self.controls.damaged.lock().remove(&self.member);
+        if !self.controls.keeps_decay.load(Relaxed) {
+            self.controls.decayed.lock().remove(&self.member);
+        }
         self.controls.imports.fetch_add(1, Relaxed);
         while self.controls.imports_wait.load(Relaxed) {
             sleep(Duration::from_millis(5));

@@ -27,10 +27,15 @@ fn impatient() -> StoreOptions {
 
 /// Appends each number once at member `id`, and retries after any error.
 async fn append_with_retries(cluster: &Cluster<Replica>, id: NodeId, numbers: Range<u64>) {
-    let open = async || cluster[id].open_session().await.ok();
+    let open = async || cluster[id].new_session().await.ok();
     let session = cluster.wait_for("a session is open", open).await.unwrap();
     for number in numbers {
-        let write = async || cluster[id].write(session, number + 1, number).await.is_ok();
+        let write = async || {
+            cluster[id]
+                .apply_in(session, number + 1, number)
+                .await
+                .is_ok()
+        };
         let written = cluster.wait_until("a command is answered", write);
         written.await.unwrap();
     }
@@ -66,7 +71,7 @@ async fn make_leader(cluster: &Cluster<Replica>, id: NodeId) {
         let leader = cluster.leader().await.unwrap();
         if leader != id {
             // After a refusal, the transfer is tried again.
-            let _ = cluster[leader].log().hand_over(Some(id)).await;
+            let _ = cluster[leader].as_leader().hand_over(Some(id)).await;
         }
         leader == id
     };
@@ -94,7 +99,7 @@ async fn one_image_is_enough_although_the_leader_changes() {
     let second = cluster.running().find(|(id, _)| *id != first).unwrap().0;
     begin_import(&mut cluster, &controls, behind).await;
     // The result depends on whether the leader is replaced for another reason meanwhile.
-    let _ = cluster[first].log().hand_over(Some(behind)).await;
+    let _ = cluster[first].as_leader().hand_over(Some(behind)).await;
     assert_ne!(cluster.leader().await.unwrap(), behind);
     append(&cluster, first, next..next + 60).await;
     make_leader(&cluster, second).await;
@@ -215,7 +220,7 @@ fn start_jobs(cluster: &Cluster<Replica>) -> mpsc::UnboundedReceiver<(NodeId, Te
             let shared = shared.clone();
             async move {
                 let (replica, started) = &*shared;
-                if let Ok(seen) = replica.read_local(|it| it.state.numbers.len()).await {
+                if let Ok(seen) = replica.query_local(|it| it.state.numbers.len()).await {
                     // An error means that the test has ended.
                     let _ = started.send((id, term, seen));
                 }
@@ -247,9 +252,9 @@ async fn replace_stuck_leader(protocol: Protocol, options: StoreOptions) {
     assert_ne!(successor, stuck);
     assert_eq!(seen, 30);
 
-    let why = cluster[stuck].read(|_| ()).await.unwrap_err().to_string();
+    let why = cluster[stuck].query(|_| ()).await.unwrap_err().to_string();
     assert!(why.contains("one batch or sync has not ended"), "{why}");
-    let stale = cluster[stuck].read_local(|it| it.state.numbers.len());
+    let stale = cluster[stuck].query_local(|it| it.state.numbers.len());
     assert_eq!(stale.await, Ok(0));
     controls.blocked.store(0, Relaxed);
     assert_eq!(numbers(&cluster, stuck).await, Vec::from_iter(0..30));
@@ -272,7 +277,7 @@ async fn a_read_that_delays_an_import_does_not_block_commands() {
     let ((began, has_begun), (end, ends)) = (oneshot::channel(), oneshot::channel::<()>());
     let replica = cluster[behind].clone();
     let read = tokio::spawn(async move {
-        let read = replica.read_local(move |reader| {
+        let read = replica.query_local(move |reader| {
             began.send(()).unwrap();
             // The test drops the sender.
             let _ = ends.blocking_recv();

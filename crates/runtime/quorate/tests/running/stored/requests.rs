@@ -15,11 +15,11 @@ on_each_protocol!(a_restart_replays_only_the_end_and_a_retry_gets_its_first_answ
 async fn a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer(protocol: Protocol) {
     let (mut cluster, controls) = cluster(protocol, short_log()).await;
     let (_, follower) = roles(&cluster).await;
-    let early = cluster[follower].open_session().await.unwrap();
-    cluster[follower].write(early, 1, 0).await.unwrap();
+    let early = cluster[follower].new_session().await.unwrap();
+    cluster[follower].apply_in(early, 1, 0).await.unwrap();
     let last = outrun(&cluster, 1).await;
-    let late = cluster[follower].open_session().await.unwrap();
-    cluster[follower].write(late, 1, last).await.unwrap();
+    let late = cluster[follower].new_session().await.unwrap();
+    cluster[follower].apply_in(late, 1, last).await.unwrap();
 
     for id in cluster.ids() {
         cluster.crash(id).await.unwrap();
@@ -30,9 +30,12 @@ async fn a_restart_replays_only_the_end_and_a_retry_gets_its_first_answer(protoc
     }
     for (id, replica) in cluster.running() {
         replica.ready(DEADLINE).await.unwrap();
-        assert_eq!(replica.write(early, 1, 0).await, Ok(Outcome::Repeated(1)));
         assert_eq!(
-            replica.write(late, 1, last).await,
+            replica.apply_in(early, 1, 0).await,
+            Ok(Outcome::Repeated(1))
+        );
+        assert_eq!(
+            replica.apply_in(late, 1, last).await,
             Ok(Outcome::Repeated(last + 1))
         );
         assert_eq!(numbers(&cluster, id).await, Vec::from_iter(0..=last));
@@ -74,9 +77,9 @@ async fn a_read_waits_for_the_store_of_its_member() {
     let (leader, follower) = roles(&cluster).await;
     controls.blocked.store(follower.0.into(), Relaxed);
     append(&cluster, leader, 0..3).await;
-    let stale = cluster[follower].read_local(|it| it.state.numbers.len());
+    let stale = cluster[follower].query_local(|it| it.state.numbers.len());
     assert_eq!(stale.await, Ok(0));
-    let mut read = Box::pin(cluster[follower].read(|it| it.state.numbers.clone()));
+    let mut read = Box::pin(cluster[follower].query(|it| it.state.numbers.clone()));
     assert!(
         timeout(Duration::from_millis(500), &mut read)
             .await
@@ -127,7 +130,7 @@ async fn a_failing_store_stops_only_its_member_and_a_panicking_read_stops_nothin
     let (mut cluster, controls) = cluster(RAFT, StoreOptions::default()).await;
     let (leader, follower) = roles(&cluster).await;
     let asked = cluster[follower].clone();
-    let read = tokio::spawn(async move { asked.read(|it| it.state.numbers[7]).await });
+    let read = tokio::spawn(async move { asked.query(|it| it.state.numbers[7]).await });
     assert!(read.await.unwrap_err().is_panic());
 
     controls.failing.store(leader.0.into(), Relaxed);
@@ -154,7 +157,7 @@ async fn a_job_of_a_new_leader_sees_all_earlier_commands() {
         let (replica, seen) = (replica.clone(), seen.clone());
         async move {
             drop(
-                seen.send(replica.read_local(|it| it.state.numbers.len()).await)
+                seen.send(replica.query_local(|it| it.state.numbers.len()).await)
                     .await,
             )
         }
@@ -163,7 +166,7 @@ async fn a_job_of_a_new_leader_sees_all_earlier_commands() {
         let now = cluster.leader().await.unwrap();
         if now != follower {
             // After a refusal, the transfer is tried again.
-            let _ = cluster[now].log().hand_over(Some(follower)).await;
+            let _ = cluster[now].as_leader().hand_over(Some(follower)).await;
         }
         now == follower
     };

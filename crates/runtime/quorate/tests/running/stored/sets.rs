@@ -106,7 +106,8 @@ async fn a_change_of_members_names_the_group_that_has_failed_at_the_leader() {
         }
         let mut change = MembersChange::default();
         change.remove.insert(NodeId(leader.0 % 3 + 1));
-        let changed = tokio::time::timeout(DEADLINE, first.change_members(&change)).await;
+        let changed =
+            tokio::time::timeout(DEADLINE, first.as_leader().change_members(&change)).await;
         assert_eq!(
             changed,
             Ok(Err(ChangeError::GroupFailed(quorate::GroupId(11))))
@@ -136,4 +137,61 @@ async fn removing_a_group_ends_its_thread_and_deletes_its_store() {
         .wait_until("all stores are dropped", are_dropped)
         .await
         .unwrap();
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_failed_group_is_restarted_and_then_follows_a_change_of_members() {
+    let (mut cluster, faults) = tenants().await;
+    let id = cluster.leader_of(|it| &it.0).await.unwrap();
+    let lists = cluster[id].1.clone();
+    let failed = lists.create("a").await.unwrap();
+    failed.ready(DEADLINE).await.unwrap();
+    failed.apply(1).await.unwrap();
+    faults.stores.failing.store(id.0.into(), Relaxed);
+    assert!(failed.apply(2).await.is_err());
+    failed.stopped().await;
+    let running = |it: &Member| {
+        it.1.get_local("a")
+            .filter(|it| it.store_status().fault.is_none())
+    };
+    assert_ne!(cluster.leader_among(running).await.unwrap(), id);
+
+    faults.stores.failing.store(0, Relaxed);
+    assert!(lists.restart("b").await.is_err());
+    let (again, too) = tokio::join!(lists.restart("a"), lists.restart("a"));
+    for list in [again.unwrap(), too.unwrap(), lists.get_local("a").unwrap()] {
+        list.ready(DEADLINE).await.unwrap();
+        assert_eq!(
+            list.query(|it| it.state.numbers.clone()).await.unwrap(),
+            [1, 2]
+        );
+    }
+    let gone = NodeId(id.0 % 3 + 1);
+    cluster.remove_member_from(gone, |it| &it.0).await.unwrap();
+    assert!(!lists.get_local("a").unwrap().log().voters().contains(&gone));
+}
+
+#[simulated(flavor = "current_thread")]
+async fn a_member_exports_one_image_at_a_time() {
+    let (mut cluster, faults) = tenants().await;
+    for name in ["a", "b", "c", "d"] {
+        let list = cluster[NodeId(1)].1.create(name).await.unwrap();
+        list.ready(DEADLINE).await.unwrap();
+    }
+    faults.stores.blocked_exports.lock().extend(cluster.ids());
+    cluster.lose_disk(NodeId(3)).await.unwrap();
+    cluster.restart(NodeId(3)).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let mut sources = faults.stores.exports.lock().clone();
+    sources.sort();
+    assert!(
+        !sources.is_empty() && sources.is_sorted_by(|a, b| a < b),
+        "{sources:?}"
+    );
+
+    faults.stores.blocked_exports.lock().clear();
+    for name in ["a", "b", "c", "d"] {
+        let list = cluster[NodeId(3)].1.get(name).await.unwrap().unwrap();
+        list.ready(DEADLINE).await.unwrap();
+    }
 }

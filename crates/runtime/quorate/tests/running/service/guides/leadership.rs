@@ -1,7 +1,8 @@
 //! A clock that only the leader advances.
 
+use quorate::replica::Term;
 use quorate::testing::Cluster;
-use quorate::{GroupId, Index, Replica, StateMachine, Term, Tuning};
+use quorate::{GroupId, Index, Replica, StateMachine, Tuning};
 use std::error::Error;
 use std::time::Duration;
 

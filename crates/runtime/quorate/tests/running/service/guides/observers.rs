@@ -1,8 +1,9 @@
 //! A shop with three members, and an observer that serves reads elsewhere.
 
 use crate::inventory::{Command, Goods, Inventory, Response};
+use quorate::replica::{Observer, ObserverAccess, ObserverOptions};
 use quorate::testing::Cluster;
-use quorate::{GroupId, Observer, ObserverAccess, ObserverOptions, Replica, Tuning};
+use quorate::{GroupId, Replica, Tuning};
 use std::error::Error;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ async fn observer_reads_and_forwards_commands() -> Result<(), Box<dyn Error>> {
     observer.apply(Command::Receive(goods)).await?;
 
     let latest = observer.query("apples".to_owned()).await?;
-    let (local, _index) = observer.query_stale(&"apples".to_owned())?;
+    let local = observer.query_local("apples".to_owned()).await?;
     assert_eq!(latest, Response::InStock(5));
     assert_eq!(local, latest);
     Ok(())

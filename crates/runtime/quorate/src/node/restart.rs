@@ -1,0 +1,62 @@
+//! Stopping one group of a node, so that it can start again while the others run.
+
+use super::{HELPER_BITS, Node};
+use crate::{GroupError, GroupId};
+
+impl Node {
+    /// Stops `group` on this node if it runs, and keeps its data. The group can then be started again, as after the
+    /// [failure of its store](crate::stored::StoreStatus::fault). Its old handles stay stopped.
+    ///
+    /// A [`GroupSet`](crate::GroupSet) has [its own call](crate::GroupSet::restart). A replica whose members others
+    /// [follow](crate::Replica::follow_members_of) can only be restarted together with its node.
+    ///
+    /// # Errors
+    ///
+    /// [`GroupError::Stopped`] if the node was shut down, or its disk has failed.
+    pub async fn stop_group(&self, group: GroupId) -> Result<(), GroupError> {
+        let lifecycle = self.lock_lifecycle().await.ok_or(GroupError::Stopped)?;
+        let node = self.clone();
+        // The task continues even if the caller stops waiting.
+        let stopped = tokio::spawn(async move {
+            let _lifecycle = lifecycle;
+            node.unlink_group(group).await;
+            // A start reads only durable records, so the driver's last ones must not arrive after that.
+            node.flush_log().await
+        });
+        let stopped = stopped.await.ok().and_then(Result::ok);
+        stopped.ok_or(GroupError::Stopped)
+    }
+
+    pub(crate) fn check_not_running(&self, group: GroupId) -> Result<(), GroupError> {
+        match self.0.groups.lock().stops.contains_key(&group) {
+            true => Err(GroupError::Runs(group)),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.0.groups.lock().stopped
+    }
+
+    /// Stops the driver of `group`, and undoes everything that its start has registered.
+    pub(super) async fn unlink_group(&self, group: GroupId) {
+        let stopped = self.0.groups.lock().stops.get(&group).map(|stop| stop());
+        if let Some(stopped) = stopped {
+            stopped.await;
+        }
+        let mut groups = self.0.groups.lock();
+        groups.stops.remove(&group);
+        groups.settles.remove(&group);
+        groups.drivers.remove(&group);
+        groups.finishes.retain(|(of, _)| *of != group);
+        let unlinks = groups.unlinks.remove(&group).unwrap_or_default();
+        for bits in 0..1 << HELPER_BITS {
+            let helper = GroupId(group.0 ^ (bits << (u64::BITS - HELPER_BITS)));
+            if !groups.stops.contains_key(&helper) {
+                self.0.transport.unregister(helper);
+            }
+        }
+        drop(groups);
+        unlinks.into_iter().for_each(|unlink| unlink());
+    }
+}

@@ -1,0 +1,121 @@
+//! Whether a member counts towards its group's majority: as the member sees itself, and as its leader sees it.
+
+use crate::node::OVERDUE;
+use crate::replica::{ChangeError, MembersChange, Replica, SubmitError};
+use crate::{Finding, Index, NodeId, Severity, StateMachine, Wire, majority};
+use quorate_raft::Command;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The time that members have for acknowledging the entry that precedes a membership change.
+const ACKNOWLEDGE_WITHIN: Duration = Duration::from_secs(3);
+
+/// The interval at which the leader counts these acknowledgements.
+const COUNT_EVERY: Duration = Duration::from_millis(10);
+
+/// An entry that the members must acknowledge before a membership change. It outlasts the call that has appended it, so
+/// that callers with a short timeout get a result by repeating their call.
+#[derive(Clone, Copy)]
+pub(in crate::replica) struct TestEntry {
+    index: Index,
+    deadline: Instant,
+}
+
+impl<S: StateMachine> Replica<S> {
+    /// The time for which this member has been trying to reach a position that its leader's log had. The position is
+    /// compared once a second, so up to a second is normal under load.
+    pub fn lag(&self) -> Duration {
+        self.0.position.lag(Instant::now())
+    }
+
+    /// The current findings about this replica. The member counts towards the group's majority if neither these nor
+    /// [those of its node](crate::Node::findings) are [`Severity::Unready`] or worse. This call does not wait.
+    pub fn findings(&self) -> Vec<Finding> {
+        let unready = |kind, message: String| Finding::new(kind, Severity::Unready, message);
+        let status = self.status();
+        let Some(leader) = status.leader else {
+            return vec![unready("no_leader", self.why_no_leader().to_string())];
+        };
+        let mut findings = self.broken_links(leader);
+        let lag = self.lag();
+        if lag >= OVERDUE {
+            let (member, seconds, applied) = (status.id.0, lag.as_secs(), status.applied.0);
+            let message = format!(
+                "member {member} is {seconds} s behind the leader's log, and has applied it up to entry {applied}"
+            );
+            findings.push(unready("lagging", message));
+        }
+        findings
+    }
+
+    /// The broken links because of which this member does not count. Two followers without a link cannot elect a leader
+    /// together, so only the one with the lower id counts. The members that count can thus all reach each other.
+    fn broken_links(&self, leader: NodeId) -> Vec<Finding> {
+        let node = self.node();
+        let is_needed = |peer| {
+            peer == leader
+                || (peer < self.id()
+                    && node.is_reached_by(peer, leader)
+                    && self.0.shared.members().borrow().members.has_vote(peer))
+        };
+        let silences = node.peer_silences().into_iter();
+        let broken = silences.filter(|(peer, silence)| *silence >= OVERDUE && is_needed(*peer));
+        Vec::from_iter(
+            broken.map(|(peer, silence)| node.broken_link(peer, silence, Severity::Unready)),
+        )
+    }
+
+    /// Whether a membership change has not begun yet, because the leader waits for the members to acknowledge an entry.
+    #[doc(hidden)]
+    pub fn is_testing_members(&self) -> bool {
+        self.0.test_entry.lock().is_some()
+    }
+}
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
+    /// Checks that a majority of `target`, the voters after `change`, durably acknowledges a new entry. A connection proves
+    /// nothing: it outlasts a power failure by seconds, and a hung disk for ever. New members count, because they get
+    /// their votes only after they have caught up.
+    pub(in crate::replica) async fn test_members(
+        &self,
+        change: &MembersChange,
+        target: &[NodeId],
+    ) -> Result<(), ChangeError> {
+        let entry = self.test_entry().await?;
+        let is_new = |id: &NodeId| change.add.iter().any(|new| new.member == *id);
+        let result = loop {
+            let acknowledged = self.0.engine.look(|machine| (machine.acknowledged)()).await;
+            let acknowledged = acknowledged.map_err(|_| SubmitError::Stopped)?;
+            let has_entry = |id: &NodeId| acknowledged.get(id).is_some_and(|it| *it >= entry.index);
+            let counting = target.iter().filter(|id| is_new(id) || has_entry(id));
+            let (members, answering) = (target.len(), counting.count());
+            // Without acknowledgements this member no longer leads, or runs a user's protocol that does not report them.
+            if acknowledged.is_empty() || answering >= majority(members) {
+                break Ok(());
+            }
+            if Instant::now() >= entry.deadline {
+                break Err(ChangeError::TooFew { members, answering });
+            }
+            sleep(COUNT_EVERY).await;
+        };
+        *self.0.test_entry.lock() = None;
+        result
+    }
+
+    /// Returns the entry of a call that was given up a moment ago, or else appends one.
+    async fn test_entry(&self) -> Result<TestEntry, SubmitError> {
+        let earlier = *self.0.test_entry.lock();
+        if let Some(entry) = earlier.filter(|it| it.deadline.elapsed() < ACKNOWLEDGE_WITHIN) {
+            return Ok(entry);
+        }
+        let entry = TestEntry {
+            index: self.last_entry().await?.next(),
+            deadline: Instant::now() + ACKNOWLEDGE_WITHIN,
+        };
+        // Any entry serves. A leader that refuses this one as busy is appending others, and the unused session expires.
+        let nonce = self.0.shared.number();
+        drop(self.0.relay.request(Command::Open { nonce }, 0));
+        *self.0.test_entry.lock() = Some(entry);
+        Ok(entry)
+    }
+}

@@ -1,0 +1,90 @@
+//! Leadership transfer: on request, and before a member stops.
+
+use crate::replica::{AsLeader, HandOverError, Relay, Replica, SubmitError, Unsupported};
+use crate::{Node, NodeId, RoleName, StateMachine, Wire};
+use quorate_raft::Command;
+use std::cmp::Reverse;
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
+    /// Transfers leadership to `to`, or else to the member that has most of the log. Returns once this member leads no
+    /// more, after some milliseconds. Requests are not lost: [`Replica::apply`] and [`Replica::query`] continue at the new
+    /// leader.
+    ///
+    /// A member whose disk or link has failed the [probes](Node::start_probes) is neither chosen nor accepted. One whose
+    /// [store](crate::stored) lags is chosen only if there is no other.
+    ///
+    /// A node that is [shut down](crate::Node::shutdown) does so first.
+    ///
+    /// # Errors
+    ///
+    /// If the protocol is not Raft. [`SubmitError::NotLeader`] if this member does not lead, and [`SubmitError::Busy`] if it
+    /// still does: no other member could take over in time, or some still run release 0.1.
+    pub async fn hand_over(self, to: Option<NodeId>) -> Result<(), HandOverError> {
+        Unsupported::check(self.0.consensus(), Unsupported::HAND_OVER)?;
+        Ok(self.0.transfer_leadership(to).await?)
+    }
+}
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
+    pub(crate) async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), SubmitError> {
+        self.0.relay.hand_over_to_fit(self.node(), to).await?;
+        match self.status().role {
+            // A replica that has stopped keeps its last role.
+            RoleName::Leader => Err(SubmitError::Stopped),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl<S> Relay<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// See [`AsLeader::hand_over`]. In an idle group a member with a hung disk has the whole log, so the protocol alone
+    /// could choose it.
+    pub(in crate::replica) async fn hand_over_to_fit(
+        &self,
+        node: &Node,
+        to: Option<NodeId>,
+    ) -> Result<(), SubmitError> {
+        let voters = self.shared().members().borrow().members.voters.clone();
+        let (unfit, mut fit): (Vec<_>, _) = voters.into_iter().partition(|id| node.is_unfit(*id));
+        let peers = node.transport().stats();
+        let is_connected = |id: &NodeId| peers.get(id).is_some_and(|peer| peer.connected);
+        let is_slow = |id: &NodeId| self.shared().store_lags.is_slow(*id);
+        // A member with a slow store is still better than an election.
+        let skips_slow =
+            fit.iter().any(is_slow) && fit.iter().any(|id| is_connected(id) && !is_slow(id));
+        fit.retain(|id| !(skips_slow && is_slow(id)));
+        let mut to = to.or_else(|| node.replicas().resting.successor(self.group(), &fit));
+        if (skips_slow || !unfit.is_empty()) && self.shared().status().role == RoleName::Leader {
+            let acknowledged = self.engine().look(|machine| (machine.acknowledged)()).await;
+            let acknowledged = acknowledged.map_err(|_| SubmitError::Stopped)?;
+            fit.retain(is_connected);
+            to = to.or_else(|| {
+                fit.into_iter()
+                    .max_by_key(|id| (acknowledged.get(id), Reverse(*id)))
+            });
+            if to.is_none_or(|to| unfit.contains(&to)) {
+                return Err(SubmitError::Busy);
+            }
+        }
+        self.hand_over(to).await
+    }
+
+    /// Passes a hand-over to the protocol.
+    pub(in crate::replica) async fn hand_over(
+        &self,
+        to: Option<NodeId>,
+    ) -> Result<(), SubmitError> {
+        // Members of release 0.1 cannot read what a leader says then.
+        if self.membership_status().borrow().all_upgraded() != Some(true) {
+            return Err(SubmitError::Busy);
+        }
+        // A deposed leader abandons the requests that wait, this one included: a closed channel is success.
+        match self.request(Command::HandOver { to }, 0)?.await {
+            Ok(Err(refused)) => Err(refused),
+            Ok(Ok(_)) | Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,416 @@
+//! Commands and queries that any member takes, whichever of them leads.
+
+use crate::replica::engine::EngineHandle;
+use crate::replica::outputs::Answer;
+use crate::replica::requests::relay::Relay;
+use crate::replica::{Replica, RequestError, SubmitError, length};
+use crate::{Index, Outcome, RoleName, SessionId, StateMachine, Wire};
+use quorate_raft::Command;
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+/// How many election timeouts a caller waits for an answer: as long as it takes to elect a leader, and another one if
+/// that crashes too.
+const REQUEST_ELECTION_TIMEOUTS: u32 = 5;
+
+/// Queries that are answered from one state, and for which a majority confirms the leader once.
+const QUERIES_MAX: usize = 1024;
+
+/// After evaluating queries for so long, the driver first sends its heartbeats and answers.
+const EVALUATION_MAX: Duration = Duration::from_millis(10);
+
+/// A query that waits for an answer from this member's state.
+pub(crate) struct Query<S: StateMachine> {
+    query: S::Query,
+    answer: oneshot::Sender<Result<(S::Response, Index), QueryError>>,
+}
+
+enum QueryError {
+    Submit(SubmitError),
+    /// The message of the panic.
+    Panicked(String),
+}
+
+impl From<SubmitError> for QueryError {
+    fn from(error: SubmitError) -> Self {
+        QueryError::Submit(error)
+    }
+}
+
+/// The error of a request that has timed out without any effect.
+const NO_LEADER: SubmitError = SubmitError::NotLeader { leader: None };
+
+impl<S> Replica<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// Applies `command` once, and returns the state machine's response. Any member may be asked: a follower forwards
+    /// the command to the leader.
+    ///
+    /// The response comes from this member's own state machine, after a majority has the command on disk. If the leader
+    /// changes meanwhile, the next one is asked, and the command is still applied once. That takes up to five
+    /// [election timeouts](Replica::election_timeout), unless the caller gives up before. A command that is queued
+    /// behind slow ones waits for as long as this member has a leader and keeps applying commands.
+    ///
+    /// A process that crashes forgets its pending commands. To retry a command safely after any error, use
+    /// [`Replica::apply_in`].
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`]: after [`RequestError::Unknown`] the command may or may not take effect, after any other it does
+    /// not.
+    pub async fn apply(&self, command: S::Command) -> Result<S::Response, RequestError> {
+        let bytes = self.measure(&command)?;
+        let mut taken = false;
+        let applied = {
+            let request = pin!(self.apply_once(command, bytes, &mut taken));
+            self.while_progressing(request, || self.0.shared.applied())
+                .await
+        };
+        self.conclude(applied, taken)
+    }
+
+    /// Opens a session for [`Replica::apply_in`]. Any member may be asked, and the session is valid at all of them. The least
+    /// recently used session expires when more than [`max_sessions`](crate::Tuning::max_sessions) are open.
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`]. The call may always be repeated.
+    pub async fn new_session(&self) -> Result<SessionId, RequestError> {
+        let opened = timeout(self.request_timeout(), self.open()).await;
+        opened
+            .unwrap_or(Err(NO_LEADER))
+            .map_err(|error| match error {
+                // At most an unused session was opened.
+                SubmitError::Unknown => self.what_is_missing().into(),
+                error => self.explain(error),
+            })
+    }
+
+    /// Like [`Replica::apply`], for a client that has a session of its own and can therefore retry any error.
+    ///
+    /// A session has one command at a time, whose `sequence` is greater than those before it. A retry has the same `sequence`,
+    /// may be sent to any member, and gets the first response. That is [`Outcome::Repeated`], or [`Outcome::Applied`] if this
+    /// member had not applied the first attempt yet; so two callers may both see `Applied`.
+    /// After [`Outcome::Expired`] this attempt had no effect, but an earlier one may have.
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`].
+    pub async fn apply_in(
+        &self,
+        session: SessionId,
+        sequence: u64,
+        command: S::Command,
+    ) -> Result<Outcome<S::Response>, RequestError> {
+        let (bytes, mut taken) = (self.measure(&command)?, false);
+        let write = Command::Write {
+            session,
+            sequence,
+            command,
+        };
+        let answer = {
+            let request = pin!(self.0.relay.settle(&write, bytes, &mut taken));
+            self.while_progressing(request, || self.0.shared.applied())
+                .await
+        };
+        match self.conclude(answer, taken)? {
+            Answer::Written(outcome) => Ok(outcome),
+            _ => Err(self.explain(SubmitError::Unknown)),
+        }
+    }
+
+    /// The length of `command`, if it can be replicated.
+    fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
+        let (bytes, most) = (length::<_, S>(command), self.command_bytes_max());
+        match bytes > most {
+            true => Err(RequestError::TooLong { bytes, most }),
+            false => Ok(bytes),
+        }
+    }
+
+    /// The result of a command, which is `None` after its timeout. `taken` is set if a leader may have the command.
+    fn conclude<T>(
+        &self,
+        result: Option<Result<T, SubmitError>>,
+        taken: bool,
+    ) -> Result<T, RequestError> {
+        let late = match taken {
+            true => SubmitError::Unknown,
+            false => NO_LEADER,
+        };
+        (result.unwrap_or(Err(late))).map_err(|error| self.explain(error))
+    }
+
+    /// Waits for `request`. Returns `None` after a request timeout in which `progress` has not changed, or at whose end
+    /// there is no leader.
+    async fn while_progressing<F: Future + Unpin, P: Eq>(
+        &self,
+        mut request: F,
+        progress: impl Fn() -> P,
+    ) -> Option<F::Output> {
+        loop {
+            let before = progress();
+            if let Ok(output) = timeout(self.request_timeout(), &mut request).await {
+                return Some(output);
+            }
+            if self.status().leader.is_none() || progress() == before {
+                return None;
+            }
+        }
+    }
+
+    /// The error in words for callers of any member, who need not know of leaders.
+    pub(in crate::replica) fn explain(&self, error: SubmitError) -> RequestError {
+        match error {
+            SubmitError::NotLeader { leader: None } => self.what_is_missing().into(),
+            SubmitError::NotLeader {
+                leader: Some(leader),
+            } => RequestError::Upgrading { leader },
+            SubmitError::Busy => RequestError::Busy,
+            SubmitError::Unknown => {
+                let has_leader = self.status().leader.is_some();
+                RequestError::Unknown((!has_leader).then(|| self.why_no_leader()))
+            }
+            SubmitError::Stopped => RequestError::Stopped,
+        }
+    }
+
+    async fn apply_once(
+        &self,
+        command: S::Command,
+        bytes: usize,
+        taken: &mut bool,
+    ) -> Result<S::Response, SubmitError> {
+        let mut lent = self.0.sessions.lend()?;
+        loop {
+            let Some((session, sequence)) = lent.next() else {
+                lent.fill(self.open().await?);
+                continue;
+            };
+            let write = Command::Write {
+                session,
+                sequence,
+                command: command.clone(),
+            };
+            match self.0.relay.settle(&write, bytes, taken).await? {
+                Answer::Written(Outcome::Applied(response) | Outcome::Repeated(response)) => {
+                    return Ok(response);
+                }
+                // Others have opened many sessions since this one was used.
+                Answer::Written(Outcome::Expired) if !*taken => lent.expired(),
+                _ => return Err(SubmitError::Unknown),
+            }
+        }
+    }
+
+    /// Opens a session at whichever member leads. One that is opened in vain expires.
+    pub(in crate::replica) async fn open(&self) -> Result<SessionId, SubmitError> {
+        let nonce = self.0.relay.number();
+        let open = Command::Open { nonce };
+        match self.0.relay.settle(&open, 0, &mut false).await? {
+            Answer::Opened(session) => Ok(session),
+            _ => Err(SubmitError::Unknown),
+        }
+    }
+
+    /// Answers `query` from this member's own state, which reflects every command that was answered before this call,
+    /// on whichever member. Any member may be asked: a follower asks the leader up to which index it must have applied
+    /// the log. Only this member evaluates the query, and a panic in it fails only this call.
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`]. A query changes nothing, so it may always be tried again.
+    pub async fn query(&self, query: S::Query) -> Result<S::Response, RequestError> {
+        let progress = || (self.0.shared.applied(), self.0.relay.evaluations());
+        let answered = match self.0.engine.has_read_index() {
+            true => {
+                self.while_progressing(pin!(self.enqueue(query)), progress)
+                    .await
+            }
+            // The leader would evaluate its query twice, the first time to get a read index.
+            false => Some(self.read_here(query).await.map_err(QueryError::Submit)),
+        };
+        self.response(answered.unwrap_or(Err(NO_LEADER.into())))
+    }
+
+    /// Like [`Replica::query`], without asking the leader. It works without a majority, but may miss any number of recent
+    /// commands.
+    ///
+    /// # Errors
+    ///
+    /// If the replica has stopped, or the query panics.
+    pub async fn query_local(&self, query: S::Query) -> Result<S::Response, RequestError> {
+        let (answer, answered) = oneshot::channel();
+        let query = Query::<S> { query, answer };
+        let engine = &self.0.engine;
+        let looked = engine.look(|it| query.answer_from(&it.replicated.state, it.commit));
+        looked.await.map_err(|_| RequestError::Stopped)?;
+        self.response(answered.await.unwrap_or(Err(SubmitError::Stopped.into())))
+    }
+
+    fn response(
+        &self,
+        answered: Result<(S::Response, Index), QueryError>,
+    ) -> Result<S::Response, RequestError> {
+        match answered {
+            Ok((response, _)) => Ok(response),
+            Err(QueryError::Submit(error)) => Err(self.explain(error)),
+            Err(QueryError::Panicked(message)) => Err(RequestError::QueryPanicked { message }),
+        }
+    }
+
+    /// [`Replica::query`] with the index of the last entry that the answer reflects, as [`AsLeader::read_at`](crate::replica::AsLeader::read_at) has it, for a service
+    /// whose clients find the leader themselves.
+    ///
+    /// # Errors
+    ///
+    /// See [`SubmitError`]. [`SubmitError::NotLeader`] names a leader if that leader runs release 0.1 and must be asked
+    /// directly. A query that panics is refused as [`SubmitError::Busy`].
+    #[doc(hidden)]
+    pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
+        if self.status().role == RoleName::Leader {
+            match timeout(
+                self.request_timeout(),
+                self.as_leader().read_at(query.clone()),
+            )
+            .await
+            {
+                Ok(Err(SubmitError::NotLeader { .. } | SubmitError::Unknown)) => {}
+                Ok(answered) => return answered,
+                Err(_) => return Err(NO_LEADER),
+            }
+        }
+        let answered = timeout(self.request_timeout(), self.enqueue(query)).await;
+        let answered = answered.map_err(|_| NO_LEADER)?;
+        answered.map_err(|error| match error {
+            QueryError::Submit(error) => error,
+            QueryError::Panicked(_) => SubmitError::Busy,
+        })
+    }
+
+    /// Passes `query` to [`answer_queries`], and waits for its answer.
+    async fn enqueue(&self, query: S::Query) -> Result<(S::Response, Index), QueryError> {
+        let (answer, answered) = oneshot::channel();
+        let asked = self.0.queries.try_send(Query { query, answer });
+        asked.map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => SubmitError::Busy,
+            mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
+        })?;
+        answered.await.unwrap_or(Err(SubmitError::Stopped.into()))
+    }
+
+    /// An index that covers every command that was answered before this call, on whichever member. This member may not
+    /// have applied it yet.
+    pub(crate) async fn read_index(&self) -> Result<Index, SubmitError> {
+        let index = timeout(self.request_timeout(), self.0.relay.read_index(|| None)).await;
+        index.unwrap_or(Err(NO_LEADER))
+    }
+
+    /// Like [`Replica::state`], with a state that reflects every command that was answered before this call, on
+    /// whichever member.
+    ///
+    /// # Errors
+    ///
+    /// See [`RequestError`]. The call may always be repeated.
+    pub async fn latest_state(&self) -> Result<(S, Index), RequestError> {
+        let latest = async {
+            let reached = self.0.engine.reach(self.read_index().await?).await;
+            reached.map_err(|_| SubmitError::Stopped)?;
+            self.state().await
+        };
+        let latest = timeout(self.request_timeout(), latest).await;
+        let latest = latest.unwrap_or(Err(NO_LEADER));
+        latest.map_err(|error| self.explain(error))
+    }
+
+    pub(in crate::replica) fn request_timeout(&self) -> Duration {
+        self.election_timeout() * REQUEST_ELECTION_TIMEOUTS
+    }
+}
+
+/// Answers queries from this member's state until the replica has stopped. Those that come while the leader is asked are
+/// answered together, so what they cost the leader does not grow with their number.
+pub(crate) async fn answer_queries<S>(
+    relay: Relay<S>,
+    engine: EngineHandle<S>,
+    mut queries: mpsc::Receiver<Query<S>>,
+) where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    let mut batch = Vec::new();
+    while queries.recv_many(&mut batch, QUERIES_MAX).await > 0 {
+        batch.retain(|waits: &Query<S>| !waits.answer.is_closed());
+        if batch.is_empty() {
+            continue;
+        }
+        let mut all = batch.iter().map(|waits| &waits.query);
+        let any = || all.find(|query| relay.can_forward(query)).cloned();
+        let answered = match relay.read_index(any).await {
+            Ok(index) => evaluate(&relay, &engine, index, std::mem::take(&mut batch).into()).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = answered {
+            for waits in batch.drain(..) {
+                // An error means that the caller has gone.
+                let _ = waits.answer.send(Err(QueryError::Submit(error)));
+            }
+            if error == SubmitError::Stopped {
+                return;
+            }
+        }
+    }
+}
+
+/// Answers `queries` once this member has applied `index`. Slow ones take several turns of the driver.
+async fn evaluate<S: StateMachine<Command: Wire, Query: Wire>>(
+    relay: &Relay<S>,
+    engine: &EngineHandle<S>,
+    index: Index,
+    mut queries: VecDeque<Query<S>>,
+) -> Result<(), SubmitError> {
+    while !queries.is_empty() {
+        let looked = engine.look(move |machine| {
+            let (is_behind, began) = (machine.commit < index, Instant::now());
+            while !is_behind && let Some(query) = queries.pop_front() {
+                query.answer_from(&machine.replicated.state, machine.commit);
+                if began.elapsed() > EVALUATION_MAX {
+                    break;
+                }
+            }
+            (queries, is_behind)
+        });
+        let is_behind;
+        (queries, is_behind) = looked.await.map_err(|_| SubmitError::Stopped)?;
+        if is_behind {
+            let reached = engine.reach(index).await;
+            reached.map_err(|_| SubmitError::Stopped)?;
+        } else {
+            relay.count_evaluation();
+        }
+    }
+    Ok(())
+}
+
+impl<S: StateMachine> Query<S> {
+    fn answer_from(self, state: &S, applied: Index) {
+        if self.answer.is_closed() {
+            return;
+        }
+        // A query has only shared access to the state, so a panic leaves it intact.
+        let response = catch_unwind(AssertUnwindSafe(|| state.query(&self.query)));
+        let response = response.map_err(|panic| {
+            let literal = panic.downcast_ref::<&str>().map(|text| text.to_string());
+            let message = literal.or_else(|| panic.downcast_ref::<String>().cloned());
+            QueryError::Panicked(message.unwrap_or_else(|| "no message".to_owned()))
+        });
+        // An error means that the caller has gone.
+        let _ = self
+            .answer
+            .send(response.map(|response| (response, applied)));
+    }
+}

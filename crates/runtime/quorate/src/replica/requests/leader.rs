@@ -1,0 +1,144 @@
+//! The requests that only the leader accepts.
+
+use crate::replica::outputs::Answer;
+use crate::replica::{Replica, SubmitError, WriteError, length};
+use crate::{Index, Outcome, SessionId, StateMachine, Wire};
+use quorate_raft::Command;
+
+/// The calls that only the leader accepts, from [`Replica::as_leader`]. Any other member refuses them, and names the leader.
+///
+/// Use its sessions and reads if your clients find the leader themselves, which saves the hop through another member. A
+/// write whose answer is lost ([`SubmitError::Unknown`]) is written again with the *same* session and sequence, to whichever
+/// member leads, until it is answered.
+pub struct AsLeader<'a, S: StateMachine>(pub(in crate::replica) &'a Replica<S>);
+
+impl<S: StateMachine> Clone for AsLeader<'_, S> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<S: StateMachine> Copy for AsLeader<'_, S> {}
+
+impl<S: StateMachine> Replica<S> {
+    /// The calls that only the leader accepts, such as changing the members. This call itself checks nothing.
+    pub fn as_leader(&self) -> AsLeader<'_, S> {
+        AsLeader(self)
+    }
+}
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
+    /// Opens a session for [`AsLeader::write`].
+    ///
+    /// # Errors
+    ///
+    /// See [`SubmitError`]. A session whose opening ended as unknown stays unused and expires in time.
+    pub async fn open_session(self) -> Result<SessionId, SubmitError> {
+        let nonce = self.0.0.shared.number();
+        match self.submit(Command::Open { nonce }, 0).await? {
+            Answer::Opened(session) => {
+                self.warn_of_many_sessions().await;
+                Ok(session)
+            }
+            _ => Err(SubmitError::Unknown),
+        }
+    }
+
+    /// Counting waits for room in the driver's inbox, so a request that may be refused as busy must not count first.
+    async fn warn_of_many_sessions(self) {
+        let (warning, most) = (&self.0.0.many_sessions, self.0.0.max_sessions);
+        if !warning.is_completed()
+            && self
+                .0
+                .sessions()
+                .await
+                .is_ok_and(|open| open > most * 9 / 10)
+        {
+            warning.call_once(|| {
+                tracing::warn!(
+                    "nine tenths of {most} sessions are open, and beyond them the least recently used expire: raise \
+                     max_sessions if so many clients write at the same time"
+                );
+            });
+        }
+    }
+
+    /// Applies `command` once, and returns when a majority has it on disk and this member has applied it.
+    ///
+    /// `sequence` is greater than that of the session's earlier commands, and the same when the same
+    /// command is tried again.
+    ///
+    /// # Errors
+    ///
+    /// See [`WriteError`].
+    pub async fn write(
+        self,
+        session: SessionId,
+        sequence: u64,
+        command: S::Command,
+    ) -> Result<Outcome<S::Response>, WriteError> {
+        Ok(self.begin_write(session, sequence, command)?.await?)
+    }
+
+    /// [`AsLeader::write`] in two steps: submits the command at once, and returns a small future for its outcome.
+    ///
+    /// # Errors
+    ///
+    /// See [`WriteError`].
+    pub fn begin_write(
+        self,
+        session: SessionId,
+        sequence: u64,
+        command: S::Command,
+    ) -> Result<impl Future<Output = Result<Outcome<S::Response>, SubmitError>> + use<S>, WriteError>
+    {
+        let (bytes, most) = (length::<_, S>(&command), self.0.command_bytes_max());
+        if bytes > most {
+            return Err(WriteError::TooLong { bytes, most });
+        }
+        let command = Command::Write {
+            session,
+            sequence,
+            command,
+        };
+        let answer = self.0.0.relay.request(command, bytes)?;
+        Ok(async move {
+            match answer.await.unwrap_or(Err(SubmitError::Unknown))? {
+                Answer::Written(outcome) => Ok(outcome),
+                _ => Err(SubmitError::Unknown),
+            }
+        })
+    }
+
+    /// Answers `query` from a state that reflects every write that was answered before this call.
+    ///
+    /// # Errors
+    ///
+    /// See [`SubmitError`].
+    pub async fn read(self, query: S::Query) -> Result<S::Response, SubmitError> {
+        Ok(self.read_at(query).await?.0)
+    }
+
+    /// As [`AsLeader::read`], with the index of the last command that the answer reflects: it reflects all up to there,
+    /// and none after it.
+    ///
+    /// # Errors
+    ///
+    /// See [`SubmitError`].
+    pub async fn read_at(self, query: S::Query) -> Result<(S::Response, Index), SubmitError> {
+        let id = self.0.0.shared.number();
+        match self.submit(Command::Read { id, query }, 0).await? {
+            Answer::Read(response, applied) => Ok((response, applied)),
+            _ => Err(SubmitError::Unknown),
+        }
+    }
+
+    async fn submit(self, command: Command<S>, bytes: usize) -> Result<Answer<S>, SubmitError> {
+        match self.0.0.relay.request(command, bytes)?.await {
+            Ok(answer) => answer,
+            // Leadership was lost, the same request came again and waits in this one's place, or the node
+            // has stopped.
+            Err(_) => Err(SubmitError::Unknown),
+        }
+    }
+}

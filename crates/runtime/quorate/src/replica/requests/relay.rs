@@ -1,0 +1,474 @@
+//! Requests that a follower forwards to the leader, over the members' own connections.
+//!
+//! ```text
+//! follower                                         leader
+//! apply ──► waits ──── the command ──────────────► waits ───────────► log
+//!             ▲                                                        │
+//!             └─────── outputs of its own replica ◄────────────────────┘
+//!
+//! query ──► waits ──── "how far?" ───────────────► a majority confirms that it leads
+//!             ▲                                                        │
+//!             └─────── its own state, up to there ◄─── "up to entry 7" ┘
+//! ```
+//!
+//! Responses are not sent back: a follower applies every command too, so it computes them itself. The leader sends only
+//! the read index for a query, or the reason why it refused a request.
+//!
+//! The query itself stays with the member that was asked. It is sent along only to a leader that cannot confirm a read
+//! without one: a leader of release 0.3 or earlier, or of a protocol of the user's own.
+//!
+//! These messages have a group of their own. Members of release 0.1 do not know it, so none are sent before all members have
+//! left that release.
+
+mod format;
+
+use crate::replica::engine::EngineHandle;
+use crate::replica::outputs::{Answer, Shared, Verdict};
+use crate::replica::{MESSAGE_OVERHEAD_BYTES, SubmitError};
+use crate::{
+    Bytes, BytesMut, GroupId, Index, Malformed, MembershipStatus, NodeId, Pending, SessionId,
+    StateMachine, Wire,
+};
+use quorate_driver::TrySubmitError;
+use quorate_raft::{Command, Refusal, Request};
+use quorate_transport::{Inbound, Transport};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+use tokio::time::sleep;
+
+/// The bit that tells a group's relayed requests from its machine's messages.
+const RELAYED: u64 = 1 << 63;
+
+/// The pause before a request is handed over again that was refused.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The protocol version of the leaders that take a read without a query.
+const READ_INDEX_VERSION: u32 = 4;
+
+/// A message between replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Message {
+    /// A request for the leader, with the bytes of its command or query.
+    Request(Request, Bytes),
+    /// The answer to a read: a state that has come to this entry reflects every write that was answered before the read.
+    Confirmed {
+        /// The read.
+        id: u64,
+        /// The entry.
+        applied: Index,
+    },
+    /// The request was not taken. It had no effect and will have none.
+    Refused(Request, Refusal),
+    /// A request to replace the membership entry at `after`. It is not answered.
+    ChangeMembers {
+        after: Index,
+        voters: Vec<NodeId>,
+        context: Bytes,
+    },
+}
+
+/// One member's way to the leader, and its service for the others. Cheap to clone.
+pub(crate) struct Relay<S: StateMachine>(Arc<Inner<S>>);
+
+impl<S: StateMachine> Clone for Relay<S> {
+    fn clone(&self) -> Self {
+        Relay(self.0.clone())
+    }
+}
+
+struct Inner<S: StateMachine> {
+    /// Of the messages between replicas.
+    group: GroupId,
+    transport: Transport,
+    shared: Arc<Shared<S>>,
+    engine: EngineHandle<S>,
+    /// The time after which a request that was handed to another member is handed over again: it may have got lost.
+    attempt_timeout: Duration,
+    /// Whether a heartbeat will come that has not been waited for.
+    announced: Arc<AtomicBool>,
+    evaluations: AtomicU64,
+}
+
+impl<S> Relay<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    /// The group of the replica.
+    pub(in crate::replica) fn group(&self) -> GroupId {
+        GroupId(self.0.group.0 ^ RELAYED)
+    }
+
+    /// Begins to take requests of other members for `group`.
+    pub(crate) fn start(
+        group: GroupId,
+        transport: Transport,
+        shared: Arc<Shared<S>>,
+        engine: EngineHandle<S>,
+        attempt_timeout: Duration,
+    ) -> Self {
+        let relay = Relay(Arc::new(Inner {
+            group: GroupId(group.0 ^ RELAYED),
+            transport,
+            shared,
+            engine,
+            attempt_timeout,
+            announced: Arc::default(),
+            evaluations: AtomicU64::new(0),
+        }));
+        let transport = &relay.0.transport;
+        transport.register(relay.0.group, Arc::new(relay.clone()));
+        relay
+    }
+
+    pub(in crate::replica) fn shared(&self) -> &Shared<S> {
+        &self.0.shared
+    }
+
+    pub(in crate::replica) fn engine(&self) -> &EngineHandle<S> {
+        &self.0.engine
+    }
+
+    /// A number that grows while this member evaluates queries.
+    pub(in crate::replica) fn evaluations(&self) -> u64 {
+        self.0.evaluations.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::replica) fn count_evaluation(&self) {
+        self.0.evaluations.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// A number for an opening or a read.
+    pub(crate) fn number(&self) -> u64 {
+        self.0.shared.number()
+    }
+
+    pub(in crate::replica) fn membership_status(&self) -> watch::Receiver<MembershipStatus> {
+        self.0.transport.membership_status()
+    }
+
+    /// Gives a request of `bytes` to this member's machine, and says where its answer will be.
+    ///
+    /// # Errors
+    ///
+    /// See [`SubmitError`].
+    pub(crate) fn request(
+        &self,
+        command: Command<S>,
+        bytes: usize,
+    ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
+        let request = command.request();
+        let waiting = &self.0.shared.waiting;
+        let entered = waiting.enter(request, bytes)?;
+        // A request that waits already is not submitted twice: what becomes of the first answers it.
+        if entered.new {
+            let submitted = self.submit(command);
+            submitted.inspect_err(|_| waiting.forget(&request))?;
+        }
+        Ok(entered.answer)
+    }
+
+    /// Has the leader take a request, whichever member that is, until it is answered. Another leader is given it again,
+    /// so it must do no harm if it is taken twice.
+    ///
+    /// `taken` says after an error, or if this future is dropped, whether the request may take effect all the same; after
+    /// an answer, whether it may do so a second time.
+    ///
+    /// # Errors
+    ///
+    /// See [`SubmitError`]. Without a leader there is none: this waits.
+    pub(crate) async fn settle(
+        &self,
+        command: &Command<S>,
+        bytes: usize,
+        taken: &mut bool,
+    ) -> Verdict<S> {
+        let shared = &self.0.shared;
+        let mut leadership = shared.leadership();
+        let mut place = Place {
+            waiting: &shared.waiting,
+            request: command.request(),
+            is_held: false,
+        };
+        let mut answer = None;
+        loop {
+            let before = *taken;
+            let unless_taken = |error| match before {
+                true => SubmitError::Unknown,
+                false => error,
+            };
+            let known = leadership.wait_for(|known| known.leader.is_some()).await;
+            let leader = known.map(|known| known.leader);
+            let Some(leader) = leader.map_err(|_| unless_taken(SubmitError::Stopped))? else {
+                continue;
+            };
+            let receiver = match &mut answer {
+                Some(receiver) => receiver,
+                None => answer.insert(place.enter(bytes).map_err(unless_taken)?),
+            };
+            let own = leader == self.0.transport.me();
+            let handed = match own {
+                true => self.submit(command.clone()),
+                false => self.forward(leader, command),
+            };
+            handed.map_err(unless_taken)?;
+            // A read has no effect, so its outcome is never unknown.
+            *taken = !matches!(place.request, Request::Read { .. });
+            place.is_held = own;
+            let verdict = match own {
+                true => receiver.await,
+                false => tokio::select! {
+                    biased;
+                    verdict = receiver => verdict,
+                    _ = leadership.changed() => continue,
+                    // The request or its answer may have got lost.
+                    () = sleep(self.0.attempt_timeout) => continue,
+                },
+            };
+            place.is_held = false;
+            answer = None;
+            // Leadership was lost if there is no verdict: the next leader decides.
+            let Ok(verdict) = verdict else { continue };
+            *taken = before;
+            match verdict {
+                Err(SubmitError::NotLeader { .. }) => sleep(PAUSE).await,
+                verdict => return verdict.map_err(unless_taken),
+            }
+        }
+    }
+
+    /// Returns an index that covers every write that was answered before this call. If the leader needs a query for
+    /// that, it gets `fallback()`; without one, the call writes an entry to the log.
+    ///
+    /// # Errors
+    ///
+    /// As [`Relay::settle`].
+    pub(crate) async fn read_index(
+        &self,
+        fallback: impl FnOnce() -> Option<S::Query>,
+    ) -> Result<Index, SubmitError> {
+        let id = self.number();
+        let mut verdict = Err(SubmitError::NotLeader { leader: None });
+        if self.0.engine.has_read_index() {
+            verdict = self.settle(&Command::read_index(id), 0, &mut false).await;
+        }
+        if let Err(SubmitError::NotLeader { .. }) = verdict {
+            let read = fallback().map(|query| Command::Read { id, query });
+            let command = read.unwrap_or(Command::Open { nonce: id });
+            verdict = self.settle(&command, 0, &mut false).await;
+        }
+        match verdict? {
+            Answer::Read(_, index) | Answer::Confirmed(index) => Ok(index),
+            Answer::Opened(SessionId(index)) => Ok(Index(index)),
+            Answer::Written(_) | Answer::Changed => Err(SubmitError::Unknown),
+        }
+    }
+
+    /// Whether `query` fits into a message to the leader.
+    pub(in crate::replica) fn can_forward(&self, query: &S::Query) -> bool {
+        let mut content = BytesMut::new();
+        query.encode(&mut content);
+        content.len() + MESSAGE_OVERHEAD_BYTES <= self.0.transport.limits().message_bytes
+    }
+
+    /// Sends a request to the member that leads. Fails with [`SubmitError::NotLeader`] if its release is too old.
+    fn forward(&self, leader: NodeId, command: &Command<S>) -> Result<(), SubmitError> {
+        let is_read_index = matches!(command.request(), Request::Read { .. })
+            && !matches!(command, Command::Read { .. });
+        let older = || self.0.transport.members_below(READ_INDEX_VERSION);
+        if self.membership_status().borrow().all_upgraded() == Some(false)
+            || (is_read_index && older().contains(&leader))
+        {
+            let leader = Some(leader);
+            return Err(SubmitError::NotLeader { leader });
+        }
+        let mut content = BytesMut::new();
+        match command {
+            Command::Write { command, .. } => command.encode(&mut content),
+            Command::Read { query, .. } => query.encode(&mut content),
+            Command::Open { .. }
+            | Command::Snapshot
+            | Command::Save(_)
+            | Command::HandOver { .. }
+            | Command::ChangeMembers { .. } => {}
+        }
+        let message = Message::Request(command.request(), content.freeze());
+        self.send(leader, &message);
+        Ok(())
+    }
+
+    /// Asks the leader, if one is known, to replace the membership entry at `after`. The request may be lost.
+    pub(in crate::replica) fn ask_for_members(
+        &self,
+        after: Index,
+        voters: Vec<NodeId>,
+        context: Bytes,
+    ) {
+        let leader = self.0.shared.leadership().borrow().leader;
+        match leader {
+            Some(leader) if leader != self.0.transport.me() => {
+                self.send(
+                    leader,
+                    &Message::ChangeMembers {
+                        after,
+                        voters,
+                        context,
+                    },
+                );
+            }
+            Some(_) => self.change_members(after, voters, context),
+            None => {}
+        }
+    }
+
+    fn change_members(&self, after: Index, voters: Vec<NodeId>, context: Bytes) {
+        // The member that asks repeats its request if the inbox is full.
+        let _ = self.submit(Command::ChangeMembers {
+            after,
+            voters,
+            context,
+        });
+    }
+
+    fn submit(&self, command: Command<S>) -> Result<(), SubmitError> {
+        let submitted = self.0.engine.try_submit(command);
+        submitted.map_err(|error| match error {
+            TrySubmitError::Full => SubmitError::Busy,
+            TrySubmitError::Closed(_) => SubmitError::Stopped,
+        })
+    }
+
+    fn send(&self, to: NodeId, message: &Message) {
+        let mut bytes = BytesMut::new();
+        message.encode(&mut bytes);
+        self.0.transport.send(to, self.0.group, bytes.freeze());
+    }
+
+    /// Takes a request of the member `from`, if this one leads. It waits within the same limits as this member's own.
+    fn serve(&self, from: NodeId, request: Request, content: Bytes) -> Result<(), Malformed> {
+        let mut bytes = 0;
+        let command = match request {
+            Request::Open { nonce } => Command::Open { nonce },
+            Request::Write { session, sequence } => {
+                let content_bytes = content.len();
+                let command = S::Command::decode(content)?;
+                bytes = content_bytes;
+                Command::Write {
+                    session,
+                    sequence,
+                    command,
+                }
+            }
+            // Each member has its own numbers of reads. The query that an older follower sends is ignored.
+            Request::Read { .. } if self.0.engine.has_read_index() => {
+                Command::read_index(self.number())
+            }
+            Request::Read { .. } => Command::Read {
+                id: self.number(),
+                query: S::Query::decode(content)?,
+            },
+            Request::Snapshot | Request::HandOver | Request::ChangeMembers => {
+                return Err(Malformed::new("this kind of request cannot be relayed"));
+            }
+        };
+        let applied = self.0.shared.applied();
+        match self.request(command, bytes) {
+            Ok(answer) => {
+                let relay = self.clone();
+                tokio::spawn(async move { relay.answer(from, request, applied, answer).await });
+            }
+            Err(error) => self.refuse(from, request, error),
+        }
+        Ok(())
+    }
+
+    /// Tells the member `from` what its own log does not. `before` is how far this one was when the request came.
+    async fn answer(
+        &self,
+        from: NodeId,
+        request: Request,
+        before: Index,
+        answer: oneshot::Receiver<Verdict<S>>,
+    ) {
+        match answer.await {
+            Ok(Ok(Answer::Read(_, applied) | Answer::Confirmed(applied))) => {
+                if let Request::Read { id } = request {
+                    self.send(from, &Message::Confirmed { id, applied });
+                }
+                if applied > before {
+                    self.announce_commit();
+                }
+            }
+            Ok(Ok(_)) => self.announce_commit(),
+            Ok(Err(error)) => self.refuse(from, request, error),
+            // Leadership was lost, and the member learns of the next leader; or it has sent the request again.
+            Err(_) => {}
+        }
+    }
+
+    fn refuse(&self, to: NodeId, request: Request, error: SubmitError) {
+        let refusal = match error {
+            SubmitError::Busy => Refusal::Busy,
+            _ => Refusal::NotLeader { leader: None },
+        };
+        self.send(to, &Message::Refused(request, refusal));
+    }
+
+    /// Tells followers at once what is committed. A leader does so with the next entries, or else with the next heartbeat: a
+    /// follower's caller would wait for that.
+    fn announce_commit(&self) {
+        let announced = self.0.announced.clone();
+        if announced.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        if self.0.engine.announce_commit(announced).is_err() {
+            self.0.announced.store(false, Ordering::Relaxed);
+        }
+    }
+}
+
+/// A place among the requests that wait, given back when it is dropped.
+struct Place<'a, A> {
+    waiting: &'a Pending<Request, A>,
+    request: Request,
+    /// Whether this member's machine holds the request: it counts then until it is answered.
+    is_held: bool,
+}
+
+impl<A> Place<'_, A> {
+    /// Where the answer will be.
+    fn enter(&self, bytes: usize) -> Result<oneshot::Receiver<A>, SubmitError> {
+        Ok(self.waiting.enter(self.request, bytes)?.answer)
+    }
+}
+
+impl<A> Drop for Place<'_, A> {
+    fn drop(&mut self) {
+        if !self.is_held {
+            self.waiting.forget(&self.request);
+        }
+    }
+}
+
+impl<S> Inbound for Relay<S>
+where
+    S: StateMachine<Command: Wire, Query: Wire>,
+{
+    fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
+        let waiting = &self.0.shared.waiting;
+        match Message::decode(payload)? {
+            Message::Request(request, content) => return self.serve(from, request, content),
+            Message::Confirmed { id, applied } => {
+                waiting.answer(&Request::Read { id }, Ok(Answer::Confirmed(applied)));
+            }
+            Message::Refused(request, refusal) => waiting.answer(&request, Err(refusal.into())),
+            Message::ChangeMembers {
+                after,
+                voters,
+                context,
+            } => self.change_members(after, voters, context),
+        }
+        Ok(())
+    }
+}

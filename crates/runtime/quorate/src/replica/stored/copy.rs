@@ -1,0 +1,115 @@
+//! The requests to a running store that are the same for a member and for an observer.
+
+use super::Store;
+use super::progress::Progress;
+use super::readers::Readers;
+use crate::{Index, NodeId, NotReady, RequestError, SessionId, Wire};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// One copy of a group's data: a store with its thread.
+pub(super) struct LocalCopy<S: Store> {
+    /// `None` for an observer.
+    pub(super) member: Option<NodeId>,
+    pub(super) progress: Arc<Progress>,
+    pub(super) readers: Arc<Readers<S>>,
+    pub(super) max_wait: Duration,
+    pub(super) stall_timeout: Duration,
+}
+
+pub(super) fn refusal(why: NotReady) -> RequestError {
+    match why {
+        NotReady::Stopped => RequestError::Stopped,
+        why => why.into(),
+    }
+}
+
+impl<S: Store> LocalCopy<S> {
+    /// Checks that the store is readable, and applies commands.
+    pub(super) fn check_working(&self) -> Result<(), NotReady> {
+        self.check_readable()?;
+        let progress = &self.progress;
+        match progress.is_blocked() {
+            true => Err(self.behind(progress.applied().unwrap_or_default().next())),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that the store runs, and does not wait for an image.
+    pub(super) fn check_readable(&self) -> Result<(), NotReady> {
+        if self.progress.is_stopping() {
+            return Err(self.progress.why_stopped());
+        }
+        let needed = self.progress.needed_image();
+        needed.map_or(Ok(()), |needed| Err(self.behind(needed)))
+    }
+
+    pub(super) fn behind(&self, needed: Index) -> NotReady {
+        let why = self.progress.activity();
+        match self.member {
+            Some(member) => NotReady::StoreBehind {
+                member,
+                needed,
+                why,
+            },
+            None => NotReady::Observer(format!("its store is not up to date: {why}")),
+        }
+    }
+
+    pub(super) async fn reach(&self, index: Index) -> Result<(), NotReady> {
+        let reached = timeout(self.max_wait, self.progress.reach(index)).await;
+        reached.unwrap_or_else(|_| Err(self.behind(index)))
+    }
+
+    /// The response to the committed command of `session` at `index`.
+    pub(super) async fn response(
+        &self,
+        session: SessionId,
+        index: Index,
+    ) -> Result<S::Response, RequestError> {
+        let unknown = |why| RequestError::Unknown(Some(why));
+        self.reach(index).await.map_err(unknown)?;
+        let kept = self.progress.inspect(|state| {
+            if state.rejection.rejected.contains(&index) {
+                return Err(RequestError::Rejected);
+            }
+            let notes = state.applier.notes();
+            Ok(notes.and_then(|it| it.response_to(session, index)).cloned())
+        });
+        let Some(bytes) = kept? else {
+            self.check_readable().map_err(unknown)?;
+            return Err(RequestError::ResponseLost);
+        };
+        S::Response::decode(bytes).map_err(|error| {
+            tracing::warn!(%index, %error, "cannot decode a stored response");
+            RequestError::ResponseLost
+        })
+    }
+
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&S::Reader) -> T + Send + 'static,
+    ) -> Result<T, RequestError> {
+        self.check_readable().map_err(refusal)?;
+        let turn = timeout(self.max_wait, self.readers.turn()).await;
+        let turn = turn.map_err(|_| RequestError::Busy)?;
+        let turn = turn.ok_or_else(|| refusal(self.progress.why_stopped()))?;
+        let result = turn.run(read).await;
+        result.map_err(|it| match it.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            Err(_) => RequestError::Stopped,
+        })
+    }
+
+    pub(super) async fn changed(&self, after: Index) -> Result<Index, RequestError> {
+        self.progress.reach(after.next()).await.map_err(refusal)?;
+        Ok(self.progress.applied().unwrap_or(after))
+    }
+
+    /// Returns once the store and all its readers are dropped.
+    pub(super) async fn closed(&self) {
+        self.progress.closed().await;
+        self.readers.exclude().await;
+    }
+}
