@@ -8,8 +8,8 @@
 
 use quorate_lite as quorate;
 
-use quorate::proof::{Rules, equal, implies};
-use quorate::{Checks, command_line};
+use quorate::checking::proof::{Rules, equal, implies};
+use quorate::checking::{Checks, command_line};
 
 fn rules() -> Rules {
     let mut rules = Rules::new();
@@ -41,7 +41,9 @@ fn rules() -> Rules {
     rules
 }
 
-use quorate::{Effects, Event, Machine, NodeId, Scenario, majority};
+use quorate::NodeId;
+use quorate::checking::Scenario;
+use quorate::protocol::{Effects, Event, Machine, majority};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -106,7 +108,7 @@ fn model(name: &str, nodes: u32, terms: &[u32]) -> Scenario<Voter> {
     Scenario::new(name, nodes, |_me, nodes| nodes.to_vec()).client(terms.to_vec())
 }
 
-use quorate::link::{Any, Mapping};
+use quorate::checking::link::{Any, Mapping};
 
 fn mapping() -> Mapping<Voter> {
     Mapping::<Voter>::new()
