@@ -32,7 +32,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// A read replica: a copy of a group's [`Store`] that never votes. Cheap to clone; the clones are one observer.
 ///
-/// It follows any member that [allows observers](super::StoredReplica::allow_observers), and members never wait for it. After
+/// The observer follows any member that [allows observers](super::StoredReplica::allow_observers), and members never wait for it. After
 /// a restart it continues with its store, and fetches an image only if the members' logs no longer reach back to it. It stops
 /// when its last clone is dropped. `docs/library/observers.md` has an example.
 pub struct StoredObserver<S: Store>(Arc<Inner<S>>);
