@@ -1,35 +1,14 @@
-//! `cargo xtask dist`: packs the program `quorate` as an archive for any Linux and as a Debian package.
+//! `cargo xtask dist`: packs one program as an archive for any Linux and as a Debian package.
 //!
-//! Both contain the program, its licenses, the installation guide and the files of `packaging/systemd`. The program itself
-//! generates the configurations, shell completions and man pages, so that they match its version.
+//! Both contain the program, its licenses, its installation guide and the files that [`programs`] lists for it.
 
+mod programs;
+
+use programs::{PROGRAMS, Program};
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-
-/// The program's configurations: file name, and the arguments that print it.
-const CONFIGURATIONS: [(&str, &[&str]); 2] = [
-    ("node.toml", &["node", "--example-config"]),
-    ("collector.toml", &["collector", "config", "print"]),
-];
-
-const UNITS: [&str; 2] = ["quorate-node.service", "quorate-collector.service"];
-
-/// The services' users, in the format of sysusers.d(5).
-const SYSUSERS: &str = "quorate.sysusers";
-
-/// The drop-in for services whose data directory was created by release 0.2.
-const PRIVATE_STATE: &str = "private-state.conf";
-
-/// Shell completions: the shell, the file name that it looks for, and Debian's directory for that file, if there is one.
-const COMPLETIONS: [(&str, &str, Option<&str>); 5] = [
-    ("bash", "quorate.bash", Some("bash-completion/completions")),
-    ("zsh", "_quorate", Some("zsh/vendor-completions")),
-    ("fish", "quorate.fish", Some("fish/vendor_completions.d")),
-    ("elvish", "quorate.elv", None),
-    ("powershell", "_quorate.ps1", None),
-];
 
 /// The default maintainer. The domain is reserved (RFC 2606), so whoever publishes a package should set `DEBEMAIL`.
 const MAINTAINER_NAME: &str = "The Quorate authors";
@@ -41,26 +20,30 @@ const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
 
 /// What to pack, and where to.
-#[derive(Default)]
 pub(crate) struct Options {
-    /// The program to pack. By default it is built first.
+    program: &'static Program,
+    /// The program's executable. By default it is built first.
     binary: Option<PathBuf>,
     /// The output directory; `target/dist` by default.
     out: Option<PathBuf>,
 }
 
 impl Options {
-    /// Parses the command line; returns `None` for an unknown option or a missing value.
+    /// Parses the command line; returns `None` for an unknown option or program, or a missing value.
     pub(crate) fn parse(arguments: &[String]) -> Option<Options> {
-        let mut options = Options::default();
-        let mut arguments = arguments.iter();
-        while let Some(argument) = arguments.next() {
-            let option = match argument.as_str() {
-                "--binary" => &mut options.binary,
-                "--out" => &mut options.out,
+        let mut options = Options {
+            program: &PROGRAMS[0],
+            binary: None,
+            out: None,
+        };
+        for option in arguments.chunks(2) {
+            let [name, value] = option else { return None };
+            match name.as_str() {
+                "--program" => options.program = PROGRAMS.iter().find(|it| it.name == value)?,
+                "--binary" => options.binary = Some(value.into()),
+                "--out" => options.out = Some(value.into()),
                 _ => return None,
-            };
-            *option = Some(PathBuf::from(arguments.next()?));
+            }
         }
         Some(options)
     }
@@ -73,17 +56,21 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<Vec<PathBuf>, String
     let out = out.unwrap_or_else(|| root.join("target/dist"));
     fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
     let stage = Stage::new(&root)?;
+    let program = options.program;
     let built = match &options.binary {
         Some(binary) => binary.clone(),
-        None => build(&root)?,
+        None => build(&root, program)?,
     };
-    let program = stage.0.join("quorate");
-    install("755", &built, &program, &["--strip"])?;
-    generate(&program, &stage.0)?;
-    let version = output(Command::new(&program).arg("--version"))?;
-    let version = version.split_whitespace().nth(1);
-    let version = version.ok_or("the program does not print its version")?;
+    let binary = stage.0.join(program.name);
+    install("755", &built, &binary, &["--strip"])?;
+    let printed = output(Command::new(&binary).arg("--version"))?;
+    let version = program.version(&printed).ok_or_else(|| {
+        let (built, name) = (built.display(), program.name);
+        format!("{built} does not print a version of {name}; see --program")
+    })?;
     let dist = Dist {
+        program,
+        files: (program.files)(&root, &stage.0)?,
         root: &root,
         stage: &stage.0,
         out: &out,
@@ -97,19 +84,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<Vec<PathBuf>, String
         println!("no Debian package: dpkg-deb is not installed");
     }
     Ok(made)
-}
-
-/// Runs the program to write its configurations, shell completions and man pages into `stage`.
-fn generate(program: &Path, stage: &Path) -> Result<(), String> {
-    for (name, arguments) in CONFIGURATIONS {
-        let text = output(Command::new(program).args(arguments))?;
-        write(&stage.join(name), &text)?;
-    }
-    for (shell, name, _) in COMPLETIONS {
-        let text = output(Command::new(program).args(["completions", shell]))?;
-        write(&stage.join(name), &text)?;
-    }
-    output(Command::new(program).arg("manpages").arg(stage.join("man"))).map(drop)
 }
 
 /// The temporary directory in which the packages are assembled.
@@ -132,28 +106,22 @@ impl Drop for Stage {
     }
 }
 
-/// Builds the program with Parquet export, which is not a default feature because it slows down the first build.
-fn build(root: &Path) -> Result<PathBuf, String> {
+/// Builds the program, and returns the path of its executable.
+fn build(root: &Path, program: &Program) -> Result<PathBuf, String> {
     let mut cargo = Command::new("cargo");
-    cargo.args([
-        "build",
-        "--profile",
-        "production",
-        "--locked",
-        "--package",
-        "quorate-cli",
-        "--features",
-        "parquet",
-    ]);
+    cargo.args(["build", "--profile", "production", "--locked"]);
+    cargo.args(program.cargo_options);
     cargo.arg("--manifest-path").arg(root.join("Cargo.toml"));
     // For another target the program would be in another folder, and could not print its configurations.
     check(cargo.env_remove("CARGO_BUILD_TARGET"))?;
     let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
     let target = target.unwrap_or_else(|| root.join("target"));
-    Ok(target.join("production/quorate"))
+    Ok(target.join("production").join(program.name))
 }
 
 struct Dist<'a> {
+    program: &'a Program,
+    files: Vec<programs::File>,
     root: &'a Path,
     /// Contains the stripped program and the files that it has generated.
     stage: &'a Path,
@@ -167,23 +135,14 @@ impl Dist<'_> {
         let rustc = output(Command::new("rustc").arg("-vV"))?;
         let target = rustc.lines().find_map(|line| line.strip_prefix("host: "));
         let target = target.ok_or("rustc does not say what it builds for")?;
-        let name = format!("quorate-{}-{target}", self.version);
+        let program = self.program.name;
+        let name = format!("{program}-{}-{target}", self.version);
         let tree = self.stage.join(&name);
-        install(
-            "755",
-            &self.stage.join("quorate"),
-            &tree.join("quorate"),
-            &[],
-        )?;
+        install("755", &self.stage.join(program), &tree.join(program), &[])?;
         self.documents(&tree)?;
-        self.configurations(&tree)?;
-        self.units(&tree)?;
-        self.systemd_file(SYSUSERS, &tree.join(SYSUSERS))?;
-        self.systemd_file(PRIVATE_STATE, &tree.join(PRIVATE_STATE))?;
-        for (_, name, _) in COMPLETIONS {
-            self.staged_file(name, &tree.join("completions").join(name))?;
+        for file in &self.files {
+            install("644", &file.source, &tree.join(&file.in_archive), &[])?;
         }
-        self.man_pages(&tree.join("man"))?;
         let file = self.out.join(format!("{name}.tar.gz"));
         let mut tar = Command::new("tar");
         tar.args(["--create", "--gzip", "--owner=0", "--group=0"]);
@@ -195,23 +154,21 @@ impl Dist<'_> {
 
     fn debian(&self) -> Result<PathBuf, String> {
         let tree = self.stage.join("debian-package");
-        let program = tree.join("usr/bin/quorate");
-        install("755", &self.stage.join("quorate"), &program, &[])?;
-        let documents = tree.join("usr/share/doc/quorate");
+        let name = self.program.name;
+        let binary = tree.join("usr/bin").join(name);
+        install("755", &self.stage.join(name), &binary, &[])?;
+        let documents = tree.join("usr/share/doc").join(name);
         self.documents(&documents)?;
         self.copyright(&documents)?;
-        self.configurations(&tree.join("etc/quorate"))?;
-        self.units(&tree.join("usr/lib/systemd/system"))?;
-        self.systemd_file(SYSUSERS, &tree.join("usr/lib/sysusers.d/quorate.conf"))?;
-        let share = tree.join("usr/share");
-        self.systemd_file(PRIVATE_STATE, &share.join("quorate").join(PRIVATE_STATE))?;
-        for (_, name, folder) in COMPLETIONS {
-            if let Some(folder) = folder {
-                self.staged_file(name, &share.join(folder).join(name))?;
+        for file in &self.files {
+            let Some(path) = &file.in_debian else {
+                continue;
+            };
+            install("644", &file.source, &tree.join(path), &[])?;
+            if path.starts_with("usr/share/man/") {
+                compress(&tree.join(path))?;
             }
         }
-        let pages = self.man_pages(&share.join("man/man1"))?;
-        compress(&pages)?;
 
         let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
         let architecture = architecture.trim();
@@ -221,7 +178,7 @@ impl Dist<'_> {
         self.control(&tree, &version, architecture)?;
         let file = self
             .out
-            .join(format!("quorate_{version}_{architecture}.deb"));
+            .join(format!("{name}_{version}_{architecture}.deb"));
         let mut build = Command::new("dpkg-deb");
         build.args(["--root-owner-group", "--build"]);
         // `dist` itself prints the name of the package.
@@ -245,36 +202,37 @@ impl Dist<'_> {
     /// Debian Policy 12.7 requires a changelog. Its only entry refers to the project's own.
     fn changelog(&self, documents: &Path, version: &str) -> Result<(), String> {
         let date = output(Command::new("date").args(["--utc", "-R"]))?;
-        let maintainer = &self.maintainer;
+        let (name, maintainer) = (self.program.name, &self.maintainer);
         let entry = format!(
-            "quorate ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the source for the changes.\n\n -- {maintainer}  {date}"
+            "{name} ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the source for the changes.\n\n -- {maintainer}  {date}"
         );
         write(&self.stage.join("changelog"), &entry)?;
         let changelog = documents.join("changelog");
         self.staged_file("changelog", &changelog)?;
-        compress(&[changelog])
+        compress(&changelog)
     }
 
     /// The files for dpkg: name, version and dependencies of the package, its configurations and scripts.
     fn control(&self, tree: &Path, version: &str, architecture: &str) -> Result<(), String> {
         let size = output(Command::new("du").args(["-sk"]).arg(tree))?;
         let size = size.split_whitespace().next().unwrap_or_default();
-        let templates = self.root.join("packaging/debian");
+        let templates = self.root.join(self.program.debian);
         let about = tree.join("DEBIAN");
         let conffiles = templates.join("conffiles");
         install("644", &conffiles, &about.join("conffiles"), &[])?;
         for script in ["postinst", "prerm", "postrm"] {
             install("755", &templates.join(script), &about.join(script), &[])?;
         }
+        let binary = tree.join("usr/bin").join(self.program.name);
         let control = fs::read_to_string(templates.join("control"))
-            .map_err(|error| format!("packaging/debian/control: {error}"))?
+            .map_err(|error| format!("{}/control: {error}", self.program.debian))?
             .replace("@REPOSITORY@", REPOSITORY)
             .replace("Homepage: \n", "")
             .replace("@VERSION@", version)
             .replace("@ARCHITECTURE@", architecture)
             .replace("@MAINTAINER@", &self.maintainer)
             .replace("@SIZE_KIB@", size)
-            .replace("@DEPENDS@", &self.depends(&tree.join("usr/bin/quorate"))?);
+            .replace("@DEPENDS@", &self.depends(&binary)?);
         let filled = self.stage.join("control");
         write(&filled, &control)?;
         install("644", &filled, &about.join("control"), &[])
@@ -304,52 +262,18 @@ impl Dist<'_> {
         for license in LICENSES {
             install("644", &self.root.join(license), &folder.join(license), &[])?;
         }
-        let guide = fs::read_to_string(self.root.join("docs/install.md"))
-            .map_err(|error| format!("docs/install.md: {error}"))?;
+        let manual = self.program.manual;
+        let guide = fs::read_to_string(self.root.join(manual).join("install.md"))
+            .map_err(|error| format!("{manual}/install.md: {error}"))?;
         write(
             &self.stage.join("README.md"),
-            &without_relative_links(&guide, REPOSITORY),
+            &without_relative_links(&guide, manual, REPOSITORY),
         )?;
         self.staged_file("README.md", &folder.join("README.md"))
     }
 
-    fn configurations(&self, folder: &Path) -> Result<(), String> {
-        for (name, _) in CONFIGURATIONS {
-            self.staged_file(name, &folder.join(name))?;
-        }
-        Ok(())
-    }
-
-    fn units(&self, folder: &Path) -> Result<(), String> {
-        for unit in UNITS {
-            self.systemd_file(unit, &folder.join(unit))?;
-        }
-        Ok(())
-    }
-
-    /// Copies the man pages into `folder`, and returns the paths of the copies.
-    fn man_pages(&self, folder: &Path) -> Result<Vec<PathBuf>, String> {
-        let unreadable = |error| format!("the generated man pages: {error}");
-        let mut copies = Vec::new();
-        for page in fs::read_dir(self.stage.join("man")).map_err(unreadable)? {
-            let page = page.map_err(unreadable)?;
-            let copy = folder.join(page.file_name());
-            install("644", &page.path(), &copy, &[])?;
-            copies.push(copy);
-        }
-        if copies.is_empty() {
-            return Err("the program has generated no man pages".to_owned());
-        }
-        Ok(copies)
-    }
-
     fn staged_file(&self, name: &str, to: &Path) -> Result<(), String> {
         install("644", &self.stage.join(name), to, &[])
-    }
-
-    fn systemd_file(&self, name: &str, to: &Path) -> Result<(), String> {
-        let from = self.root.join("packaging/systemd").join(name);
-        install("644", &from, to, &[])
     }
 }
 
@@ -367,9 +291,9 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Rewrites the relative links of a page in `docs`, because their targets are not in the packages. They point at
+/// Rewrites the relative links of a page in `folder`, because their targets are not in the packages. They point at
 /// `repository`, or become the names of source files if that is empty.
-fn without_relative_links(page: &str, repository: &str) -> String {
+fn without_relative_links(page: &str, folder: &str, repository: &str) -> String {
     let mut parts = page.split("](");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -379,9 +303,9 @@ fn without_relative_links(page: &str, repository: &str) -> String {
         match (text.rfind('['), part.split_once(')')) {
             (Some(bracket), Some((target, rest))) if is_relative && repository.is_empty() => {
                 text.remove(bracket);
-                text += &format!(" (`docs/{target}` in the source){rest}");
+                text += &format!(" (`{folder}/{target}` in the source){rest}");
             }
-            _ if is_relative => text += &format!("]({repository}/blob/HEAD/docs/{part}"),
+            _ if is_relative => text += &format!("]({repository}/blob/HEAD/{folder}/{part}"),
             _ => text += &format!("]({part}"),
         }
     }
@@ -395,9 +319,9 @@ fn install(mode: &str, from: &Path, to: &Path, options: &[&str]) -> Result<(), S
     check(install.arg(from).arg(to))
 }
 
-/// Replaces each file with a `.gz` file, as Debian expects of man pages and changelogs.
-fn compress(files: &[PathBuf]) -> Result<(), String> {
-    check(Command::new("gzip").args(["-9", "--no-name"]).args(files))
+/// Replaces a file with a `.gz` file, as Debian expects of man pages and changelogs.
+fn compress(file: &Path) -> Result<(), String> {
+    check(Command::new("gzip").args(["-9", "--no-name"]).arg(file))
 }
 
 fn write(file: &Path, text: &str) -> Result<(), String> {
@@ -441,6 +365,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn program_is_quorate_unless_another_is_named() {
+        let program = |line: &str| {
+            let arguments = Vec::from_iter(line.split_whitespace().map(str::to_owned));
+            Options::parse(&arguments).map(|options| options.program.name)
+        };
+        assert_eq!(program("--binary a --out b"), Some("quorate"));
+        assert_eq!(program("--program quorate-etcd"), Some("quorate-etcd"));
+        assert_eq!(program("--program etcd"), None);
+        assert_eq!(program("--out b --program"), None);
+    }
+
+    #[test]
+    fn version_is_read_only_from_the_selected_program() {
+        let versions = |printed| PROGRAMS.each_ref().map(|it| it.version(printed));
+        assert_eq!(
+            versions("quorate 1.2.3 (2f6cfc31d0)\n"),
+            [Some("1.2.3"), None]
+        );
+        assert_eq!(
+            versions("etcd Version: 3.7.4\nquorate-etcd Version: 1.2.3\n"),
+            [None, Some("1.2.3")]
+        );
+    }
+
+    #[test]
     fn maintainer_follows_debian_variables() {
         let field = |name: Option<&str>, address: Option<&str>| {
             maintainer(name.map(str::to_owned), address.map(str::to_owned))
@@ -467,12 +416,12 @@ mod tests {
     fn only_relative_links_are_rewritten() {
         let page = "[a](#a), [b](b.md#c), [d](https://example.org)";
         assert_eq!(
-            without_relative_links(page, "https://example.org/q"),
+            without_relative_links(page, "docs", "https://example.org/q"),
             "[a](#a), [b](https://example.org/q/blob/HEAD/docs/b.md#c), [d](https://example.org)"
         );
         assert_eq!(
-            without_relative_links(page, ""),
-            "[a](#a), b (`docs/b.md#c` in the source), [d](https://example.org)"
+            without_relative_links(page, "docs/etcd", ""),
+            "[a](#a), b (`docs/etcd/b.md#c` in the source), [d](https://example.org)"
         );
     }
 }

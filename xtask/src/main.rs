@@ -6,7 +6,7 @@
 //! - `mutant_pages` (`mutants --pages`) generates the manual's lists of these bugs.
 //! - `simulate` searches for faults of the real programs in the simulation.
 //! - `table` copies the results of the checks into the manual.
-//! - `dist` builds the archive and the Debian package.
+//! - `dist` builds the archive and the Debian package of a program.
 
 #![allow(clippy::print_stdout, reason = "a command-line tool")]
 
@@ -31,7 +31,7 @@ usage: cargo xtask tidy
        cargo xtask mutants --pages
        cargo xtask simulate [DEPLOYMENT]... [--seed N] [--seeds COUNT | --minutes M] [--help]
        cargo xtask table TABLE.md
-       cargo xtask dist [--binary FILE] [--out DIR]";
+       cargo xtask dist [--program quorate | quorate-etcd] [--binary FILE] [--out DIR]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
