@@ -72,6 +72,8 @@ type Process struct {
 	Args []string
 	Env  []string
 	Log  string
+	// User is nil for the user of the test.
+	User *syscall.Credential
 	cmd  *exec.Cmd
 	done chan struct{}
 }
@@ -92,7 +94,7 @@ func (p *Process) Start() *Process {
 	defer log.Close()
 	cmd, done := exec.Command(p.Args[0], p.Args[1:]...), make(chan struct{})
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), p.Env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Credential: p.User}
 	if err := cmd.Start(); err != nil {
 		p.t.Fatalf("%v", err)
 	}
@@ -159,6 +161,8 @@ type Cluster struct {
 	program string
 	flags   []string
 	tls     *tls.Config
+	// root is the name and the password of the administrator, or empty while authentication is off.
+	root    string
 	Members []*Member
 }
 
@@ -243,8 +247,35 @@ func (c *Cluster) Endpoints(members ...*Member) (urls []string) {
 	return urls
 }
 
-func (c *Cluster) connect(members ...*Member) *clientv3.Client {
-	return Must(clientv3.New(clientv3.Config{Endpoints: c.Endpoints(members...), TLS: c.tls, Logger: zap.NewNop()}))
+func (c *Cluster) connect(members ...*Member) (client *clientv3.Client) {
+	config := clientv3.Config{Endpoints: c.Endpoints(members...), TLS: c.tls, Logger: zap.NewNop()}
+	if c.root == "" {
+		return Must(clientv3.New(config))
+	}
+	config.Username, config.Password, config.DialTimeout = c.root, c.root, 10*time.Second
+	// A login needs a running member and a leader.
+	Eventually(c.t, "login", func(context.Context) (err error) {
+		client, err = clientv3.New(config)
+		return err
+	})
+	return client
+}
+
+// AddUser adds a user who can read and write the keys with this prefix. The password equals the name.
+func (c *Cluster) AddUser(name, prefix string) {
+	Run(c.t, c.Etcdctl(nil, "user", "add", name+":"+name)...)
+	Run(c.t, c.Etcdctl(nil, "role", "add", name)...)
+	Run(c.t, c.Etcdctl(nil, "role", "grant-permission", name, "--prefix", "readwrite", prefix)...)
+	Run(c.t, c.Etcdctl(nil, "user", "grant-role", name, name)...)
+}
+
+// EnableAuth turns authentication on. Clients that are created later log in as root, but Etcdctl needs --user.
+func (c *Cluster) EnableAuth() {
+	c.AddUser("root", "")
+	Run(c.t, c.Etcdctl(nil, "auth", "enable")...)
+	// A linearizable request makes each member apply the change before the test continues.
+	c.root = "root"
+	c.AwaitReady(c.Members...)
 }
 
 // Client connects to these members, or else to all.
