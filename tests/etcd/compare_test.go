@@ -17,6 +17,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
@@ -33,10 +34,49 @@ var (
 type comparison struct {
 	*testing.T
 	*rand.Rand
-	servers             [2]*grpc.ClientConn
+	servers [2]*grpc.ClientConn
+	urls    [2]string
+	// With this, calls are sent to the JSON gateway.
+	usesGateway         bool
+	caller              caller
 	revision, compacted int64
+	// Both responses to the last call.
+	responses [2]proto.Message
 	// How often each call has had each result.
 	results map[string]int
+}
+
+// dial returns a plain connection. That of etcd's client repeats a call whose token is refused.
+func dial(t *testing.T, m *Member) *grpc.ClientConn {
+	connection := Must(grpc.NewClient(strings.TrimPrefix(m.ClientURL, "http://"), grpc.WithTransportCredentials(insecure.NewCredentials())))
+	t.Cleanup(func() { connection.Close() })
+	return connection
+}
+
+func newComparison(t *testing.T, flags ...string) *comparison {
+	c := &comparison{T: t, Rand: rand.New(rand.NewPCG(*seed, 0)), revision: 1, results: map[string]int{}}
+	for i, program := range []string{Tool("etcd"), Ours()} {
+		cluster := New(t, program, 1, nil, append(flags, "--unsafe-no-fsync", "--max-txn-ops=8")...).Start()
+		c.servers[i], c.urls[i] = dial(t, cluster.Members[0]), cluster.Members[0].ClientURL
+	}
+	return c
+}
+
+func (c *comparison) count(call, result string) { c.results[c.caller.kind+call+" "+result]++ }
+
+// requireResults logs all results, and fails if the random requests have missed one of these.
+func (c *comparison) requireResults(results ...string) {
+	total := 0
+	for _, result := range slices.Sorted(maps.Keys(c.results)) {
+		c.Logf("%6d %s", c.results[result], result)
+		total += c.results[result]
+	}
+	c.Logf("%6d in all", total)
+	for _, result := range results {
+		if c.results[result] == 0 {
+			c.Errorf("no request has ended as %q", result)
+		}
+	}
 }
 
 func pick[V any](c *comparison, values ...V) V { return values[c.IntN(len(values))] }
@@ -55,6 +95,15 @@ func (c *comparison) end() []byte {
 	return pick(c, nil, nil, nil, []byte{0}, []byte("a0"), []byte("c"), c.key())
 }
 
+// endFor returns end, unless the range would be empty and the caller is an ordinary user. Whether etcd permits an empty range
+// depends on the shape of its tree of permissions.
+func (c *comparison) endFor(key, end []byte) []byte {
+	if c.caller.kind == ordinaryUser && bytes.Compare(key, end) >= 0 && string(end) != "\x00" {
+		return nil
+	}
+	return end
+}
+
 func (c *comparison) value() []byte {
 	return []byte(pick(c, "", "x", "y", "z", strings.Repeat("long", 100)))
 }
@@ -69,8 +118,9 @@ func (c *comparison) someRevision() int64 {
 func (c *comparison) sometimes(value int64) int64 { return pick(c, 0, 0, 0, 0, 0, value) }
 
 func (c *comparison) rangeRequest() *pb.RangeRequest {
+	key := c.key()
 	r := &pb.RangeRequest{
-		Key: c.key(), RangeEnd: c.end(), Limit: pick[int64](c, 0, 0, -1, 1, 2, 5), Revision: pick(c, 0, 0, c.someRevision()),
+		Key: key, RangeEnd: c.endFor(key, c.end()), Limit: pick[int64](c, 0, 0, -1, 1, 2, 5), Revision: pick(c, 0, 0, c.someRevision()),
 		Serializable: c.IntN(3) == 0, KeysOnly: c.IntN(4) == 0, CountOnly: c.IntN(8) == 0,
 	}
 	if c.IntN(2) == 0 {
@@ -96,11 +146,13 @@ func (c *comparison) put() *pb.PutRequest {
 }
 
 func (c *comparison) delete() *pb.DeleteRangeRequest {
-	return &pb.DeleteRangeRequest{Key: c.key(), RangeEnd: pick(c, nil, c.end()), PrevKv: c.IntN(2) == 0}
+	key := c.key()
+	return &pb.DeleteRangeRequest{Key: key, RangeEnd: c.endFor(key, pick(c, nil, c.end())), PrevKv: c.IntN(2) == 0}
 }
 
 func (c *comparison) compare() *pb.Compare {
-	r := &pb.Compare{Key: c.key(), RangeEnd: pick(c, nil, c.end()), Result: pb.Compare_CompareResult(c.IntN(4))}
+	key := c.key()
+	r := &pb.Compare{Key: key, RangeEnd: c.endFor(key, pick(c, nil, c.end())), Result: pb.Compare_CompareResult(c.IntN(4))}
 	switch r.Target = pb.Compare_CompareTarget(c.IntN(5)); r.Target {
 	case pb.Compare_VERSION:
 		r.TargetUnion = &pb.Compare_Version{Version: c.Int64N(4)}
@@ -146,6 +198,10 @@ func (c *comparison) txn(depth int) *pb.TxnRequest {
 	for range c.IntN(3) {
 		r.Compare = append(r.Compare, c.compare())
 	}
+	// etcd allows an anonymous transaction that names no key. We refuse every anonymous transaction.
+	if depth == 0 && c.caller.kind == anonymous && !strings.Contains(r.String(), "key:") {
+		r.Compare = append(r.Compare, c.compare())
+	}
 	return r
 }
 
@@ -154,6 +210,7 @@ func describe(response proto.Message, err error) string {
 	if err != nil {
 		return fmt.Sprint(status.Code(err), " ", status.Convert(err).Message())
 	}
+	response = proto.Clone(response)
 	if r, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok && r.GetHeader() != nil {
 		h := r.GetHeader()
 		if h.ClusterId == 0 || h.MemberId == 0 || h.RaftTerm == 0 {
@@ -167,6 +224,10 @@ func describe(response proto.Message, err error) string {
 		r.TTL = min(r.TTL, 1)
 	case *pb.LeaseLeasesResponse:
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
+	case *pb.AuthenticateResponse:
+		r.Token = fmt.Sprint(r.Token != "")
+	case *pb.StatusResponse, *pb.MemberListResponse, *pb.HashKVResponse:
+		return "a description of the cluster"
 	}
 	return prototext.MarshalOptions{EmitUnknown: true}.Format(response)
 }
@@ -183,44 +244,62 @@ func firstDifference(a, b string) string {
 
 func (c *comparison) equal(request any, answers [2]string) {
 	if difference := firstDifference(answers[0], answers[1]); difference != "" {
-		c.Fatalf("at revision %d, compacted %d, etcd and we differ: %v\n%s", c.revision, c.compacted, request, difference)
+		c.Fatalf("at revision %d, compacted %d, etcd and we differ: %s%v\n%s", c.revision, c.compacted, c.caller.kind, request, difference)
 	}
 }
 
-// call makes a unary call, or one that joins the responses of a stream. It returns whether the call has succeeded.
+// overGRPC makes a unary call, or one that joins the responses of a stream.
+func (c *comparison) overGRPC(ctx context.Context, server int, method string, request, response proto.Message) error {
+	ctx = c.caller.context(ctx, server)
+	if method != "KV/RangeStream" {
+		service, _, _ := strings.Cut(method, "/")
+		prefix := cmp.Or(map[string]string{"Lock": "/v3lockpb.", "Election": "/v3electionpb."}[service], "/etcdserverpb.")
+		return c.servers[server].Invoke(ctx, prefix+method, request, response)
+	}
+	stream := Must(pb.NewKVClient(c.servers[server]).RangeStream(ctx, request.(*pb.RangeRequest)))
+	chunk, err := stream.Recv()
+	for ; err == nil; chunk, err = stream.Recv() {
+		proto.Merge(response, chunk.RangeResponse)
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
+}
+
+// call sends a request to both servers, and returns whether it has succeeded.
 func (c *comparison) call(method string, request, response proto.Message) bool {
 	var answers [2]string
 	var err error
-	for i, server := range c.servers {
+	target, text := method, fmt.Sprint(request)
+	if c.usesGateway {
+		target, text = c.gatewayPath(method), c.json(request)
+	}
+	for i := range c.servers {
 		proto.Reset(response)
 		ctx, cancel := context.WithTimeout(context.Background(), Patience)
-		switch path := "/etcdserverpb." + method; method {
-		case "KV/RangeStream":
-			stream := Must(pb.NewKVClient(server).RangeStream(ctx, request.(*pb.RangeRequest)))
-			var chunk *pb.RangeStreamResponse
-			for chunk, err = stream.Recv(); err == nil; chunk, err = stream.Recv() {
-				proto.Merge(response, chunk.RangeResponse)
-			}
-			if err == io.EOF {
-				err = nil
-			}
-		default:
-			err = server.Invoke(ctx, path, request, response)
+		if c.usesGateway {
+			answers[i], err = c.overHTTP(ctx, i, target, text, response)
+		} else {
+			err = c.overGRPC(ctx, i, method, request, response)
+			answers[i] = describe(response, err)
 		}
 		cancel()
-		answers[i] = describe(response, err)
+		// In these services, etcd replaces the code of every error by Unknown. We keep the code.
+		if err != nil && (strings.HasPrefix(method, "Lock/") || strings.HasPrefix(method, "Election/")) {
+			answers[i] = status.Convert(err).Message()
+		}
+		c.responses[i] = proto.Clone(response)
 	}
-	c.equal(fmt.Sprint(method, " ", request), answers)
-	c.results[method+" "+status.Convert(err).Message()]++
-	if err == nil {
-		c.revision = response.(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().Revision
-	}
+	c.equal(target+" "+text, answers)
+	c.count(method, status.Convert(err).Message())
+	c.revision = max(c.revision, response.(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision())
 	return err == nil
 }
 
 func (c *comparison) randomCall() {
 	switch kind := c.IntN(100); {
-	case kind < 20:
+	case kind < 20, kind < 26 && c.usesGateway: // The gateway has no path for RangeStream.
 		c.call("KV/Range", c.rangeRequest(), &pb.RangeResponse{})
 	case kind < 26:
 		r := c.rangeRequest()
@@ -254,8 +333,9 @@ type watchStream struct {
 	received  map[int64]string
 }
 
-func (c *comparison) openWatch(ctx context.Context, server *grpc.ClientConn) *watchStream {
-	s := &watchStream{Must(pb.NewWatchClient(server).Watch(ctx)), make(chan *pb.WatchResponse, 10000), map[int64]string{}}
+func (c *comparison) openWatch(ctx context.Context, server int) *watchStream {
+	stream := Must(pb.NewWatchClient(c.servers[server]).Watch(c.caller.context(ctx, server)))
+	s := &watchStream{stream, make(chan *pb.WatchResponse, 10000), map[int64]string{}}
 	go func() {
 		defer close(s.responses)
 		for r, err := s.Recv(); err == nil; r, err = s.Recv() {
@@ -278,11 +358,11 @@ func (s *watchStream) await(c *comparison, request *pb.WatchRequest, isLast func
 			}
 			for _, event := range r.Events {
 				s.received[r.WatchId] += describe(event, nil) + "\n"
-				c.results["Watch event"]++
+				c.count("Watch", "event")
 			}
 			if r.Created || r.Canceled {
 				s.received[r.WatchId] += describe(r, nil) + "\n"
-				c.results["Watch "+r.CancelReason]++
+				c.count("Watch", r.CancelReason)
 			}
 			if isLast(r) {
 				return
@@ -306,7 +386,7 @@ func isCanceled(r *pb.WatchResponse) bool { return r.Canceled }
 func (c *comparison) watching(body func(both func(*pb.WatchRequest, func(*pb.WatchResponse) bool))) {
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
-	streams := [2]*watchStream{c.openWatch(ctx, c.servers[0]), c.openWatch(ctx, c.servers[1])}
+	streams := [2]*watchStream{c.openWatch(ctx, 0), c.openWatch(ctx, 1)}
 	var requests []*pb.WatchRequest
 	body(func(request *pb.WatchRequest, isLast func(*pb.WatchResponse) bool) {
 		requests = append(requests, request)
@@ -316,18 +396,29 @@ func (c *comparison) watching(body func(both func(*pb.WatchRequest, func(*pb.Wat
 	c.equal(requests, [2]string{fmt.Sprint(streams[0].received), fmt.Sprint(streams[1].received)})
 }
 
+func (c *comparison) watcher() *pb.WatchCreateRequest {
+	key := c.key()
+	r := &pb.WatchCreateRequest{
+		Key: key, RangeEnd: c.endFor(key, c.end()), PrevKv: c.IntN(2) == 0, Fragment: c.IntN(2) == 0, WatchId: c.sometimes(c.Int64N(4)),
+		StartRevision: pick(c, 0, -1, c.compacted, c.revision+3, max(c.compacted, c.someRevision())),
+	}
+	if c.IntN(3) == 0 {
+		r.Filters = append(r.Filters, pb.WatchCreateRequest_FilterType(c.IntN(3)))
+	}
+	return r
+}
+
+// awaitProgress records the events up to the current revision. The stream must have a watcher.
+func (c *comparison) awaitProgress(both func(*pb.WatchRequest, func(*pb.WatchResponse) bool)) {
+	progress := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+	both(progress, func(r *pb.WatchResponse) bool { return r.WatchId == -1 && r.Header.Revision == c.revision })
+}
+
 func (c *comparison) round() {
 	c.watching(func(both func(*pb.WatchRequest, func(*pb.WatchResponse) bool)) {
 		both(create(&pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}), isCreated)
 		for range 8 {
-			r := &pb.WatchCreateRequest{
-				Key: c.key(), RangeEnd: c.end(), PrevKv: c.IntN(2) == 0, Fragment: c.IntN(2) == 0, WatchId: c.sometimes(c.Int64N(4)),
-				StartRevision: pick(c, 0, -1, c.compacted, c.revision+3, max(c.compacted, c.someRevision())),
-			}
-			if c.IntN(3) == 0 {
-				r.Filters = append(r.Filters, pb.WatchCreateRequest_FilterType(c.IntN(3)))
-			}
-			both(create(r), isCreated)
+			both(create(c.watcher()), isCreated)
 		}
 		for range 100 {
 			c.randomCall()
@@ -336,8 +427,7 @@ func (c *comparison) round() {
 		for range 3 {
 			c.call("KV/Put", &pb.PutRequest{Key: []byte("a"), Value: c.value()}, &pb.PutResponse{})
 		}
-		progress := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
-		both(progress, func(r *pb.WatchResponse) bool { return r.WatchId == -1 && r.Header.Revision == c.revision })
+		c.awaitProgress(both)
 		both(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{}}}, isCanceled)
 	})
 
@@ -361,10 +451,7 @@ func (c *comparison) round() {
 }
 
 func TestRandomRequestsGetTheSameAnswersAsFromEtcd(t *testing.T) {
-	c := &comparison{T: t, Rand: rand.New(rand.NewPCG(*seed, 0)), revision: 1, results: map[string]int{}}
-	for i, program := range []string{Tool("etcd"), Ours()} {
-		c.servers[i] = New(t, program, 1, nil, "--unsafe-no-fsync", "--max-txn-ops=8").Start().Client().ActiveConnection()
-	}
+	c := newComparison(t)
 	for range *rounds {
 		c.round()
 	}
@@ -377,15 +464,8 @@ func TestRandomRequestsGetTheSameAnswersAsFromEtcd(t *testing.T) {
 	c.call("KV/RangeStream", &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, &pb.RangeResponse{})
 	c.call("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 9, TTL: 0}, &pb.LeaseGrantResponse{})
 
-	for _, result := range slices.Sorted(maps.Keys(c.results)) {
-		t.Logf("%6d %s", c.results[result], result)
-	}
-	for _, result := range []string{
+	c.requireResults(
 		"KV/Txn ", "KV/Compact ", "Watch event", "KV/Txn etcdserver: duplicate key given in txn request",
 		"KV/Txn etcdserver: requested lease not found", "KV/Range etcdserver: mvcc: required revision has been compacted",
-	} {
-		if c.results[result] == 0 {
-			t.Errorf("no request has ended as %q", result)
-		}
-	}
+	)
 }

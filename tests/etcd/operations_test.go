@@ -31,7 +31,14 @@ func requireText(t *testing.T, output string, texts ...string) {
 }
 
 func get(url string, config *tls.Config) string {
-	response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: config}}).Get(url)
+	return statusAndBody((&http.Client{Transport: &http.Transport{TLSClientConfig: config}}).Get(url))
+}
+
+func postJSON(url, body string) string {
+	return statusAndBody(http.Post(url, "application/json", strings.NewReader(body)))
+}
+
+func statusAndBody(response *http.Response, err error) string {
 	if err != nil {
 		return err.Error()
 	}
@@ -95,7 +102,8 @@ func TestEtcdctlInspectsACluster(t *testing.T) {
 	requireText(t, etcdctl("endpoint", "status"), "3.7.4", "true")
 	requireText(t, etcdctl("endpoint", "hashkv"), c.Members[2].ClientURL)
 	requireText(t, etcdctl("member", "list"), "started, "+c.Members[1].Name+", "+c.Members[1].PeerURL+", "+c.Members[1].ClientURL)
-	requireFailure(t, "Unimplemented", c.Etcdctl(nil, "user", "list")...)
+	etcdctl("user", "add", "anna:secret")
+	requireText(t, etcdctl("user", "list"), "anna")
 
 	follower := c.Members[(slices.Index(c.Members, c.Leader())+1)%3]
 	id := Must(c.Client().Status(t.Context(), follower.ClientURL)).Header.MemberId
@@ -105,10 +113,11 @@ func TestEtcdctlInspectsACluster(t *testing.T) {
 	}
 	for path, text := range map[string]string{
 		"/health": `200 {"health":"true"`, "/livez": "200 ok", "/readyz": "200 ok", "/version": `"etcdserver":"3.7.4"`,
-		"/metrics": "\netcd_server_has_leader 1\n", "/v3/kv/range": "501 ", "/other": "404 ",
+		"/metrics": "\netcd_server_has_leader 1\n", "/v3/kv/range": "405 ", "/other": "404 ",
 	} {
 		requireText(t, get(follower.ClientURL+path, nil), text)
 	}
+	requireText(t, postJSON(follower.ClientURL+"/v3/auth/user/list", "{}"), "200 ", `"users":["anna"]`)
 }
 
 func TestAMemberWithoutAMajorityEndsWatchesThatRequireALeader(t *testing.T) {
@@ -166,7 +175,7 @@ func TestMembersAreAddedAndRemoved(t *testing.T) {
 			t.Errorf("the promotion of a member that has not started ends with %v", err)
 		}
 		m.Start()
-		Eventually(t, "promotion", func(ctx context.Context) error { _, err := client.MemberPromote(ctx, id); return err })
+		promote(t, client, m, id)
 		// The member has a vote, but may not have been ready yet.
 		m.Signal(syscall.SIGKILL)
 		m.Start()
@@ -301,10 +310,10 @@ func TestLeaseTimesExcludeOutagesAndComeFromTheLeader(t *testing.T) {
 }
 
 func TestFlagsAreRefusedOrIgnoredWithAWarning(t *testing.T) {
-	c := New(t, Ours(), 1, nil, "--snapshot-count", "10000", "--experimental-initial-corrupt-check=true", "-auto-tls=false")
+	c := New(t, Ours(), 1, nil, "--snapshot-count", "10000", "--experimental-initial-corrupt-check=true", "-enable-v2=false")
 	m := c.Members[0]
 	for flag, text := range map[string]string{
-		"--unheard-of": "unknown flag", "--auto-tls": "not supported", "--cipher-suites=x": "not supported", "--name": "needs a value",
+		"--unheard-of": "unknown flag", "--wal-dir=x": "not supported", "--cipher-suites=x": "not a cipher suite", "--name": "needs a value",
 		"--election-timeout=100": "five heartbeat", "--name=other": "must contain other=", "--quota-backend-bytes=8G": "invalid value",
 		"--listen-client-urls=https://" + Address(): "needs --cert-file", "--listen-client-urls=" + Address(): "http://HOST:PORT",
 	} {

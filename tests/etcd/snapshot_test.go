@@ -15,9 +15,9 @@ import (
 	. "quorate/tests/etcd/cluster"
 )
 
-func saveSnapshot(t *testing.T, c *Cluster) string {
+func saveSnapshot(t *testing.T, c *Cluster, flags ...string) string {
 	file := filepath.Join(t.TempDir(), "snapshot.db")
-	Run(t, c.Etcdctl(c.Members[:1], "snapshot", "save", file)...)
+	Run(t, c.Etcdctl(c.Members[:1], append(flags, "snapshot", "save", file)...)...)
 	return file
 }
 
@@ -26,6 +26,14 @@ func restoreOurs(t *testing.T, file string, size int, flags ...string) *Cluster 
 	for _, m := range c.Members {
 		Run(t, append([]string{Ours(), "restore", file, "--data-dir", m.Dir}, flags...)...)
 	}
+	return c
+}
+
+func restoreEtcd(t *testing.T, file string) *Cluster {
+	c := New(t, Tool("etcd"), 1, nil)
+	m := c.Members[0]
+	Run(t, Tool("etcdutl"), "snapshot", "restore", file, "--data-dir", m.Dir, "--name", m.Name,
+		c.InitialCluster(), "--initial-advertise-peer-urls", m.PeerURL)
 	return c
 }
 
@@ -100,12 +108,7 @@ func fill(t *testing.T, c *Cluster) {
 func TestDataMovesFromEtcdAndBackWithItsHistory(t *testing.T) {
 	etcd := New(t, Tool("etcd"), 1, nil, "--unsafe-no-fsync").Start()
 	fill(t, etcd)
-	Run(t, etcd.Etcdctl(nil, "role", "add", "reader")...)
-	file := saveSnapshot(t, etcd)
-	if output := Run(t, Ours(), "restore", file, "--data-dir", t.TempDir()); !strings.Contains(output, "users and roles were left out (1 in all)") {
-		t.Errorf("the role is not mentioned: %s", output)
-	}
-	ours := restoreOurs(t, file, 1).Start()
+	ours := restoreOurs(t, saveSnapshot(t, etcd), 1).Start()
 	requireSameData(t, etcd, ours)
 
 	fill(t, ours)
@@ -113,10 +116,8 @@ func TestDataMovesFromEtcdAndBackWithItsHistory(t *testing.T) {
 	requireSameData(t, ours, restoreOurs(t, backup, 3).Start())
 
 	Run(t, Tool("etcdutl"), "snapshot", "status", backup)
-	back := New(t, Tool("etcd"), 1, nil)
+	back := restoreEtcd(t, backup)
 	m := back.Members[0]
-	Run(t, Tool("etcdutl"), "snapshot", "restore", backup, "--data-dir", m.Dir, "--name", m.Name,
-		back.InitialCluster(), "--initial-advertise-peer-urls", m.PeerURL)
 	requireSameData(t, ours, back.Start())
 	// etcd can also change the tree that we have written.
 	fill(t, back)
@@ -163,5 +164,19 @@ func TestRestoreGuardsAgainstMistakes(t *testing.T) {
 	mixed.Members[1].Start().AwaitOutput("from-snapshot")
 	if strings.Contains(mixed.Members[1].Output(), "ready to serve") {
 		t.Errorf("the member without data serves")
+	}
+}
+
+func TestRestoredMembersFoundTheirClusterWhateverTheInitialState(t *testing.T) {
+	source := New(t, Ours(), 1, nil).Start()
+	put(t, source.Client(), "key", "value")
+	file := saveSnapshot(t, source)
+	for _, size := range []int{1, 3} {
+		c := restoreOurs(t, file, size)
+		for _, m := range c.Members {
+			m.Args = append(m.Args, "--initial-cluster-state=existing")
+		}
+		awaitKeys(t, c.Start().Client(), "key", 1)
+		requireMembers(t, c)
 	}
 }
