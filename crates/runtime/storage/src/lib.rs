@@ -62,6 +62,7 @@ mod anew;
 mod damage;
 mod directory;
 mod disk;
+mod durations;
 mod end;
 mod error;
 mod fjall_check;
@@ -87,6 +88,7 @@ mod writer;
 pub use anew::write_journal_anew;
 pub use damage::{Scrub, Scrubbed};
 pub use disk::{Disk, DiskError, Faults};
+pub use durations::Durations;
 pub use error::{AppendError, OpenError, ReadError, Refusal, StorageError};
 #[doc(hidden)]
 pub use fjall_check::{first_damaged_batch, table_checksum};

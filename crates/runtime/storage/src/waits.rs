@@ -1,6 +1,6 @@
 //! How long writes wait for the disk, so that a hung or slow disk can be reported while it is hung.
 
-use crate::RecordLog;
+use crate::{Durations, RecordLog};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -16,6 +16,7 @@ pub(crate) struct Waits {
 struct Times {
     began: Option<Instant>,
     latest: Duration,
+    all: Durations,
 }
 
 impl Waits {
@@ -27,7 +28,9 @@ impl Waits {
     pub(crate) fn end(&self, has_synced: bool) {
         let mut times = self.times.lock();
         if let Some(began) = times.began.take().filter(|_| has_synced) {
-            times.latest = began.elapsed();
+            let duration = began.elapsed();
+            times.latest = duration;
+            times.all.record(duration);
         }
     }
 
@@ -47,6 +50,11 @@ impl RecordLog {
     /// The time that the latest completed writes took, including their sync.
     pub fn latest_sync_time(&self) -> Duration {
         self.shared().waits.times.lock().latest
+    }
+
+    /// All values of [`RecordLog::latest_sync_time`] since the log was opened.
+    pub fn sync_times(&self) -> Durations {
+        self.shared().waits.times.lock().all.clone()
     }
 
     /// Makes the writer sync within a second even if nothing is appended, so that [`RecordLog::pending_sync_age`] reveals

@@ -114,10 +114,12 @@ impl Connector {
     async fn handshake(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>, HandshakeError> {
         let name = ServerName::try_from(self.name.clone())
             .map_err(|error| HandshakeError::Other(format!("{}: {error}", self.name)))?;
-        let client = self.tls.0.fresh().await.client.clone();
+        let material = self.tls.0.fresh().await;
+        let client = material.client.clone();
         let connector = TlsConnector::from(client.ok_or(HandshakeError::NoKeyPair)?);
         let failed = |error| HandshakeError::new(error, Side::Client);
         let mut stream = connector.connect(name, stream).await.map_err(failed)?;
+        (self.tls.0.policy).admit(&material.revoked, stream.get_ref().1.peer_certificates())?;
         // In TLS 1.3 the client is done before the server has seen its certificate. A refusal comes in place of the
         // server's first frame; met later, it would look like a connection that broke with requests on it. Members send
         // that frame at once, but a proxy may wait for the client.

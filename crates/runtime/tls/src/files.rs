@@ -3,7 +3,7 @@
 use crate::error::check_name;
 use crate::material::Material;
 use crate::usage::Usage;
-use crate::{KeyPair, TlsError};
+use crate::{KeyPair, Policy, TlsError};
 use parking_lot::Mutex;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,13 +19,15 @@ pub(crate) struct Contents {
     pub(crate) ca: Option<Vec<u8>>,
     pub(crate) cert: Option<Vec<u8>>,
     pub(crate) key: Option<Vec<u8>>,
+    pub(crate) revocations: Option<Vec<u8>>,
 }
 
 /// The names of the files, and the configurations made of them.
 pub(crate) struct Latest {
     pub(crate) ca: Option<PathBuf>,
     pub(crate) own: Option<KeyPair>,
-    usage: Usage,
+    pub(crate) usage: Usage,
+    pub(crate) policy: Policy,
     material: Mutex<Arc<Material>>,
     checked: Mutex<Instant>,
     /// The contents that were read last, usable or not. Locked while files are read.
@@ -44,9 +46,10 @@ impl Latest {
         ca: Option<PathBuf>,
         own: Option<KeyPair>,
         usage: Usage,
+        policy: Policy,
     ) -> Result<Self, TlsError> {
-        let contents = read(ca.as_deref(), own.as_ref())?;
-        let material = Material::new(&contents, ca.as_deref(), own.as_ref(), usage)?;
+        let contents = read(ca.as_deref(), own.as_ref(), &policy)?;
+        let material = Material::new(&contents, ca.as_deref(), own.as_ref(), usage, &policy)?;
         match &material.defect {
             // A server may not ask for a client's certificate at all.
             Some(defect) if usage == Usage::Client => tracing::warn!("{defect}"),
@@ -58,6 +61,7 @@ impl Latest {
             ca,
             own,
             usage,
+            policy,
             material: Mutex::new(Arc::new(material)),
             checked: Mutex::new(Instant::now()),
             seen: Mutex::new(Ok(contents)),
@@ -96,14 +100,14 @@ impl Latest {
     pub(crate) fn refresh(&self) {
         let mut seen = self.seen.lock();
         let (ca, own) = (self.ca.as_deref(), self.own.as_ref());
-        let read = read(ca, own);
+        let read = read(ca, own, &self.policy);
         let now = SystemTime::now();
         let valid_from = self.valid_from.lock().take_if(|from| *from <= now);
         if *seen == read && valid_from.is_none() {
             return;
         }
         let made = match &read {
-            Ok(contents) => Material::new(contents, ca, own, self.usage),
+            Ok(contents) => Material::new(contents, ca, own, self.usage, &self.policy),
             Err(error) => Err(error.clone()),
         };
         let made = made.and_then(|material| self.succeeds(material, now));
@@ -169,12 +173,15 @@ fn warn_if_foreign(material: &Material, own: Option<&KeyPair>, usage: Usage) {
     }
 }
 
-fn read(ca: Option<&Path>, own: Option<&KeyPair>) -> Result<Contents, TlsError> {
-    let read = |path: &Path| {
-        let bytes = fs::read(path).map_err(|error| TlsError::Unreadable {
+fn read(ca: Option<&Path>, own: Option<&KeyPair>, policy: &Policy) -> Result<Contents, TlsError> {
+    let read_bytes = |path: &Path| {
+        fs::read(path).map_err(|error| TlsError::Unreadable {
             file: path.to_owned(),
             reason: error.to_string(),
-        })?;
+        })
+    };
+    let read = |path: &Path| {
+        let bytes = read_bytes(path)?;
         // PEM permits any bytes between its sections, so a file that is not text is left to its parser.
         Ok(quorate_process::text::decode(&bytes).map_or(bytes, String::into_bytes))
     };
@@ -182,5 +189,6 @@ fn read(ca: Option<&Path>, own: Option<&KeyPair>) -> Result<Contents, TlsError> 
         ca: ca.map(read).transpose()?,
         cert: own.map(|own| read(&own.cert)).transpose()?,
         key: own.map(|own| read(&own.key)).transpose()?,
+        revocations: policy.revocations.as_deref().map(read_bytes).transpose()?,
     })
 }

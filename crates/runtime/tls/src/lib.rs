@@ -14,10 +14,12 @@
 //!
 //! Members speak TLS 1.3 only. Sessions are not resumed: a certificate is checked at every connection.
 
+mod authority;
 mod connect;
 mod error;
 mod files;
 mod material;
+mod policy;
 mod usage;
 mod validity;
 mod web;
@@ -27,6 +29,7 @@ mod tests;
 
 pub use connect::host;
 pub use error::{HandshakeError, TlsError, check_name, reason};
+pub use policy::{Policy, common_name};
 pub use tokio_rustls::rustls::ClientConfig;
 pub use tokio_rustls::rustls::pki_types::CertificateDer;
 pub use tokio_rustls::server::TlsStream;
@@ -114,7 +117,18 @@ impl Tls {
     }
 
     fn open(ca: Option<PathBuf>, own: Option<KeyPair>, usage: Usage) -> Result<Self, TlsError> {
-        Ok(Tls(Arc::new(Latest::open(ca, own, usage)?)))
+        let latest = Latest::open(ca, own, usage, Policy::default())?;
+        Ok(Tls(Arc::new(latest)))
+    }
+
+    /// TLS from the same files, restricted by `policy`.
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be read or used, or if the policy leaves no version or cipher suite.
+    pub fn restricted(&self, policy: Policy) -> Result<Self, TlsError> {
+        let latest = Latest::open(self.0.ca.clone(), self.0.own.clone(), self.0.usage, policy)?;
+        Ok(Tls(Arc::new(latest)))
     }
 
     /// Performs the server's TLS handshake on an accepted connection.
@@ -129,10 +143,11 @@ impl Tls {
         let material = self.0.fresh().await;
         let server = material.server.clone().ok_or(HandshakeError::NoKeyPair)?;
         let handshake = TlsAcceptor::from(server).accept(stream);
-        match timeout(HANDSHAKE_TIMEOUT, handshake).await {
-            Ok(accepted) => accepted.map_err(|error| HandshakeError::new(error, Side::Server)),
-            Err(_) => Err(HandshakeError::Silent),
-        }
+        let accepted = timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        let accepted = accepted.map_err(|_| HandshakeError::Silent)?;
+        let stream = accepted.map_err(|error| HandshakeError::new(error, Side::Server))?;
+        (self.0.policy).admit(&material.revoked, stream.get_ref().1.peer_certificates())?;
+        Ok(stream)
     }
 
     /// Checks that this side's certificate is for `name`, a DNS name or an IP address. If it is, certificates loaded

@@ -1,8 +1,9 @@
 //! The configurations of rustls, made of the files.
 
+use crate::authority::AlsoAuthority;
 use crate::files::Contents;
 use crate::usage::{Usage, is_foreign};
-use crate::{KeyPair, TlsError, Validity};
+use crate::{KeyPair, Policy, TlsError, Validity, policy};
 use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::rustls::client::Resumption;
@@ -40,6 +41,8 @@ pub(crate) struct Material {
     /// The reason why the other side would refuse that certificate, see [`Usage::defect`].
     pub(crate) defect: Option<TlsError>,
     pub(crate) validities: Vec<Validity>,
+    /// The serial numbers of [`Policy::revocations`].
+    pub(crate) revoked: Vec<Vec<u8>>,
 }
 
 impl Material {
@@ -48,13 +51,21 @@ impl Material {
         ca: Option<&Path>,
         own: Option<&KeyPair>,
         usage: Usage,
+        policy: &Policy,
     ) -> Result<Self, TlsError> {
+        let revoked = match (&contents.revocations, &policy.revocations) {
+            (Some(lists), Some(file)) => policy::revoked(lists, file)?,
+            _ => Vec::new(),
+        };
         let mut validities = Vec::new();
-        let mut roots = None;
+        let (mut roots, mut authorities) = (None, Vec::new());
         if let (Some(pem), Some(file)) = (&contents.ca, ca) {
             let certificates = certificates(pem, file)?;
             // One valid certificate is enough: while a CA is replaced, the file has both.
             validities.extend(Validity::latest(file, &certificates));
+            if policy.accepts_authority {
+                authorities.clone_from(&certificates);
+            }
             let mut store = RootCertStore::empty();
             for certificate in certificates {
                 let added = store.add(certificate);
@@ -79,7 +90,7 @@ impl Material {
         };
         let server = identity
             .as_ref()
-            .map(|own| server(own, roots.clone(), usage));
+            .map(|own| server(own, roots.clone(), authorities, usage, policy));
         let both = identity.as_ref().zip(roots.as_ref());
         let is_foreign = both.is_some_and(|((chain, _), roots)| is_foreign(chain, roots));
         let [client, http_client] = [OWN_VERSIONS, WEB_VERSIONS]
@@ -93,6 +104,7 @@ impl Material {
             http_client: http_client.transpose().map_err(mismatch)?,
             defect,
             validities,
+            revoked,
         })
     }
 }
@@ -124,20 +136,30 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 fn server(
     own: &Own,
     roots: Option<Arc<RootCertStore>>,
+    authorities: Vec<CertificateDer<'static>>,
     usage: Usage,
+    policy: &Policy,
 ) -> Result<Arc<ServerConfig>, Error> {
     let (versions, protocols) = match usage {
         Usage::WebServer => (WEB_VERSIONS, vec![HTTP2.to_vec(), HTTP1.to_vec()]),
         Usage::Member | Usage::Server | Usage::Client => (OWN_VERSIONS, vec![HTTP2.to_vec()]),
     };
+    let mut versions = versions.to_vec();
+    versions.retain(|version| match *version == &TLS12 {
+        true => !policy.refuses_tls12,
+        false => !policy.refuses_tls13 || usage != Usage::WebServer,
+    });
     let builder =
-        ServerConfig::builder_with_provider(provider()).with_protocol_versions(versions)?;
+        ServerConfig::builder_with_provider(policy.provider()).with_protocol_versions(&versions)?;
     let builder = match roots {
         None => builder.with_no_client_auth(),
         Some(roots) => {
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
             let verifier = verifier.map_err(|error| Error::General(error.to_string()))?;
-            builder.with_client_cert_verifier(verifier)
+            builder.with_client_cert_verifier(Arc::new(AlsoAuthority {
+                verifier,
+                authorities,
+            }))
         }
     };
     let (chain, key) = own;

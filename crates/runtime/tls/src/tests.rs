@@ -393,3 +393,34 @@ async fn http_client_connects_to_a_server_with_only_tls_1_2() {
     let version = connected.unwrap().get_ref().1.protocol_version();
     assert_eq!(version, Some(TLS12.version));
 }
+
+#[tokio::test]
+async fn a_policy_refuses_other_names_on_both_sides() {
+    let dir = TempDir::new().unwrap();
+    let ca = Authority::new(dir.path(), "ca");
+    let member = |file, names| Tls::of_member(ca.cert(), pair(ca.issue(file, names))).unwrap();
+    let (listed, other) = (
+        member("a", &["127.0.0.1", "a.example"]),
+        member("b", &["127.0.0.1"]),
+    );
+    let policy = crate::Policy {
+        hosts: vec!["a.example".to_owned()],
+        ..Default::default()
+    };
+    let strict = listed.restricted(policy).unwrap();
+    assert_eq!(meet(strict.clone(), listed).await, (Ok(()), Ok(())));
+    let refused = Err(HandshakeError::Other(
+        "its certificate is for none of the allowed hosts".to_owned(),
+    ));
+    assert_eq!(meet(strict.clone(), other.clone()).await.0, refused);
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint =
+        Endpoint::from_shared(format!("http://{}", listener.local_addr().unwrap())).unwrap();
+    let accepting = async { other.accept(listener.accept().await.unwrap().0).await };
+    let (_, connected) = tokio::join!(accepting, strict.connect(endpoint, None, TEST_TIMEOUT));
+    assert_eq!(
+        HandshakeError::behind(&connected.unwrap_err()).cloned(),
+        refused.err()
+    );
+}

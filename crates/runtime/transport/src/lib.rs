@@ -81,7 +81,7 @@ pub use founding::{FoundingError, Missing};
 pub use identity::{
     Address, Identity, Incarnation, Joiner, Origin, Roster, RosterEntry, Stage, Start,
 };
-pub use link::PeerStats;
+pub use link::{PeerStats, Traffic};
 pub use members::{Keep, Membership, MembershipStatus, ReadmitError};
 pub use net::{channel_to_peer, incoming, incoming_peers, serve, server, server_for_clients};
 #[doc(hidden)]

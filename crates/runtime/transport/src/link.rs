@@ -83,6 +83,8 @@ const DELAY_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) struct Counters {
     pub(crate) sent: AtomicU64,
     pub(crate) received: AtomicU64,
+    sent_bytes: AtomicU64,
+    pub(crate) received_bytes: AtomicU64,
     pub(crate) dropped_full: AtomicU64,
     pub(crate) dropped_disconnected: AtomicU64,
     pub(crate) dropped_oversize: AtomicU64,
@@ -119,6 +121,21 @@ pub struct PeerStats {
     pub queued_messages: usize,
     /// Bytes of the queued messages.
     pub queued_bytes: usize,
+}
+
+/// The payloads that a node has exchanged with one peer since its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Traffic {
+    /// The length of the messages that were handed to the connection.
+    pub sent_bytes: u64,
+    /// The length of the received messages.
+    pub received_bytes: u64,
+}
+
+/// The length of the payloads of `packets`.
+pub(crate) fn payload_bytes(packets: &[Packet]) -> u64 {
+    packets.iter().map(|it| it.payload.len() as u64).sum()
 }
 
 impl Link {
@@ -256,6 +273,13 @@ impl Link {
         tracing::warn!(peer = %self.peer, withheld, "{}", what());
     }
 
+    pub(crate) fn traffic(&self) -> Traffic {
+        Traffic {
+            sent_bytes: self.counters.sent_bytes.load(Relaxed),
+            received_bytes: self.counters.received_bytes.load(Relaxed),
+        }
+    }
+
     pub(crate) fn stats(&self) -> PeerStats {
         let counters = &self.counters;
         let (queued_messages, queued_bytes) = self.outbox.queued();
@@ -306,8 +330,9 @@ impl Stream for Outgoing {
         let Some(packets) = ready!(self.link.outbox.poll_frame(self.connection, cx)) else {
             return Poll::Ready(None);
         };
-        let sent = &self.link.counters.sent;
-        sent.fetch_add(packets.len() as u64, Relaxed);
+        let counters = &self.link.counters;
+        counters.sent.fetch_add(packets.len() as u64, Relaxed);
+        (counters.sent_bytes).fetch_add(payload_bytes(&packets), Relaxed);
         Poll::Ready(Some(Frame::Packets(packets).into()))
     }
 }

@@ -3,7 +3,7 @@
 use crate::config::{Limits, PeerConfig, PeerTls, Place};
 use crate::frame::{Frame, Hello, Refusal};
 use crate::identity::{Identity, Incarnation, Joiner, Origin, Roster, RosterEntry};
-use crate::link::{DELAYED, Link, Links, PeerStats, SLOW_LINK};
+use crate::link::{DELAYED, Link, Links, PeerStats, SLOW_LINK, Traffic, payload_bytes};
 use crate::members::{Members, Membership, MembershipStatus, ReadmitError};
 use crate::observe::ObserverService;
 use crate::pieces::Pieces;
@@ -54,6 +54,8 @@ pub(crate) struct Shared {
     groups: RwLock<Arc<Groups>>,
     /// The groups that allow observers.
     pub(crate) observers: parking_lot::Mutex<BTreeMap<GroupId, Arc<dyn ObserverService>>>,
+    /// See [`Transport::redirect`].
+    redirected: parking_lot::Mutex<BTreeMap<NodeId, Place>>,
     dialers: Mutex<Dialers>,
     announced: Announced,
     /// See [`Transport::drop_messages_from`].
@@ -113,6 +115,7 @@ impl Transport {
             memory: OnceLock::new(),
             groups: RwLock::default(),
             observers: Default::default(),
+            redirected: Default::default(),
             dialers: Mutex::default(),
             announced: Announced::default(),
             is_cut: OnceLock::new(),
@@ -372,6 +375,22 @@ impl Transport {
         });
         stats.collect()
     }
+
+    /// The bytes that were exchanged with each peer.
+    pub fn traffic(&self) -> BTreeMap<NodeId, Traffic> {
+        let links = self.0.links.all().into_iter();
+        links.map(|link| (link.peer, link.traffic())).collect()
+    }
+
+    /// Reaches `peer` at `address` from the next connection on, whatever the configuration and the peer itself say. With TLS,
+    /// the peer's certificate must name the host of `address`. A restart forgets this.
+    pub fn redirect(&self, peer: NodeId, address: &str) {
+        let place = Place {
+            address: address.to_owned(),
+            name: quorate_tls::host(address).to_owned(),
+        };
+        self.0.redirected.lock().insert(peer, place);
+    }
 }
 
 impl Shared {
@@ -443,6 +462,9 @@ impl Shared {
     /// Where `peer` is reached. The configuration counts for those who have founded the cluster: it may lead by another way
     /// than the one that the peer knows.
     pub(crate) fn place(&self, peer: NodeId) -> Place {
+        if let Some(place) = self.redirected.lock().get(&peer) {
+            return place.clone();
+        }
         let roster = self.members.as_ref().and_then(|members| members.roster());
         let entry = roster.as_ref().and_then(|roster| roster.seats.get(&peer));
         let is_listed = self.config.peers.contains_key(&peer);
@@ -565,6 +587,7 @@ impl Shared {
         };
         let count = packets.len() as u64;
         link.counters.received.fetch_add(count, Ordering::Relaxed);
+        (link.counters.received_bytes).fetch_add(payload_bytes(&packets), Ordering::Relaxed);
         let groups = self
             .groups
             .read()

@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::BroadcastStream;
 use tokio_stream::wrappers::errors::BroadcastStreamRecvError;
@@ -101,6 +101,8 @@ pub(crate) struct Shared<S: StateMachine> {
     subscribers: Mutex<Subscribers<S>>,
     pub(super) batches: BatchSubscribers<S>,
     applied: AtomicU64,
+    /// Notified when the leader has applied a command, and when the replica stops.
+    commits: Notify,
     members: watch::Receiver<Known>,
     pub(super) store_lags: StoreLags,
 }
@@ -141,6 +143,12 @@ impl<S: StateMachine> Shared<S> {
     /// The last command or opening of a session that was applied.
     pub(crate) fn applied(&self) -> Index {
         Index(self.applied.load(Ordering::Relaxed))
+    }
+
+    /// Waits until this member has applied a command as the leader. Returns false once the replica has stopped.
+    pub(crate) async fn next_commit_as_leader(&self) -> bool {
+        self.commits.notified().await;
+        !matches!(*self.subscribers.lock(), Subscribers::Ended)
     }
 
     /// Watches the membership.
@@ -189,6 +197,7 @@ impl<S: StateMachine> Shared<S> {
 pub(crate) struct Outputs<S: StateMachine> {
     shared: Arc<Shared<S>>,
     leadership: watch::Sender<Leadership>,
+    is_leader: bool,
     growth: Growth<S>,
     members: watch::Sender<Known>,
     /// Takes what the log says of the members.
@@ -223,12 +232,14 @@ impl<S: StateMachine> Outputs<S> {
             subscribers: Mutex::new(Subscribers::None),
             batches: BatchSubscribers::new(),
             applied: AtomicU64::new(0),
+            commits: Notify::new(),
             members: watched_members,
             store_lags: StoreLags::default(),
         };
         Outputs {
             shared: Arc::new(shared),
             leadership,
+            is_leader: false,
             growth,
             members,
             update_roster,
@@ -261,6 +272,9 @@ impl<S: StateMachine> Outputs<S> {
                 outcome,
             } => {
                 shared.applied.store(index.0, Ordering::Relaxed);
+                if self.is_leader {
+                    shared.commits.notify_one();
+                }
                 self.growth.applied((self.length)(&command));
                 self.publish(index, command, &outcome);
                 let request = Request::Write { session, sequence };
@@ -323,7 +337,8 @@ impl<S: StateMachine> Outputs<S> {
                 tracing::info!(node = %shared.id, %term, ?role, ?leader, "leadership");
                 self.leadership
                     .send_replace(Leadership { term, role, leader });
-                if role != RoleName::Leader {
+                self.is_leader = role == RoleName::Leader;
+                if !self.is_leader {
                     shared.waiting.abandon();
                 }
             }
@@ -347,6 +362,7 @@ impl<S: StateMachine> Outputs<S> {
 impl<S: StateMachine> Drop for Outputs<S> {
     fn drop(&mut self) {
         *self.shared.subscribers.lock() = Subscribers::Ended;
+        self.shared.commits.notify_one();
         self.shared.batches.end();
         self.shared.waiting.stop();
     }

@@ -8,9 +8,9 @@ use super::leadership::{first_election, promises};
 use super::members::origin::{self, Origin};
 use super::members::roster::RosterUpdates;
 use super::outputs::{Outputs, Shared};
-use super::requests::anywhere;
 use super::requests::relay::Relay;
 use super::requests::sessions::Sessions;
+use super::requests::{announce, anywhere};
 use super::snapshots::{Growth, Snapshots};
 use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Unsupported, length};
 use crate::checksums::Checksums;
@@ -208,6 +208,7 @@ where
             engine.clone(),
             tick * *tuning.election_ticks.start(),
         );
+        tokio::spawn(announce::run(relay.clone()));
         let (queries, waiting) = mpsc::channel(tuning.max_waiting);
         tokio::spawn(anywhere::answer_queries(
             relay.clone(),

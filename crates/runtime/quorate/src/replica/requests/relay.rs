@@ -35,7 +35,7 @@ use quorate_transport::{Inbound, Transport};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 
 /// The bit that tells a group's relayed requests from its machine's messages.
@@ -46,6 +46,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// The protocol version of the leaders that take a read without a query.
 const READ_INDEX_VERSION: u32 = 4;
+
+/// The forwarded commands that one task follows in their order. Further ones get a task each.
+const FOLLOWED_MAX: usize = 4096;
 
 /// A message between replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,6 +92,17 @@ struct Inner<S: StateMachine> {
     /// Whether a heartbeat will come that has not been waited for.
     announced: Arc<AtomicBool>,
     evaluations: AtomicU64,
+    followed: mpsc::Sender<Forwarded<S>>,
+}
+
+/// A request of another member, while it waits at this one.
+struct Forwarded<S: StateMachine> {
+    relay: Relay<S>,
+    from: NodeId,
+    request: Request,
+    /// The applied index when the request arrived.
+    before: Index,
+    answer: oneshot::Receiver<Verdict<S>>,
 }
 
 impl<S> Relay<S>
@@ -108,6 +122,12 @@ where
         engine: EngineHandle<S>,
         attempt_timeout: Duration,
     ) -> Self {
+        let (followed, mut commands) = mpsc::channel::<Forwarded<S>>(FOLLOWED_MAX);
+        tokio::spawn(async move {
+            while let Some(command) = commands.recv().await {
+                command.conclude().await;
+            }
+        });
         let relay = Relay(Arc::new(Inner {
             group: GroupId(group.0 ^ RELAYED),
             transport,
@@ -116,6 +136,7 @@ where
             attempt_timeout,
             announced: Arc::default(),
             evaluations: AtomicU64::new(0),
+            followed,
         }));
         let transport = &relay.0.transport;
         transport.register(relay.0.group, Arc::new(relay.clone()));
@@ -372,39 +393,30 @@ where
                 return Err(Malformed::new("this kind of request cannot be relayed"));
             }
         };
-        let applied = self.0.shared.applied();
-        match self.request(command, bytes) {
-            Ok(answer) => {
-                let relay = self.clone();
-                tokio::spawn(async move { relay.answer(from, request, applied, answer).await });
+        let before = self.0.shared.applied();
+        let answer = match self.request(command, bytes) {
+            Ok(answer) => answer,
+            Err(error) => {
+                self.refuse(from, request, error);
+                return Ok(());
             }
-            Err(error) => self.refuse(from, request, error),
+        };
+        let forwarded = Forwarded {
+            relay: self.clone(),
+            from,
+            request,
+            before,
+            answer,
+        };
+        // A read must not wait for the disk behind a command.
+        let unqueued = match request {
+            Request::Read { .. } => Some(forwarded),
+            _ => (self.0.followed.try_send(forwarded).err()).map(|it| it.into_inner()),
+        };
+        if let Some(forwarded) = unqueued {
+            tokio::spawn(forwarded.conclude());
         }
         Ok(())
-    }
-
-    /// Tells the member `from` what its own log does not. `before` is how far this one was when the request came.
-    async fn answer(
-        &self,
-        from: NodeId,
-        request: Request,
-        before: Index,
-        answer: oneshot::Receiver<Verdict<S>>,
-    ) {
-        match answer.await {
-            Ok(Ok(Answer::Read(_, applied) | Answer::Confirmed(applied))) => {
-                if let Request::Read { id } = request {
-                    self.send(from, &Message::Confirmed { id, applied });
-                }
-                if applied > before {
-                    self.announce_commit();
-                }
-            }
-            Ok(Ok(_)) => self.announce_commit(),
-            Ok(Err(error)) => self.refuse(from, request, error),
-            // Leadership was lost, and the member learns of the next leader; or it has sent the request again.
-            Err(_) => {}
-        }
     }
 
     fn refuse(&self, to: NodeId, request: Request, error: SubmitError) {
@@ -415,15 +427,35 @@ where
         self.send(to, &Message::Refused(request, refusal));
     }
 
-    /// Tells followers at once what is committed. A leader does so with the next entries, or else with the next heartbeat: a
-    /// follower's caller would wait for that.
-    fn announce_commit(&self) {
+    /// Sends the commit index to the followers at once, so that their callers do not wait for the next heartbeat.
+    pub(super) fn announce_commit(&self) {
         let announced = self.0.announced.clone();
         if announced.swap(true, Ordering::Relaxed) {
             return;
         }
         if self.0.engine.announce_commit(announced).is_err() {
             self.0.announced.store(false, Ordering::Relaxed);
+        }
+    }
+}
+
+impl<S: StateMachine<Command: Wire, Query: Wire>> Forwarded<S> {
+    /// Waits for the verdict, and sends the member that asked whatever its own log will not show.
+    async fn conclude(self) {
+        let (relay, from, request) = (self.relay, self.from, self.request);
+        match self.answer.await {
+            Ok(Ok(Answer::Read(_, applied) | Answer::Confirmed(applied))) => {
+                if let Request::Read { id } = request {
+                    relay.send(from, &Message::Confirmed { id, applied });
+                }
+                if applied > self.before {
+                    relay.announce_commit();
+                }
+            }
+            Ok(Ok(_)) => relay.announce_commit(),
+            Ok(Err(error)) => relay.refuse(from, request, error),
+            // Leadership was lost, and the member learns of the next leader; or it has sent the request again.
+            Err(_) => {}
         }
     }
 }
